@@ -90,7 +90,7 @@ def run() -> None:
         click.echo("\nSomebody corrects the address and retries the job:")
         with Session(engine) as session, session.begin():
             session.execute(select(Order).where(Order.email == "carol")).scalar_one().email = "carol@example.com"
-        _type(f"failed retry {queue.failed.list()[0].id}", url)
+        _type(f"failed retry --id {queue.failed.list()[0].id}", url)
         _type("work --max-jobs 1 --verbose", url)
         _type("status", url)
 

@@ -456,6 +456,22 @@ def test_show_tells_everything_but_argument_values(directory: Path, database: Da
     assert refused(1, "failed", "show", "999999", "--url", database.url) == "there is no failed job 999999"
 
 
+@pytest.mark.parametrize(("command", "did"), [("retry", "put back"), ("forget", "deleted")])
+def test_the_id_option_is_repeatable_and_goes_with_positional_ids(directory, database, engine, queue, command, did):
+    first, second, third, fourth, fifth = map(str, fail_jobs(queue, engine, *"abcde"))
+    assert done("failed", command, "--id", first, "--url", database.url) == f"1 job {did}\n"
+    assert done("failed", command, "--id", second, third, "--id", fourth, "--url", database.url) == f"3 jobs {did}\n"
+    assert [job.id for job in queue.failed.list()] == [int(fifth)]
+    assert refused(2, "failed", command, "--id", fifth, "--all").startswith("say which jobs")
+
+
+@pytest.mark.parametrize("spell", [str.lower, str.upper])
+def test_a_reason_is_taken_in_either_case(directory, database, engine, queue, spell):
+    fail_jobs(queue, engine, "a")
+    assert done("failed", "retry", "--reason", spell("timed_out"), "--url", database.url) == "0 jobs put back\n"
+    assert done("failed", "retry", "--reason", spell(queue.failed.list()[0].reason), "--url", database.url) == "1 job put back\n"
+
+
 def test_retry_puts_back_what_is_there_and_names_what_is_not(directory: Path, database: Database, engine: Engine, queue: Queue) -> None:
     first, second, third, fourth = fail_jobs(queue, engine, "a", "b", "c", "d")
     assert done("failed", "retry", str(first), "--url", database.url) == "1 job put back\n"

@@ -374,10 +374,17 @@ def _parse_moment(context: click.Context, option: click.Parameter, value: str | 
     return moment if moment.utcoffset() is not None else moment.replace(tzinfo=UTC)
 
 
+# Strings, because newer versions of click match an enum by its members' names.
+REASONS = click.Choice([reason.value for reason in Reason], case_sensitive=False)
+
+takes_ids: Decorator = with_options(
+    click.argument("ids", type=JOB_ID, nargs=-1, metavar="[ID]…"),
+    click.option("--id", "more_ids", type=JOB_ID, multiple=True, metavar="ID", help="The job with this id. Repeatable."),
+)
 takes_filters: Decorator = with_options(
     click.option("--queue", metavar="QUEUE", help="Only jobs of this queue."),
     click.option("--name", metavar="NAME", help="Only jobs with this name."),
-    click.option("--reason", type=click.Choice(list(Reason)), metavar="REASON", help=f"Only jobs with this reason: {', '.join(Reason)}."),
+    click.option("--reason", type=REASONS, metavar="REASON", help=f"Only jobs with this reason: {', '.join(Reason)}."),
     click.option("--error", metavar="TEXT", help="Only jobs with this text in the error's class or message."),
     click.option("--since", metavar="DATE", callback=_parse_moment, help="Only jobs that failed since this day (2026-01-31) or UTC time."),
     click.option("--before", metavar="DATE", callback=_parse_moment, help="Only jobs that failed before it."),
@@ -466,18 +473,19 @@ def show(id: int, with_arguments: bool) -> None:
 
 
 @failed.command()
-@click.argument("ids", type=JOB_ID, nargs=-1, metavar="[ID]…")
+@takes_ids
 @takes_filters
 @click.option("--all", "everything", is_flag=True, help="All failed jobs.")
 @click.option("--rate", type=click.FloatRange(min=0, min_open=True), metavar="N", help="At most N jobs a second.")
 @takes_dry_run
 @takes_database
-def retry(ids: Sequence[int], everything: bool, rate: float | None, dry_run: bool, **filters: Any) -> None:
+def retry(ids: Sequence[int], more_ids: Sequence[int], everything: bool, rate: float | None, dry_run: bool, **filters: Any) -> None:
     """
     Put failed jobs back on their queues.
 
     They start again with their first attempt, and keep their ids.
     """
+    ids = (*ids, *more_ids)
     _check_selection(ids, filters, everything)
     failures = open_queue().failed
     if dry_run:
@@ -487,16 +495,17 @@ def retry(ids: Sequence[int], everything: bool, rate: float | None, dry_run: boo
 
 
 @failed.command()
-@click.argument("ids", type=JOB_ID, nargs=-1, metavar="[ID]…")
+@takes_ids
 @takes_filters
 @click.option("--all", "everything", is_flag=True, help="All failed jobs. Asks first.")
 @click.option("--yes", is_flag=True, help="Do not ask.")
 @takes_dry_run
 @takes_database
-def forget(ids: Sequence[int], everything: bool, yes: bool, dry_run: bool, **filters: Any) -> None:
+def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: bool, dry_run: bool, **filters: Any) -> None:
     """
     Delete failed jobs.
     """
+    ids = (*ids, *more_ids)
     _check_selection(ids, filters, everything)
     failures = open_queue().failed
     if dry_run:
@@ -514,7 +523,7 @@ def _say_how_many(failures: FailedJobs, done: str, ids: Sequence[int], filters: 
 
 def _check_selection(ids: Sequence[int], filters: dict[str, Any], everything: bool) -> None:
     if [bool(ids), any(value is not None for value in filters.values()), everything].count(True) != 1:
-        raise WrongUsage("say which jobs: their ids, or filters such as --queue, --name and --before, or --all")
+        raise WrongUsage("say which jobs: --id, or filters such as --queue, --name and --before, or --all")
 
 
 def _change(change: Callable[..., int], done: str, ids: Sequence[int], filters: dict[str, Any], everything: bool) -> None:
