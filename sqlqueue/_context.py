@@ -101,6 +101,8 @@ class RunningJob:
     lost_because: str | None = None
     interrupt: Callable[[], object] = lambda: None
     """Cancels an async handler."""
+    on_connected: Callable[[], object] = lambda: None
+    """Called when a transactional handler has got its connection."""
     saw_lost: bool = False
     """The handler has asked whether the lease is lost, and the last answer was yes."""
     has_lock: Callable[[], bool] = lambda: False
@@ -278,7 +280,8 @@ class JobContext:
         """
         import asyncio
 
-        return await asyncio.to_thread(self.renew)
+        in_thread = None if self._job is None else self._job.in_thread
+        return bool(await (in_thread or asyncio.to_thread)(self.renew))
 
 
 CallNext: TypeAlias = Callable[[], Any]

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import date, datetime, timedelta
 from decimal import Decimal
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, final, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, final, overload
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -23,13 +23,16 @@ from sqlalchemy.orm import Session
 from ._context import JobContext
 from ._job import JobFunction
 
-__all__ = ["JobDecorator", "Plain", "SubscriberDecorator", "TakesContextAndValue", "TakesValue", "Unclear", "V_contra"]
+if TYPE_CHECKING:
+    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
+
+__all__ = ["JobDecorator", "Plain", "S", "SubscriberDecorator", "TakesContextAndValue", "TakesValue", "Unclear", "V_contra"]
 
 P = ParamSpec("P")
 E = TypeVar("E")
 R = TypeVar("R")
-S = TypeVar("S", bound=Session | Connection)
-Plain = TypeVar("Plain", Session, Connection)
+S = TypeVar("S", bound="Session | Connection | AsyncSession | AsyncConnection")
+Plain = TypeVar("Plain", Session, Connection, "AsyncSession", "AsyncConnection")
 R_co = TypeVar("R_co", covariant=True)
 V_contra = TypeVar(
     "V_contra", bool, str, list[Any], dict[str, Any], UUID, datetime, date, timedelta, Decimal, None, object, contravariant=True

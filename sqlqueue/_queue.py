@@ -4,28 +4,28 @@ Queue: every method that an application calls, with its documentation. The work 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
 from dataclasses import replace
 from datetime import timedelta
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
 import sqlalchemy as sa
-from sqlalchemy import Connection
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session
 
 from ._backoff import Backoff
 from ._consumer.batches import Batches
 from ._consumer.controls import Controls
-from ._consumer.database import QueueDatabase
+from ._consumer.database import QueueDatabase, SessionFactory
 from ._consumer.deliveries import Deliveries
 from ._consumer.failed_jobs import FailedJobs
 from ._consumer.reports import Reports
 from ._consumer.schedules import Schedules
 from ._context import JobContext, Middleware
-from ._decorators import JobDecorator, Plain, SubscriberDecorator, TakesContextAndValue, TakesValue, Unclear, V_contra
+from ._decorators import JobDecorator, Plain, S, SubscriberDecorator, TakesContextAndValue, TakesValue, Unclear, V_contra
 from ._event_bus import Listeners, plain_function
 from ._headers import Headers
 from ._job import BoundJob, Delivery, Job, JobFunction, Pushed, default_name
@@ -56,7 +56,7 @@ from .events import Event
 if TYPE_CHECKING:
     from typing import Unpack
 
-    from sqlalchemy.ext.asyncio import AsyncEngine
+    from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 
     from ._producer.sessions import AnyAsyncSession
     from .testing import Drained, InlineRuns, Pushes
@@ -64,7 +64,6 @@ if TYPE_CHECKING:
 __all__ = ["Queue"]
 
 P = ParamSpec("P")
-S = TypeVar("S", bound=Session | Connection)
 R_co = TypeVar("R_co", covariant=True)
 R = TypeVar("R")
 E = TypeVar("E")
@@ -93,7 +92,8 @@ class Queue:
         max_attempts: how often a job may start if its push, route and decorator do not say it.
         backoff: the pause after a failed attempt if the job's route and decorator do not set one.
         max_payload: how many bytes the arguments of one job may have as JSON.
-        session_factory: makes the sessions of `begin()` and of transactional handlers.
+        session_factory: makes the sessions of `begin()` and of transactional handlers. An `async_sessionmaker` makes those of
+            `begin_async()` and of async handlers. Sessions of the other kind are opened on the queue's database.
         middleware: runs around every handler, outside of the job's own middleware. See `sqlqueue.middleware`.
         queue_middleware: more middleware by the names of queues, as in `{"mail": […]}`. It runs around the jobs of these queues.
         lifespan: makes an async context manager, for what all async handlers of a worker share, like an HTTP client. It is opened before
@@ -125,7 +125,7 @@ class Queue:
         max_attempts: int = DEFAULT_ATTEMPTS,
         backoff: Backoff = DEFAULT_BACKOFF,
         max_payload: int = MAX_PAYLOAD,
-        session_factory: Callable[[], Session] | None = None,
+        session_factory: SessionFactory | None = None,
         middleware: Sequence[Middleware] = (),
         queue_middleware: Mapping[str, Sequence[Middleware]] | None = None,
         lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None,
@@ -167,7 +167,7 @@ class Queue:
         """
         return self._database.tables.metadata
 
-    def configure(self, engine: str | URL | Engine | AsyncEngine, *, session_factory: Callable[[], Session] | None = None) -> None:
+    def configure(self, engine: str | URL | Engine | AsyncEngine, *, session_factory: SessionFactory | None = None) -> None:
         """
         Set the database of the queue.
 
@@ -215,6 +215,19 @@ class Queue:
         with self._database.new_session() as session, session.begin():
             yield session
 
+    @asynccontextmanager
+    async def begin_async(self) -> AsyncIterator[AsyncSession]:
+        """
+        `begin` with an AsyncSession: `async with queue.begin_async() as session`.
+
+        Raises:
+            NotConfigured: the queue has only a synchronous Engine, or a URL and no async driver for it.
+        """
+        from sqlalchemy.ext.asyncio import AsyncSession
+
+        async with await self._database.new_async_session(AsyncSession) as session, session.begin():
+            yield session
+
     # --- jobs -------------------------------------------------------------------------------------------------------------
 
     @overload
@@ -257,7 +270,8 @@ class Queue:
         - A parameter annotated with Session (or a class derived from it) or Connection makes the handler transactional. It gets a
           transaction, from `session_factory` or on the queue's engine. The job's completion is written in the same transaction after the
           handler has returned. Both are rolled back when the handler raises, returns Release, Fail or Discard, or has lost its lease.
-          So each job takes effect once in this database. Work that the handler commits itself stays committed.
+          So each job takes effect once in this database. Work that the handler commits itself stays committed. An `async def`
+          handler takes an AsyncSession or AsyncConnection.
 
         Args:
             name: the name of the job in the database. Without it, `module.qualname` of the function.
@@ -649,6 +663,12 @@ class Queue:
         """
         return self._reports.stats(limit)
 
+    async def stats_async(self, limit: int | None = None) -> list[QueueStats]:
+        """
+        `stats` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.stats, limit)
+
     def get(self, id: int) -> JobInfo | None:
         """
         One job that waits or runs, with its state and progress. None if there is none: it is done, or among `queue.failed`.
@@ -657,6 +677,12 @@ class Queue:
             `queue.get(pushed.id).progress.percent`
         """
         return self._reports.get(id)
+
+    async def get_async(self, id: int) -> JobInfo | None:
+        """
+        `get` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.get, id)
 
     def arguments(self, id: int) -> dict[str, JSON] | None:
         """
@@ -741,6 +767,12 @@ class Queue:
             LockTimeout: a transaction holds the job's row, for example that of a transactional handler on SQLite.
         """
         return self._controls.cancel(id)
+
+    async def cancel_async(self, id: int) -> bool:
+        """
+        `cancel` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.cancel, id)
 
     def run_now(self, id: int) -> bool:
         """
@@ -834,7 +866,7 @@ class Queue:
 
     async def drain_async(
         self,
-        on: AsyncEngine | AnyAsyncSession,
+        on: AsyncEngine | AnyAsyncSession | None = None,
         /,
         *,
         queues: str | Sequence[str] | None = None,
@@ -842,7 +874,9 @@ class Queue:
         lease: float | timedelta | None = None,
     ) -> Drained:
         """
-        `drain` for an AsyncEngine, AsyncSession or AsyncConnection. The handlers run in the thread of the event loop.
+        `drain` for async tests, on an AsyncEngine, AsyncSession or AsyncConnection, or on the queue's own database.
+
+        Async handlers run on the caller's event loop, and plain ones in its thread.
         """
         found: Drained = await _kit().drain_async(self, on, queues=queues, limit=limit, lease=lease)
         return found

@@ -218,6 +218,13 @@ class Registry:
             found.setdefault(str(self._merged(name, NO_PUSH_OPTIONS).queue), []).append(name)
         return found
 
+    def async_jobs(self, queues: Sequence[str] = ()) -> list[Job[..., Any]]:
+        """
+        The registered `async def` jobs that are pushed to these queues, or to any.
+        """
+        jobs = (self._jobs[name] for queue, names in self.queues().items() if not queues or queue in queues for name in names)
+        return [job for job in jobs if job.signature.is_async]
+
     # --- imports ----------------------------------------------------------------------------------------------------------
 
     def import_all(self) -> None:

@@ -174,13 +174,11 @@ class Signature:
         serializers = {parameter.name: self._serializer(parameter, is_final=is_final) for parameter in arguments}
         if None in serializers.values() or not (is_certain or is_final):
             return
-        if _is_session(self.session_type, ASYNC_SESSIONS):
-            raise RegistrationError(f"{self._name}: handlers with an AsyncSession or AsyncConnection are not available in this version")
-        if self.is_async and self.session_type is not None:
-            raise RegistrationError(
-                f"{self._name}: an async def handler cannot be transactional; take the {self.session_type.__name__} out, or make it a "
-                "plain function"
+        if self.session_type is not None and self.is_async != _is_session(self.session_type, ASYNC_SESSIONS):
+            kind, wanted = (
+                ("an async def", "an AsyncSession or AsyncConnection") if self.is_async else ("a plain", "a Session or Connection")
             )
+            raise RegistrationError(f"{self._name}: {kind} handler takes {wanted}, not {self.session_type.__name__}")
         self._serializers = {name: serializer for name, serializer in serializers.items() if serializer is not None}
         self._positional = tuple(one.name for one in arguments if one.kind is not Parameter.KEYWORD_ONLY)
         self._required = frozenset(one.name for one in arguments if one.default is Parameter.empty)

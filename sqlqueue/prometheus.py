@@ -6,7 +6,9 @@ It needs the extra `prometheus`. `sqlqueue work --metrics-port 9000` serves them
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, make_asgi_app, make_wsgi_app
@@ -54,10 +56,9 @@ class Metrics:
 
     def asgi_app(self) -> Callable[..., Any]:
         """
-        An application that answers with the metrics, for FastAPI, Starlette and others.
+        An application that answers with the metrics, for FastAPI, Starlette and others. It collects them in a thread.
         """
-        app: Callable[..., Any] = make_asgi_app(self.registry)
-        return app
+        return _InThread(make_asgi_app(self.registry))
 
     def wsgi_app(self) -> Callable[..., Any]:
         """
@@ -65,6 +66,33 @@ class Metrics:
         """
         app: Callable[..., Any] = make_wsgi_app(self.registry)
         return app
+
+
+class _InThread:
+    """
+    Runs prometheus_client's ASGI application, which blocks while it collects, outside of the server's event loop.
+    """
+
+    def __init__(self, app: Callable[..., Any]) -> None:
+        self._app = app
+        # Not the loop's default executor: scrapes that pile up behind a lock would fill it.
+        self._executor = ThreadPoolExecutor(1, "metrics")
+
+    async def __call__(self, scope: Any, receive: Callable[[], Awaitable[Any]], send: Callable[[Any], Awaitable[None]]) -> None:
+        for message in await asyncio.wrap_future(self._executor.submit(self._respond, scope, await receive())):
+            await send(message)
+
+    def _respond(self, scope: Any, request: Any) -> list[Any]:
+        response: list[Any] = []
+
+        async def receive() -> Any:
+            return request
+
+        async def send(message: Any) -> None:
+            response.append(message)
+
+        asyncio.run(self._app(scope, receive, send))
+        return response
 
 
 class _Queues(Collector):

@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from tests.support.internals import BlockingCalls, LoopThread
+from tests.support.internals import BlockingCalls, HandlerLoop
 from tests.workers import PATIENCE, Gate, eventually
 
 
@@ -54,12 +54,14 @@ async def test_who_is_cancelled_during_a_blocking_call_is_so_when_it_has_ended()
 
 
 def test_a_loop_that_nobody_needs_has_no_thread() -> None:
-    loop = LoopThread()
-    assert loop.close() is None
+    loop = HandlerLoop()
+    before = threads_named("sqlqueue-loop")
+    loop.close()
+    assert threads_named("sqlqueue-loop") == before
 
 
-def test_a_loop_ends_when_the_last_task_has_ended_and_tasks_that_were_left_are_cancelled() -> None:
-    loop, gate = LoopThread(), threading.Event()
+def test_closing_a_loop_cancels_its_tasks_and_then_those_that_they_have_left() -> None:
+    loop, gate = HandlerLoop(), threading.Event()
     log: list[str] = []
 
     async def left() -> None:
@@ -70,15 +72,13 @@ def test_a_loop_ends_when_the_last_task_has_ended_and_tasks_that_were_left_are_c
 
     async def work() -> None:
         work.task = asyncio.create_task(left())  # type: ignore[attr-defined]
-        while not gate.is_set():
-            await asyncio.sleep(0.001)
-        log.append("work")
+        gate.set()
+        try:
+            await asyncio.sleep(3600)
+        finally:
+            log.append("work")
 
     loop.start(work, lambda task: log.append("ended"))
-    eventually(lambda: threads_named("sqlqueue-loop"))
-    thread = loop.close()
-    assert thread is not None
-    assert thread.is_alive()
-    gate.set()
-    thread.join(PATIENCE)
+    assert gate.wait(PATIENCE)
+    loop.close(PATIENCE)
     assert log == ["work", "ended", "left"]

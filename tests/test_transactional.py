@@ -395,11 +395,11 @@ def test_what_cannot_be_served_is_refused(queue: Queue) -> None:
     def by_name(*, session: Session) -> None: ...
 
     refused: list[tuple[Any, str]] = [
-        (asynchronous, "handlers with an AsyncSession or AsyncConnection are not available in this version"),
-        (derived, "handlers with an AsyncSession or AsyncConnection are not available in this version"),
-        (on_a_connection, "handlers with an AsyncSession or AsyncConnection are not available in this version"),
-        (coroutine, "an async def handler cannot be transactional; take the Session out"),
-        (coroutine_on_a_connection, "an async def handler cannot be transactional; take the Connection out"),
+        (asynchronous, "a plain handler takes a Session or Connection"),
+        (derived, "a plain handler takes a Session or Connection"),
+        (on_a_connection, "a plain handler takes a Session or Connection"),
+        (coroutine, "an async def handler takes an AsyncSession or AsyncConnection, not Session"),
+        (coroutine_on_a_connection, "an async def handler takes an AsyncSession or AsyncConnection, not Connection"),
         (too_late, "parameter 'session': a session or Connection must be the first parameter, or follow the context, taken by position"),
         (before_the_context, "parameter 'context': the context must be the first parameter"),
         (twice, "parameter 'other': a session or Connection must be the first parameter"),

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
@@ -39,6 +40,12 @@ class Batches:
         tables = self._database.tables
         where = tables.batches.c.id == check_id(id)
         return next(iter(self._database.consumer.read(lambda connection: workflows.list_batches(connection, tables, where, limit=1))), None)
+
+    async def get_async(self, id: int) -> BatchInfo | None:
+        """
+        `get` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.get, id)
 
     def list(self, *, unfinished: bool = False, limit: int = 50) -> list[BatchInfo]:
         """

@@ -6,16 +6,14 @@ From one delivery to one outcome: find the job, restore its arguments, wrap its 
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import contextvars
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from typing import Any
-
-from sqlalchemy import Connection
-from sqlalchemy.orm import Session
 
 from .._backoff import delay_after, seconds
 from .._context import CallNext, Layer, RunningJob, make_current
@@ -30,7 +28,11 @@ from ..errors import JobTimeout, UnknownJob
 from ..events import JobAttempted, JobTimedOut
 from ..middleware.concurrency import ConcurrencyLimit
 from ..middleware.keys import free_key_at_start
-from .event_loop import LIFESPAN_PAUSE, BlockingCalls, LoopThread
+from .blocking_calls import BlockingCalls
+from .event_loop import HandlerLoop
+from .greenlets import await_only, can_await, greenlet_spawn
+from .handler_sessions import HandlerSession, SessionType
+from .lifespan import REOPEN_PAUSE, Lifespan
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts, Watch
 from .transactional import InSession, run_in_session
 
@@ -58,7 +60,9 @@ def run_delivery(
     in_session: InSession = run_in_session,
 ) -> Outcome:
     """
-    Run the job of a delivery in this thread, an async one on an event loop beside it. Never raises, whatever the handler does.
+    Run the job of a delivery and wait for it. Never raises, whatever the handler does.
+
+    An async job runs on the caller's event loop if the caller can await, and otherwise on a loop in another thread.
 
     Args:
         caught: called with the handler's exception. The outcome keeps one without variables, and none for a sensitive job.
@@ -69,7 +73,8 @@ def run_delivery(
         with closing(Timeouts()) as own:
             return run_delivery(queue, running, caught=caught, timeouts=own, in_session=in_session)
     if is_async(queue, running.delivery.name):
-        return _run_on_own_loop(queue, running, caught=caught, timeouts=timeouts)
+        options = {"caught": caught, "timeouts": timeouts, "in_session": in_session}
+        return await_only(_run_on_this_loop(queue, running, **options)) if can_await() else _run_on_own_loop(queue, running, **options)
     run = _Run(queue, running, timeouts, caught)
     try:
         # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
@@ -85,9 +90,10 @@ async def run_delivery_async(
     running: RunningJob,
     *,
     ended: Callable[[Outcome], object],
-    loop: LoopThread,
-    calls: BlockingCalls,
+    lifespan: Lifespan,
+    in_thread: Callable[[Callable[[], Any]], Awaitable[Any]],
     timeouts: Timeouts,
+    in_session: InSession = run_in_session,
     caught: Callable[[BaseException], None] | None = None,
 ) -> None:
     """
@@ -95,22 +101,36 @@ async def run_delivery_async(
 
     Args:
         ended: called with the outcome. The result of the task may be lost if the handler has cancelled it.
-        loop: where this runs.
-        calls: makes the blocking calls of middleware in other threads.
+        in_thread: makes a blocking call without blocking the loop.
     """
-    running.in_thread = calls.run
+    running.in_thread = in_thread
     run = _Run(queue, running, timeouts, caught)
     try:
-        await loop.open_lifespan()
+        await lifespan.open()
     except BaseException:  # logged there. The job has not run, so it has used no attempt
-        ended(Outcome(Status.RELEASED, LIFESPAN_PAUSE))
+        ended(Outcome(Status.RELEASED, REOPEN_PAUSE))
         return
     try:
-        await run.prepare()()
+        await run.prepare(in_session)()
     except BaseException as error:  # a SystemExit would end the loop
         ended(run.judge(error))
     else:
         ended(run.judge())
+
+
+async def _run_on_this_loop(queue: Queue, running: RunningJob, **options: Any) -> Outcome:
+    """
+    Run an async job in a task, so that its context variables and cancellations do not reach the caller.
+    """
+    outcomes: list[Outcome] = []
+    lifespan = Lifespan(queue._registry.lifespan)
+    work = run_delivery_async(queue, running, ended=outcomes.append, lifespan=lifespan, in_thread=greenlet_spawn, **options)
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(work)
+    finally:
+        await lifespan.close()
+    return outcomes[0]
 
 
 def _run_on_own_loop(queue: Queue, running: RunningJob, **options: Any) -> Outcome:
@@ -119,12 +139,11 @@ def _run_on_own_loop(queue: Queue, running: RunningJob, **options: Any) -> Outco
     this thread: the database connection may be a test's own.
     """
     outcomes: list[Outcome] = []
-    loop, calls = LoopThread(lifespan=queue._registry.lifespan), BlockingCalls(0)
-    work = partial(run_delivery_async, queue, running, ended=outcomes.append, loop=loop, calls=calls, **options)
+    loop, calls = HandlerLoop(lifespan=queue._registry.lifespan), BlockingCalls(0)
+    work = partial(run_delivery_async, queue, running, ended=outcomes.append, lifespan=loop.lifespan, in_thread=calls.run, **options)
     loop.start(work, lambda task: calls.close())
     calls.serve()
-    if (thread := loop.close()) is not None:
-        thread.join()
+    loop.close()
     return outcomes[0]
 
 
@@ -146,7 +165,7 @@ class _Run:
         self._is_committed = False
         """The transaction of a transactional handler has completed the job."""
 
-    def prepare(self, in_session: InSession = run_in_session) -> CallNext:
+    def prepare(self, in_session: InSession) -> CallNext:
         """
         Find the job, restore its arguments, and wrap its handler in middleware. Returns the function to call, or to await for an async job.
         """
@@ -164,12 +183,12 @@ class _Run:
 
         handler = partial(job.function, *((context,) if signature.takes_context else ()), **arguments)
         call: CallNext
-        if signature.is_async:
-            call = partial(self._call_async, handler)
-        elif signature.session_type is None:
-            call = partial(self._call, handler)
+        if signature.session_type is None:
+            call = partial(self._call_async if signature.is_async else self._call, handler)
+        elif signature.is_async:
+            call = partial(greenlet_spawn, self._call_transactional, in_session, signature.session_type, handler, is_async=True)
         else:
-            call = partial(self._call_transactional, in_session, signature.session_type, handler)
+            call = partial(self._call_transactional, in_session, signature.session_type, handler, is_async=False)
         return wrap(call, self._layers(job), context, is_async=signature.is_async)
 
     def _layers(self, job: Job[..., Any]) -> tuple[Layer, ...]:
@@ -201,18 +220,20 @@ class _Run:
         self._watch = watch = AsyncWatch(self._timeouts, self._options.timeout, self._delivery)
         return self._checked(await watch.run(handler()))
 
-    def _call_transactional(self, in_session: InSession, kind: Any, handler: Callable[..., Any]) -> Any:
-        def work(session: Session | Connection) -> Any:
+    def _call_transactional(self, in_session: InSession, kind: SessionType, handler: Callable[..., Any], *, is_async: bool) -> Any:
+        def work(session: HandlerSession) -> Any:
+            call = partial(handler, session.argument)
             try:
-                result = self._call(partial(handler, session))
+                result = await_only(self._call_async(call)) if is_async else self._call(call)
                 if self._timed_out:
                     raise JobTimeout("the handler has returned after its timeout, so what it has written is rolled back")
                 return result
             finally:
-                if self._timed_out:
-                    # The interrupt may have come in the middle of an exchange with the database. The next answer could be an earlier one.
+                # A thread may be interrupted in the middle of an exchange with the database, and the next answer could be an earlier one.
+                # A task is cancelled only where it awaits, and SQLAlchemy handles that.
+                if self._timed_out and not is_async:
                     with contextlib.suppress(Exception):
-                        session.invalidate()
+                        session.sync.invalidate()
 
         result = in_session(self._queue._database, self._running, kind, work)
         self._is_committed = True

@@ -1,18 +1,21 @@
 """
 Transactional handlers: the handler's writes and the completion of its job are one transaction.
+
+For async handlers the same code runs through `greenlet_spawn`, on the synchronous session inside theirs.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from functools import partial
+from typing import TypeAlias
 from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
-from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy.orm import Session
 
 from .._consumer.database import QueueDatabase
 from .._context import RunningJob
@@ -24,11 +27,13 @@ from .._producer.sessions import producer_connection
 from .._schema import Tables
 from .._store.settlements import complete_own, lock_delivery, needs_lock
 from ..errors import NotTransactional, StaleDelivery
+from .greenlets import await_only
+from .handler_sessions import HandlerSession, SessionType, open_session
 
-__all__ = ["InSession", "SessionType", "checked_session", "run_in_session"]
+__all__ = ["InSession", "Work", "run_in_session"]
 
-SessionType: TypeAlias = type[Session] | type[sa.Connection]
-InSession: TypeAlias = Callable[[QueueDatabase, RunningJob, SessionType, Callable[[Any], object]], object]
+Work: TypeAlias = Callable[[HandlerSession], object]
+InSession: TypeAlias = Callable[[QueueDatabase, RunningJob, SessionType, Work], object]
 """
 Runs a transactional handler: `run_in_session`, or another function in its place.
 """
@@ -40,7 +45,7 @@ Parts of error texts: the row had changed since the handler's snapshot, or canno
 """
 
 
-def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Callable[[Any], object]) -> object:
+def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
     """
     Run `work` and complete the job in one transaction. Returns what `work` returned when that is committed, and raises when it is
     rolled back.
@@ -53,16 +58,20 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
     delivery, tables = running.delivery, database.tables
-    session, connection, is_locked = _begin(database, delivery, kind)
+    opened, connection, is_locked = _begin(database, delivery, kind)
+    session = opened.sync
     transaction = session.get_transaction()
     running.has_lock = lambda: is_locked and session.get_transaction() is transaction
     is_committing = False
     try:
         if running.lost and not is_locked:
             raise NotStarted("its lease ended before there was one")
+        if delivery._expires_within(0):
+            raise NotStarted("its deadline passed before there was one")
+        running.on_connected()
         if isinstance(session, Session):
             _ended_by_handler[session] = False
-        result = work(session)
+        result = work(opened)
         if isinstance(session, Session):
             session.flush()
         if session.get_transaction() is not transaction:
@@ -78,11 +87,11 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
         if is_committing:  # a COMMIT that failed may leave the transaction open, as SQLite's does when the database is busy
             with contextlib.suppress(Exception):
                 connection.invalidate()
-        _close(session)
+        opened.close()
         if not (is_committing and _was_committed(database, running)):
             raise
     else:
-        _close(session)
+        opened.close()
     return result
 
 
@@ -106,22 +115,23 @@ def _was_committed(database: QueueDatabase, running: RunningJob) -> bool:
     """
     id, token = running.lease
     with contextlib.suppress(Exception):
-        is_ours = database.consumer.write(lambda connection: lock_delivery(connection, database.tables, id, token))
+        ask = partial(database.consumer.write, lambda connection: lock_delivery(connection, database.tables, id, token))
+        is_ours = ask() if running.in_thread is None else await_only(running.in_thread(ask))
         return not is_ours and running.lease_left > 0
     return False
 
 
-def _begin(database: QueueDatabase, delivery: Delivery, kind: SessionType) -> tuple[Session | sa.Connection, sa.Connection, bool]:
+def _begin(database: QueueDatabase, delivery: Delivery, kind: SessionType) -> tuple[HandlerSession, sa.Connection, bool]:
     """
     Open a session or Connection in a transaction. Returns it, the connection it uses, and whether the job's row is locked.
 
     A lock costs a statement, and keeps the job from being renewed and returned, so it is taken where it is needed. Also if the last attempt
     may have failed for the lack of it, because its handler changed the isolation level.
     """
-    session: Session | sa.Connection | None = None
+    opened: HandlerSession | None = None
     try:
-        session = database.new_connection() if issubclass(kind, sa.Connection) else checked_session(database.new_session(kind))
-        connection = _connection_of(session, database.tables)
+        opened = open_session(database, kind)
+        connection = _connection_of(opened.sync, database.tables)
         database_of(connection.dialect).guard(connection)
         is_locked = any(sign in (delivery._last_error or "") for sign in MISSED_A_LOCK) or needs_lock(connection)
         if is_locked and not lock_delivery(connection, database.tables, delivery.id, delivery.token):
@@ -129,25 +139,14 @@ def _begin(database: QueueDatabase, delivery: Delivery, kind: SessionType) -> tu
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "
                 "it is in another database than the queue, or its lease has ended"
             )
-        return session, connection, is_locked
+        return opened, connection, is_locked
     except BaseException as error:
-        if session is not None:
-            _close(session)
-        if isinstance(error, PoolTimeout) or (isinstance(error, DBAPIError) and kind_of(error) in TRANSIENT):
+        if opened is not None:
+            opened.close()
+        # OSError: SQLAlchemy does not wrap what asyncpg raises when it cannot connect.
+        if isinstance(error, PoolTimeout | OSError) or (isinstance(error, DBAPIError) and kind_of(error) in TRANSIENT):
             raise NotStarted(str(getattr(error, "orig", None) or error)) from error
         raise
-
-
-def checked_session(made: Any) -> Session:
-    """
-    Return the session that a session_factory has made, without a transaction.
-    """
-    session = made() if isinstance(made, scoped_session) else made
-    if not isinstance(session, Session):
-        raise TypeError(f"session_factory: it has to make a Session, got {type(session).__name__}")
-    if session.in_transaction():
-        session.rollback()  # a scoped_session may hold what an earlier handler of this thread has left, which must not be committed
-    return session
 
 
 def _connection_of(session: Session | sa.Connection, tables: Tables) -> sa.Connection:
@@ -157,8 +156,3 @@ def _connection_of(session: Session | sa.Connection, tables: Tables) -> sa.Conne
         return producer_connection(session, tables, "A transactional handler")
     except NotTransactional as error:
         raise NotTransactional(f"what a transactional handler would write in will not do: {error}") from None
-
-
-def _close(session: Session | sa.Connection) -> None:
-    with contextlib.suppress(Exception):  # whatever is wrong with it, the pool looks after its connection
-        session.close()

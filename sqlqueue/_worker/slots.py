@@ -13,7 +13,7 @@ from queue import Empty
 from typing import TYPE_CHECKING, Any
 
 from .._context import RunningJob
-from .._execution.event_loop import LoopThread
+from .._execution.event_loop import HandlerLoop, current_task_canceller
 from .._execution.runner import emit_attempted, is_async, run_delivery, run_delivery_async
 from .._execution.timeouts import Timeouts
 from .._logs import log
@@ -48,6 +48,7 @@ class Slots:
         renewer: LeaseRenewer,
         settler: Settler,
         timeouts: Timeouts,
+        loop: HandlerLoop,
         wakeup: Wakeup,
         fail: Callable[[BaseException], None],
     ) -> None:
@@ -69,7 +70,7 @@ class Slots:
         self._is_draining = False
         self._average: float | None = None
         self._last_start = 0.0
-        self._loop = LoopThread(lifespan=worker.queue._registry.lifespan, on_death=fail)
+        self._loop = loop
         self._places = threading.Semaphore(worker.async_concurrency - worker.concurrency)
         """For async jobs that run without a slot."""
 
@@ -141,13 +142,12 @@ class Slots:
         self._is_draining = True
         self.return_waiting()
 
-    def close(self) -> threading.Thread | None:
+    def close(self) -> None:
         """
-        Let all threads end after their jobs. Returns that of the event loop, if there is one.
+        Let all threads end after their jobs.
         """
         for _ in range(self._worker.concurrency):
             self._waiting.put(None)
-        return self._loop.close()
 
     def _start(self, held: RunningJob) -> bool:
         """
@@ -184,7 +184,8 @@ class Slots:
                 emit_attempted(worker.queue._listeners, held.delivery, worker.name, outcome, held.took)
         if self._in_flight.end(held, outcome):
             delivery = held.delivery
-            if outcome.committed and delivery.batch is None and delivery._ordered_by is None and not delivery._is_chained:
+            has_followers = delivery.batch is not None or delivery._ordered_by is not None or delivery._is_chained
+            if outcome.committed and not has_followers and not held.is_async:  # listeners must not block an event loop
                 self._settler.finish(held, outcome)
             else:
                 self._settler.put(held)
@@ -195,25 +196,36 @@ class Slots:
         """
         Start an async job on the event loop. Returns when the slot in whose thread this is called is free again: at once while there is
         room on the loop, otherwise when some async job has ended.
+
+        A transactional job keeps its slot until it has a connection. Otherwise the worker would hoard jobs that only wait for the pool,
+        and the application's requests would wait behind them.
         """
-        worker = self._worker
+        worker, loop = self._worker, self._loop
         outcomes: list[Outcome] = []
+        held.is_async = True
+        connected = None
+        if worker.queue._registry.find(held.delivery.name).signature.session_type is not None:
+            connected = threading.Event()
+            held.on_connected = connected.set
 
         async def run() -> None:
             if held.may_start:  # it may have waited for the loop
                 # An error that reaches the task is raised again in each coroutine around the handler, also where the job has its outcome.
                 with contextlib.suppress(GeneratorExit):
-                    calls, held.interrupt = self._loop.blocking_calls, self._loop.cancel_current_later()
-                    options: Any = {"timeouts": self._timeouts, "loop": self._loop, "calls": calls}
+                    held.interrupt = current_task_canceller()
+                    options: Any = {"timeouts": self._timeouts, "lifespan": loop.lifespan, "in_thread": loop.blocking_calls.run}
                     await run_delivery_async(worker.queue, held, ended=outcomes.append, **options)
 
         def end(task: Any) -> None:
             self._places.release()
+            held.on_connected()  # it may have ended without a connection
             if not task.cancelled() and (error := task.exception()) is not None:
                 self._fail(error)
             else:  # without an outcome it has not begun: another job's handler has cancelled all tasks that it found
                 self._end(held, outcomes[0] if outcomes else RETURNED, worker.concurrency / worker.async_concurrency)
 
         if self._start(held):
-            self._loop.start(run, end)
+            loop.start(run, end)
+            if connected is not None:
+                connected.wait()
             self._places.acquire()

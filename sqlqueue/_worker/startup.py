@@ -5,12 +5,15 @@ The start of a worker: it waits for its database, checks the tables, and says wh
 from __future__ import annotations
 
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 
 from .. import migrations
+from .._consumer.database import QueueDatabase
 from .._database import database_label
+from .._job import Job
 from .._logs import log
 from .._schema import Tables
 from .._version import __version__
@@ -20,7 +23,7 @@ from .outages import DATABASE_ERRORS, HOW_TO_MIGRATE, OutageMonitor
 if TYPE_CHECKING:
     from .worker import Worker
 
-__all__ = ["start_up"]
+__all__ = ["check_async_jobs", "start_up"]
 
 PAUSE = 0.5
 
@@ -44,6 +47,26 @@ def start_up(worker: Worker, outages: OutageMonitor, stop: threading.Event) -> b
             outages.failed(error)
         stop.wait(PAUSE)
     return False
+
+
+def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, async_concurrency: int) -> None:
+    """
+    Warn if handlers that open their own sessions could exhaust the pool.
+
+    Raises:
+        NotConfigured: a handler takes an async session, and the queue cannot open one.
+    """
+    if any(job.signature.session_type is not None for job in jobs):
+        database.check_async_sessions()
+    if any(job.signature.session_type is None for job in jobs):
+        capacity = database.async_pool_capacity()
+        if capacity is not None and async_concurrency > capacity:
+            log.warning(
+                "async_concurrency is %d, but the engine's pool has %d connections: handlers that open their own sessions may time out "
+                "waiting for one. Lower async_concurrency, raise pool_size, or let them take an AsyncSession as their first parameter",
+                async_concurrency,
+                capacity,
+            )
 
 
 def _check_tables(connection: sa.Connection, tables: Tables) -> str:

@@ -4,6 +4,7 @@ The threads of a worker, and how it ends.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import math
 import os
@@ -16,6 +17,7 @@ from queue import Empty
 from typing import TYPE_CHECKING
 
 from .._context import RunningJob
+from .._execution.event_loop import HandlerLoop
 from .._execution.timeouts import Timeouts
 from .._job import Delivery
 from .._logs import log
@@ -52,7 +54,11 @@ class Supervisor:
     more, and running jobs go on. Then it stops waiting for them.
     """
 
-    def __init__(self, worker: Worker, patience: float, *, is_embedded: bool = False) -> None:
+    def __init__(
+        self, worker: Worker, patience: float, *, is_embedded: bool = False, host_loop: asyncio.AbstractEventLoop | None = None
+    ) -> None:
+        self.host_loop = host_loop
+        """The application's event loop, if async handlers run there."""
         self._worker = worker
         self._is_embedded = is_embedded
         """It runs inside another program, which nobody starts again when the worker ends."""
@@ -69,6 +75,7 @@ class Supervisor:
         self._closing = threading.Event()
         self.finished = threading.Event()
         self._asked_at = math.inf
+        self._is_aborted = False
         self._error: BaseException | None = None
         self._stuck: set[RunningJob] = set()
         self.in_flight = InFlight()
@@ -79,12 +86,14 @@ class Supervisor:
         self._maintenance = Maintenance(worker, self.in_flight, self._listener, self._steering)
         self._renewer = LeaseRenewer(worker, self.in_flight, self.outages)
         self._settler = Settler(worker, self.in_flight, self.outages, self._listener.wakeup)
+        self._loop = HandlerLoop(host_loop, lifespan=worker.queue._registry.lifespan, on_death=self.fail)
         self._slots = Slots(
             worker,
             in_flight=self.in_flight,
             renewer=self._renewer,
             settler=self._settler,
             timeouts=self._timeouts,
+            loop=self._loop,
             wakeup=self._listener.wakeup,
             fail=self.fail,
         )
@@ -142,6 +151,12 @@ class Supervisor:
         self.signals.put(None)
         if running := len(self.in_flight.running()):
             log.info("%s: no more jobs are taken, %d are running", reason, running)
+
+    def abort(self) -> None:
+        """
+        Stop waiting for running jobs, as after a second signal.
+        """
+        self._is_aborted = True
 
     def _look_at_controls(self) -> None:
         """
@@ -210,6 +225,9 @@ class Supervisor:
                         self.stop(signal.Signals(number).name)
                 self._renewer.expire_unconfirmed()  # here too: the thread that renews may be waiting for an answer
                 self.outages.check()
+                if self._is_aborted:
+                    self._hand_back("the shutdown was cancelled")
+                    break
                 if signals > 1 or time.monotonic() >= self._asked_at + timeout:
                     self._hand_back("second signal" if signals > 1 else f"{timeout:g} s to shut down are over")
                     break
@@ -230,7 +248,7 @@ class Supervisor:
 
     def _hand_back(self, why: str) -> None:
         """
-        Return running jobs to the database, although their handlers go on.
+        Return running jobs to the database. Async handlers are cancelled, plain ones go on.
         """
         running = [held for held in self.in_flight.running() if held not in self._stuck]
         # A job that must not be repeated is cut off in the middle, as by the death of its worker.
@@ -241,6 +259,7 @@ class Supervisor:
             held.mark_lost("its worker has stopped")
             if self.in_flight.end(held, Outcome(Status.RELEASED, HAND_BACK_DELAY)):
                 self._settler.put(held)
+                held.interrupt()  # now, as its transaction may hold a lock that the settlement needs
         # In a thread of its own, as a listener must not keep the process from ending.
         ids = tuple(held.delivery.id for held in running)
         self._thread("emit", lambda: self._worker._emit(WorkerInterrupted, reason=why, running=ids)).start()
@@ -252,7 +271,7 @@ class Supervisor:
         until = time.monotonic() + GRACE
         self.stopping.set()
         self._slots.drain()
-        loop = self._slots.close()
+        self._slots.close()
         self._listener.wakeup.set()
         self._settler.close()
         self._settling.join(GRACE)
@@ -262,8 +281,9 @@ class Supervisor:
             log.error("job %d (%s) is left behind, as if its worker had died", *held.label)
             held.mark_lost("its worker has stopped")
         self._timeouts.close()
-        threads = [self._claiming, self._renewing, self._maintaining, *(self._running if is_clean else ())]
-        for thread in threads if loop is None or not is_clean else (*threads, loop):
+        # After the settler has ended: the cancellation of a job that must not be repeated would be settled as a retry.
+        self._loop.close(GRACE)
+        for thread in (self._claiming, self._renewing, self._maintaining, *(self._running if is_clean else ())):
             if thread.ident is not None:  # it was started
                 thread.join(max(until - time.monotonic(), 0.0))
 

@@ -5,6 +5,7 @@ Worker: what an application starts and stops.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import os
 import secrets
@@ -19,12 +20,14 @@ from typing import Any
 from .._backoff import seconds
 from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_lease, check_queues
+from .._execution.blocking_calls import BlockingCalls
 from .._logs import log
 from .._options import check_integer
 from .._outcomes import Status
 from .._queue import Queue
 from ..errors import OptionError
 from ..events import WorkerEvent
+from .startup import check_async_jobs
 from .supervisor import Supervisor
 
 __all__ = ["Summary", "Worker"]
@@ -66,7 +69,7 @@ class Worker:
         max_memory: stop when the process uses more than so many MiB.
         wait_for_database: how many seconds `run()` waits for the database at the start.
         shutdown_timeout: how many seconds running jobs have to finish after a signal or `stop()`. Then they are returned to the queue, due
-            in 5 s, and have used no attempt. Without it the worker waits as long as they take.
+            in 5 s, and have used no attempt. Async handlers are cancelled. Without it the worker waits as long as they take.
         poll_max: the longest pause between two polls of empty queues, in seconds. The pauses are short after a job, and end when the next
             known job is due.
         notify: end a pause when a job is pushed: in this process, and on PostgreSQL and SQLite in any. False to only poll.
@@ -166,11 +169,17 @@ class Worker:
         Run in a thread of its own, inside another program. That program handles the signals. If the database cannot be used, the worker
         waits for it without an end, and says so in `status` and in the log.
 
+        Async handlers run on an event loop of the worker's, with separate connection pools. In an asyncio program use `async with`
+        instead: then they run on the program's loop, and can share its engines and HTTP clients.
+
         Raises:
             RuntimeError: it is running already.
         """
+        self._start(None)
+
+    def _start(self, host_loop: asyncio.AbstractEventLoop | None) -> None:
         self._stopped_early = False
-        supervisor = self._begin(math.inf)
+        supervisor = self._begin(math.inf, host_loop)
 
         def run() -> None:
             try:
@@ -184,8 +193,8 @@ class Worker:
         """
         Stop claiming, let running jobs finish and settle, and wait for that at most `timeout` seconds.
 
-        From a job or a listener it only asks. Before the first `run()` it lets that one end at once. Whether a worker that was
-        started with `start()` had stopped by itself before, `status` tells.
+        From a job, a listener or the event loop of async handlers it only asks. Before the first `run()` it lets that one end at once.
+        Whether a worker that was started with `start()` had stopped by itself before, `status` tells.
         """
         supervisor = self._running
         if supervisor is None:
@@ -193,15 +202,27 @@ class Worker:
             return
         supervisor.stop("asked to")
         thread = threading.current_thread()
-        if thread.ident != supervisor.thread and not thread.name.startswith("sqlqueue-"):
+        if thread.ident != supervisor.thread and not thread.name.startswith("sqlqueue-") and not self._needs_this_loop(supervisor):
             supervisor.finished.wait(timeout)
 
     async def __aenter__(self) -> Worker:
-        self.start()
+        self._start(asyncio.get_running_loop())
         return self
 
     async def __aexit__(self, *error: object) -> None:
-        await asyncio.to_thread(self.stop)
+        if (supervisor := self._running) is not None:
+            supervisor.stop("asked to")
+            # Not in the loop's default executor, which the running handlers may need to finish.
+            with contextlib.closing(BlockingCalls(1)) as calls:
+                await calls.run(supervisor.finished.wait, on_cancel=supervisor.abort)
+
+    def _needs_this_loop(self, supervisor: Supervisor) -> bool:
+        """
+        Whether blocking this thread would keep async handlers from finishing.
+        """
+        with contextlib.suppress(RuntimeError):  # no loop runs here
+            return asyncio.get_running_loop() is supervisor.host_loop and bool(self.queue._registry.async_jobs())
+        return False
 
     @property
     def _running(self) -> Supervisor | None:
@@ -209,11 +230,11 @@ class Worker:
         # The child of a fork has none of its threads.
         return None if supervisor is None or supervisor.process != os.getpid() else supervisor
 
-    def _begin(self, patience: float) -> Supervisor:
+    def _begin(self, patience: float, host_loop: asyncio.AbstractEventLoop | None = None) -> Supervisor:
         with self._guard:
             if self._running is not None:
                 raise RuntimeError("this worker is running already")
-            self._supervisor = supervisor = Supervisor(self, patience, is_embedded=math.isinf(patience))
+            self._supervisor = supervisor = Supervisor(self, patience, is_embedded=math.isinf(patience), host_loop=host_loop)
         self.summary = self._error = None
         if self._stopped_early:
             supervisor.stop("asked to")
@@ -225,6 +246,7 @@ class Worker:
         supervisor.thread = threading.get_ident()
         try:
             self.queue._registry.load()
+            check_async_jobs(self.queue._registry.async_jobs(self.queues), self.queue._database, self.async_concurrency)
             return run()
         except BaseException as error:
             self._error = error

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import time
 from collections import Counter
@@ -24,8 +25,10 @@ from .._consumer.follow_up import follow_up
 from .._consumer.lanes import KnownLanes
 from .._context import RunningJob
 from .._database import database_of
+from .._execution.greenlets import await_only, can_await, greenlet_spawn
+from .._execution.handler_sessions import SessionType
 from .._execution.runner import emit_attempted, run_delivery
-from .._execution.transactional import SessionType, run_in_session
+from .._execution.transactional import Work, run_in_session
 from .._job import Delivery, Job
 from .._options import check_integer
 from .._outcomes import Status
@@ -111,7 +114,7 @@ def drain(
     return drained
 
 
-async def drain_async(queue: Queue, on: AsyncEngine | AnyAsyncSession, /, **options: Any) -> Drained:
+async def drain_async(queue: Queue, on: AsyncEngine | AnyAsyncSession | None = None, /, **options: Any) -> Drained:
     """
     See `Queue.drain_async`.
     """
@@ -203,7 +206,7 @@ class _Worker:
         said = {} if job.progress is None else {job.delivery.id: job.progress}
         return bool(self._transactions.run(lambda connection: renew(connection, self._tables, [job.lease], self._lease, progress=said)))
 
-    def _run_in_session(self, database: QueueDatabase, running: RunningJob, kind: SessionType, work: Callable[[Any], object]) -> object:
+    def _run_in_session(self, database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
         """
         Run a transactional handler. Its own commit settles the job, so a worker that dies before that dies in here.
         """
@@ -236,7 +239,8 @@ class Transactions:
 
     def run(self, operation: Callable[[sa.Connection], T], /) -> T:
         if isinstance(self._on, Consumer):
-            return self._on.write(operation)
+            # Another task may hold a lock that this waits for.
+            return await_only(asyncio.to_thread(self._on.write, operation)) if can_await() else self._on.write(operation)
         if isinstance(self._on, Engine):
             with self._on.begin() as connection:
                 database_of(connection.dialect).check_transactional(connection)
@@ -281,7 +285,7 @@ def _own(database: QueueDatabase) -> Consumer | Engine:
     try:
         database.consumer.engine  # noqa: B018  # refuses SQLite in memory, which only the application's own engine sees
     except OptionError:
-        if isinstance(source, Engine) and not source.dialect.is_async:
+        if isinstance(source, Engine) and (can_await() or not source.dialect.is_async):
             return source
         raise
     return database.consumer
@@ -293,9 +297,8 @@ async def call_async(on: Any, method: str, function: Callable[[Any], T]) -> T:
     """
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-    if isinstance(on, AsyncEngine):
-        async with on.connect() as connection:  # only for its run_sync: the engine opens others
-            return await connection.run_sync(lambda sync: function(sync.engine))
+    if on is None or isinstance(on, AsyncEngine):
+        return await greenlet_spawn(function, None if on is None else on.sync_engine)
     found: T = await check_async(on, method).run_sync(function)
     return found
 

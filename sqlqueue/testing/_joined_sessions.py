@@ -4,16 +4,17 @@ Transactional handlers in a transaction that a test has begun and will end.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
 import sqlalchemy as sa
-from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from sqlalchemy.orm import Session, scoped_session
 
-from .._consumer.database import QueueDatabase
+from .._consumer.database import QueueDatabase, is_async_instance
 from .._context import RunningJob
-from .._execution.transactional import InSession, SessionType, checked_session
+from .._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
+from .._execution.transactional import InSession, Work
 from .._store.settlements import complete_own
 from ..errors import NotTransactional, StaleDelivery
 
@@ -27,25 +28,26 @@ def joined_to(outer: sa.Connection) -> InSession:
     It raises NotTransactional when session_factory makes sessions that cannot be put there.
     """
 
-    def run_joined(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Callable[[Any], object]) -> object:
+    def run_joined(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
         delivery = running.delivery
 
         def complete() -> None:
             if not complete_own(outer, database.tables, delivery):
                 raise StaleDelivery("complete", delivery.id)
 
-        if issubclass(kind, sa.Connection):
-            with outer.begin_nested():
-                result = work(outer)
-                complete()
-            return result
-        with _session_on(outer, kind if database.session_factory is None else database.session_factory) as session:
+        with (_open_async if is_async_type(kind) else _open)(outer, kind, database.session_factory) as opened:
+            session = opened.sync
+            if isinstance(session, sa.Connection):
+                with outer.begin_nested():
+                    result = work(opened)
+                    complete()
+                return result
             if _begin(session) is not outer:
                 raise NotTransactional(
                     "the session of a transactional handler is not on the connection that its queue is drained on: "
                     "session_factory has to be a sessionmaker, a scoped_session or a class of sessions, or lead there"
                 )
-            result = work(session)
+            result = work(opened)
             session.flush()
             _begin(session)
             complete()
@@ -62,19 +64,47 @@ def _begin(session: Session) -> sa.Connection:
 
 
 @contextmanager
-def _session_on(outer: sa.Connection, factory: Any) -> Iterator[Session]:
-    if isinstance(factory, scoped_session):
-        with _session_on(outer, factory.session_factory) as session, _replaced(factory.registry, session):
-            yield session
+def _open(outer: sa.Connection, kind: SessionType, factory: Any) -> Iterator[HandlerSession]:
+    if issubclass(kind, sa.Connection):
+        yield HandlerSession(outer, outer)
         return
-    takes_options = isinstance(factory, sessionmaker) or (isinstance(factory, type) and issubclass(factory, Session))
-    options = {"bind": outer, "join_transaction_mode": "create_savepoint"} if takes_options else {}
-    with checked_session(factory(**options)) as session:
-        yield session
+    with (
+        checked_session(_session_on(outer, kind, factory)) as session,
+        _replaced(factory.registry, session) if isinstance(factory, scoped_session) else nullcontext(),
+    ):
+        yield HandlerSession(session, session)
 
 
 @contextmanager
-def _replaced(registry: Any, session: Session) -> Iterator[None]:
+def _open_async(outer: sa.Connection, kind: SessionType, factory: Any) -> Iterator[HandlerSession]:
+    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, async_scoped_session
+
+    if not outer.dialect.is_async:
+        raise NotTransactional("an async handler cannot join a synchronous transaction: await queue.drain_async(…) with an AsyncSession")
+    connection = AsyncConnection(AsyncEngine(outer.engine), outer)
+    if issubclass(kind, AsyncConnection):
+        yield HandlerSession(connection, outer)
+        return
+    session = _session_on(connection, kind, factory)
+    with session.sync_session, _replaced(factory.registry, session) if isinstance(factory, async_scoped_session) else nullcontext():
+        yield HandlerSession(session, session.sync_session)
+
+
+def _session_on(bind: Any, kind: SessionType, factory: Any) -> Any:
+    """
+    A session from the queue's factory, or of the handler's class if the factory makes the other kind.
+    """
+    options = {"bind": bind, "join_transaction_mode": "create_savepoint"}
+    factory = getattr(factory, "session_factory", factory) or kind  # a scoped session has one inside
+    made = getattr(factory, "class_", factory)  # of a sessionmaker
+    if isinstance(made, type):
+        return (factory if is_async_type(made) == is_async_type(kind) else kind)(**options)
+    session = factory()
+    return session if is_async_instance(session) == is_async_type(kind) else kind(**options)
+
+
+@contextmanager
+def _replaced(registry: Any, session: object) -> Iterator[None]:
     """
     Make this the session of a scoped_session in this thread for a while. The other one may be the test's own.
     """

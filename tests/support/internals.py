@@ -47,7 +47,8 @@ from sqlqueue._database import engines as database_engines
 from sqlqueue._database.base import LOCK_WAIT
 from sqlqueue._event_bus import Listeners
 from sqlqueue._execution import timeouts
-from sqlqueue._execution.event_loop import MOST_THREADS, BlockingCalls, LoopThread
+from sqlqueue._execution.blocking_calls import MOST_THREADS, BlockingCalls
+from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.runner import run_delivery
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
@@ -107,6 +108,7 @@ __all__ = [
     "Consumer",
     "ErrorKind",
     "Failure",
+    "HandlerLoop",
     "Holder",
     "Instant",
     "KeyStore",
@@ -115,7 +117,6 @@ __all__ = [
     "Lease",
     "Listener",
     "Listeners",
-    "LoopThread",
     "Outcome",
     "Permit",
     "PushOptions",

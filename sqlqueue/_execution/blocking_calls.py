@@ -1,0 +1,88 @@
+"""
+Blocking calls for coroutines, outside of their event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import queue as stdlib_queue
+import threading
+from collections.abc import Callable
+from typing import TypeVar
+
+__all__ = ["BlockingCalls"]
+
+T = TypeVar("T")
+
+MOST_THREADS = 4
+
+
+class BlockingCalls:
+    """
+    Makes blocking calls for coroutines, in a few threads that start when they are needed, or in one that lends itself with `serve`.
+
+    The threads are daemons, as a database that does not answer must not keep the process from ending. They are few, as each may hold
+    a connection.
+    """
+
+    def __init__(self, most_threads: int = MOST_THREADS) -> None:
+        self._most_threads = most_threads
+        self._threads = 0
+        self._under_way = 0
+        self._is_closed = False
+        self._calls: stdlib_queue.SimpleQueue[Callable[[], None] | None] = stdlib_queue.SimpleQueue()
+
+    async def run(self, call: Callable[[], T], *, on_cancel: Callable[[], object] = lambda: None) -> T:
+        """
+        Make a call with a copy of the current context variables. A task that is cancelled meanwhile still waits for the end of the call,
+        which is never left half done. `on_cancel` can hurry it.
+        """
+        if self._is_closed:  # no thread would answer, and the task could not be cancelled
+            raise RuntimeError("the worker has stopped")
+        loop = asyncio.get_running_loop()
+        ended: asyncio.Future[None] = loop.create_future()
+        context = contextvars.copy_context()
+        results: list[T] = []
+        errors: list[BaseException] = []
+
+        def work() -> None:
+            try:
+                results.append(context.run(call))
+            except BaseException as error:
+                errors.append(error)
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(ended.set_result, None)
+
+        self._under_way += 1
+        try:
+            if self._threads < min(self._under_way, self._most_threads):
+                self._threads += 1
+                threading.Thread(target=self.serve, name="sqlqueue-blocking-calls", daemon=True).start()
+            self._calls.put(work)
+            while not ended.done():
+                try:
+                    await asyncio.wait((ended,))
+                except asyncio.CancelledError as error:
+                    errors.insert(0, error)
+                    on_cancel()
+            if errors:
+                raise errors[0]
+            return results[0]
+        finally:
+            self._under_way -= 1
+            errors.clear()  # they hold on to this frame
+
+    def serve(self) -> None:
+        """
+        Make the calls that are asked for, in this thread, until `close`.
+        """
+        while (call := self._calls.get()) is not None:
+            call()
+            del call  # and what it knows of a job
+
+    def close(self) -> None:
+        self._is_closed = True
+        for _ in range(max(self._threads, 1)):
+            self._calls.put(None)

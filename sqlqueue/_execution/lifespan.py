@@ -1,0 +1,67 @@
+"""
+The lifespan of a queue: a context manager that is open while async handlers run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from typing import TypeAlias
+
+from .._logs import log
+
+__all__ = ["REOPEN_PAUSE", "Lifespan", "LifespanFactory"]
+
+REOPEN_PAUSE = 5.0
+OPEN_TIMEOUT = 60.0
+
+LifespanFactory: TypeAlias = Callable[[], contextlib.AbstractAsyncContextManager[object]]
+
+
+class Lifespan:
+    """
+    Opens the lifespan for the first job that asks, on that job's loop.
+    """
+
+    def __init__(self, factory: LifespanFactory | None) -> None:
+        self._factory = factory
+        self._reopen_at = 0.0
+        self._holder: asyncio.Task[None] | None = None
+        self._opened: asyncio.Future[None]
+
+    async def open(self) -> None:
+        """
+        Wait until the lifespan is open. If it raises, so does this, and a later call opens it again.
+        """
+        if self._factory is None:
+            return
+        if self._holder is None or (self._holder.done() and time.monotonic() >= self._reopen_at):
+            self._reopen_at = time.monotonic() + REOPEN_PAUSE
+            self._opened = asyncio.get_running_loop().create_future()
+            self._holder = asyncio.create_task(_hold(self._factory, self._opened))
+        await asyncio.wait_for(asyncio.shield(self._opened), OPEN_TIMEOUT)
+
+    async def close(self) -> None:
+        if self._holder is not None:
+            self._holder.cancel()
+            await asyncio.wait([self._holder])
+
+
+async def _hold(factory: LifespanFactory, opened: asyncio.Future[None]) -> None:
+    """
+    Keep the lifespan open until this task is cancelled. It is opened and closed in the same task, as some libraries need that.
+    """
+    try:
+        async with factory():
+            opened.set_result(None)
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+    except BaseException as error:
+        if opened.done():
+            log.error("the lifespan of the queue raised %s when it was closed", type(error).__name__)
+        else:
+            log.error("async jobs wait, as the lifespan of the queue cannot be opened: %s: %s", type(error).__name__, error)
+            opened.set_exception(error if isinstance(error, Exception) else RuntimeError(type(error).__name__))
+            opened.exception()  # mark it as retrieved: nobody may be waiting any more

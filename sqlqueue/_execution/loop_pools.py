@@ -1,0 +1,77 @@
+"""
+Separate connection pools for the event loops that sqlqueue starts.
+
+An async connection belongs to the loop that opened it, but a pool hands it to any loop. asyncpg then leaves it inside a transaction, and
+the application's later commits are lost. Handlers may use any engine, and SQLAlchemy has no event before a pool waits or pings. So the
+pool class is wrapped: on one of our loops, calls go to a copy of the pool. Everywhere else they pass through.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from functools import wraps
+from typing import Any
+from weakref import WeakSet
+
+from sqlalchemy.pool import AsyncAdaptedQueuePool, Pool
+
+from .greenlets import greenlet_spawn
+
+__all__ = ["LoopPools"]
+
+REDIRECTED = ("connect", "dispose", "_invalidate")  # an engine calls the last one to drop all connections after a disconnect
+
+_current = threading.local()
+_wrapping = threading.Lock()
+_wrapped: set[str] = set()
+
+
+class LoopPools:
+    """
+    The copies of pools that one loop uses.
+    """
+
+    def __init__(self) -> None:
+        self._originals: WeakSet[Pool] = WeakSet()
+
+    def activate(self) -> None:
+        """
+        Use the copies for the rest of this thread's life.
+        """
+        with _wrapping:
+            for name in REDIRECTED:
+                if name not in _wrapped and hasattr(AsyncAdaptedQueuePool, name):
+                    setattr(AsyncAdaptedQueuePool, name, _redirected(getattr(AsyncAdaptedQueuePool, name)))
+                    _wrapped.add(name)
+        _current.pools = self
+
+    def copy_of(self, pool: Pool) -> Pool:
+        copies = _copies(pool)
+        if self not in copies:
+            copies[self] = copy = pool.recreate()
+            _copies(copy)[self] = copy  # a pool also calls its own methods
+            self._originals.add(pool)
+        return copies[self]
+
+    async def close(self) -> None:
+        """
+        Close the connections while their loop still runs.
+        """
+        for pool in list(self._originals):
+            await greenlet_spawn(_copies(pool).pop(self).dispose)
+
+
+def _copies(pool: Pool) -> dict[LoopPools, Pool]:
+    # Stored on the pool: a copy refers back to its engine, so a weak dictionary would never free either.
+    copies: dict[LoopPools, Pool] = vars(pool).setdefault("sqlqueue_copies", {})
+    return copies
+
+
+def _redirected(method: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(method)
+    def call(pool: Pool, *args: Any, **kwargs: Any) -> Any:
+        pools: LoopPools | None = getattr(_current, "pools", None)
+        return method(pool if pools is None else pools.copy_of(pool), *args, **kwargs)
+
+    return call
