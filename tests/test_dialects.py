@@ -70,7 +70,11 @@ def pymysql_error(number: int) -> DBAPIError:
         (ErrorKind.MISSING_TABLES, [1054, 1146, 1176]),
         (ErrorKind.REFUSED, [1044, 1045, 1049, 1130, 1142, 1143, 1227, 1698]),
         (ErrorKind.DUPLICATE, [1062]),
-        (ErrorKind.OTHER, [1064, 1366, 1406, 1364]),
+        (ErrorKind.UNAVAILABLE, [1036, 1637, 1874, 3100, 3781, 3782, 3783, 3796, 3797, 3798, 3799, 3989, 4094, 6141, 6142, 6143]),
+        (ErrorKind.LOST, [1154, 1156, 1181, 3169, 4081, 4082]),
+        (ErrorKind.REFUSED, [1820, 1862, 2026, 3118, 3159, 3955, 4150, 4151]),
+        (ErrorKind.UNSUPPORTED, [1064, 1235, 1665, 3098]),
+        (ErrorKind.OTHER, [1366, 1406, 1364]),
     ],
 )
 def test_numbers_of_mysql_and_mariadb(trouble: ErrorKind, numbers: list[int]) -> None:
@@ -86,7 +90,8 @@ def test_numbers_of_mysql_and_mariadb(trouble: ErrorKind, numbers: list[int]) ->
         (ErrorKind.MISSING_TABLES, ["42P01", "42703", "3F000"]),
         (ErrorKind.REFUSED, ["28000", "28P01", "3D000", "42501"]),
         (ErrorKind.DUPLICATE, ["23505"]),
-        (ErrorKind.OTHER, ["42601", "22P02", "23502"]),
+        (ErrorKind.UNSUPPORTED, ["42601", "0A000"]),
+        (ErrorKind.OTHER, ["22P02", "23502"]),
     ],
 )
 def test_states_of_postgresql(trouble: ErrorKind, states: list[str]) -> None:
@@ -142,6 +147,18 @@ def test_codes_of_sqlite(trouble: ErrorKind, code: int) -> None:
 )
 def test_errors_without_a_code(trouble: ErrorKind, error: DBAPIError) -> None:
     assert kind_of(error) is trouble
+
+
+@pytest.mark.parametrize(
+    ("number", "message"),
+    [
+        (1290, "running with the --secure-file-priv option"),
+        (4082, "Row variable 'a' does not have a field 'b'"),
+        (4151, "row 1 in file 'a'"),
+    ],
+)
+def test_a_number_with_a_second_meaning_is_told_by_its_message(number, message):
+    assert kind_of(wrapped(pymysql.err.OperationalError(number, message))) is ErrorKind.OTHER
 
 
 def test_missing_tables_are_missing_tables(queue: Queue, observer: Engine) -> None:

@@ -17,7 +17,7 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import QueuePool
 
-from .._database import READS, ErrorKind, consumer_engine, database_of, kind_of
+from .._database import READS, ErrorKind, consumer_engine, database_of, follow_failovers, is_failover, kind_of
 from ..errors import UnusableDatabase
 
 __all__ = ["OwnEngine", "Transactions"]
@@ -124,6 +124,8 @@ class Transactions:
     def __init__(self, source: URL | Engine) -> None:
         self._own = OwnEngine(lambda: consumer_engine(source))
         self.close = self._own.close
+        if isinstance(source, Engine):
+            follow_failovers(source)
 
     @property
     def engine(self) -> Engine:
@@ -167,10 +169,13 @@ class Transactions:
             except DBAPIError as error:
                 kind = kind_of(error)
                 again = kind in (ErrorKind.CONFLICT, ErrorKind.DUPLICATE)  # two that look for a free id at once may find the same
-                if kind is ErrorKind.LOST:
+                # A member that leaves its replication group refuses a COMMIT that the group may still apply.
+                if kind is ErrorKind.LOST or is_failover(error):
                     again = reads or not committing or maybe_applied is not None
                     if committing and maybe_applied is not None:
                         maybe_applied()
+                if kind is ErrorKind.UNAVAILABLE and left < tries - 1:
+                    again = False  # a new connection has not helped
                 if not again or not left:
                     raise
                 time.sleep(PAUSE * (tries - left) * (0.5 + random.random()))

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from .base import CannotListen, ClaimFilter, Database, Listener, ListenerLost, text
 from .engines import consumer_engine, consumer_url, database_label, database_of, missing_file, producer_engine
-from .errors import DATABASE_ERRORS, ErrorKind, first_line, kind_of
+from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, kind_of
 from .expressions import after, before, insert_rows, now, now_read
+from .failover import follow_failovers
 from .mysql import by_ordered_index, by_primary_key, by_ready_index
 from .notifications import queue_list, wake_row_of, wake_sleepers
 from .postgresql import insert_with_key
@@ -35,8 +36,10 @@ __all__ = [
     "database_label",
     "database_of",
     "first_line",
+    "follow_failovers",
     "insert_rows",
     "insert_with_key",
+    "is_failover",
     "kind_of",
     "missing_file",
     "now",

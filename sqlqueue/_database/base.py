@@ -19,6 +19,7 @@ from sqlalchemy.engine import Engine
 
 from .._schema import Query, Tables, built_once
 from ..errors import NotTransactional
+from .failover import follow_failovers
 
 __all__ = [
     "CLAIMED",
@@ -213,15 +214,16 @@ class Database(ABC):
     @contextmanager
     def writing(self, connection: sa.Connection) -> Iterator[None]:
         """
-        Write on a connection of the application's in this block.
+        Send statements of ours on a connection of the application's in this block.
         """
+        follow_failovers(connection.engine)
         yield
 
-    def guard(self, connection: sa.Connection) -> None:  # noqa: B027  # nothing to do on most
+    def guard(self, connection: sa.Connection) -> None:
         """
-        Let nothing more be sent on this connection when the server has undone its transaction. Some servers go on in a new one, and
-        the handler of a transactional job would commit half of its work.
+        Protect the transaction of a transactional handler against errors after which its connection must not be used.
         """
+        follow_failovers(connection.engine)
 
     def has_strict_snapshots(self, connection: sa.Connection) -> bool:
         """
@@ -412,10 +414,13 @@ def give_up_when_silent(descriptor: int) -> None:
     statement answers those. Settings of the application stay.
     """
     options = {"TCP_USER_TIMEOUT": SILENCE * 1000, "TCP_KEEPIDLE": SILENCE // 3, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 4}
+    if not hasattr(socket, "TCP_USER_TIMEOUT"):  # Linux only
+        return
+    is_blocking = os.get_blocking(descriptor)
     with socket.socket(fileno=os.dup(descriptor)) as one:
-        if one.family == getattr(socket, "AF_UNIX", None) or not hasattr(socket, "TCP_USER_TIMEOUT"):  # that is not known everywhere
-            return
-        if not one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT):
+        # Under socket.setdefaulttimeout() a new socket object is non-blocking, and a duplicate shares that flag with the original.
+        os.set_blocking(descriptor, is_blocking)
+        if one.family != socket.AF_UNIX and not one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT):
             one.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             for name, value in options.items():
                 one.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)

@@ -25,6 +25,7 @@ from .._schema import INNODB
 from ..errors import NotConfigured, OptionError
 from .base import Database
 from .errors import ErrorKind, kind_of
+from .failover import follow_failovers
 from .mysql import MySQL
 from .postgresql import PostgreSQL, prepare_nothing_behind_a_pooler
 from .sqlite import SQLite
@@ -135,6 +136,7 @@ def producer_engine(source: URL | Engine) -> Engine:
     event.listen(engine, "connect", _end_transaction, insert=True)
     if database.locks_rows:
         _ping_after_a_pause(engine)
+    follow_failovers(engine)
     if isinstance(database, PostgreSQL):
         event.listen(engine, "connect", prepare_nothing_behind_a_pooler)
     return engine

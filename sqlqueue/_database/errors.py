@@ -10,10 +10,11 @@ from typing import Any
 from sqlalchemy.exc import DBAPIError, InterfaceError, InternalError, OperationalError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
-__all__ = ["DATABASE_ERRORS", "ErrorKind", "first_line", "kind_of"]
+__all__ = ["DATABASE_ERRORS", "ErrorKind", "first_line", "is_failover", "kind_of"]
 
 DATABASE_ERRORS = (DBAPIError, PoolTimeout)
 """What operations on the database raise. PoolTimeout: all connections of the pool were in use."""
+MAX_LINE = 1000  # a trigger can raise a message of any length
 
 
 class ErrorKind(Enum):
@@ -26,6 +27,7 @@ class ErrorKind(Enum):
     UNAVAILABLE = "the server refuses for a while: it is read-only, starting or full"
     MISSING_TABLES = "the tables are missing, or have another version"
     REFUSED = "wrong password, unknown database or missing privilege"
+    UNSUPPORTED = "the server's version or configuration rules the statement out, whatever the data"
     DUPLICATE = "a key is taken"
     OTHER = "a mistake in the statement or the data"
 
@@ -41,33 +43,54 @@ def _by_code(codes: dict[ErrorKind, str]) -> dict[str, ErrorKind]:
     return {code: kind for kind, text in codes.items() for code in text.split()}
 
 
+_READ_ONLY_STATE = "25006"
+_MYSQL_FAILOVER = (
+    "1290 1792 1836 1874 "  # read-only
+    "1047 "  # a Galera node that is not ready
+    "3100 3781 3782 3783 3796 3797 3798 3799 4094 6141 "  # Group Replication is stopping, or is changing its primary
+    "3032 6142 6143"  # offline mode
+)
 _SQLSTATES = _by_code(
     {
         # 55P03 is lock_timeout, 57014 statement_timeout. 26000 and 42P05 come from a pooler: the
         # session has other prepared statements than expected. They are forgotten after a rollback.
-        ErrorKind.CONFLICT: "40001 40P01 55P03 57014 26000 42P05",
-        ErrorKind.LOST: "40003 25P03 25P04 57P01 57P02 57P03 57P05",
-        ErrorKind.UNAVAILABLE: "25006 53000 53100 53200 53300 53400 58030",  # 25006: read-only, a failover is under way
+        ErrorKind.CONFLICT: "40000 40001 40P01 55P03 57014 72000 26000 42P05",
+        ErrorKind.LOST: "40003 25P03 25P04 57000 57P01 57P02 57P03 57P04 57P05",
+        ErrorKind.UNAVAILABLE: f"{_READ_ONLY_STATE} 53000 53100 53200 53300 53400 58000 58030",
         ErrorKind.MISSING_TABLES: "42P01 3F000 42703",
         ErrorKind.REFUSED: "28000 28P01 3D000 42501",
+        ErrorKind.UNSUPPORTED: "0A000 42601",
         ErrorKind.DUPLICATE: "23505",
     }
 )
 _MYSQL_NUMBERS = _by_code(
     {
-        # 1020: MariaDB, the record has changed since the snapshot. 3101: group replication rolled the transaction back.
-        ErrorKind.CONFLICT: "1020 1205 1206 1213 1317 1412 1969 3024 3101 3572",
+        # 1020: MariaDB, the record has changed since the snapshot. 3101: Group Replication rolled the transaction back.
+        ErrorKind.CONFLICT: "1020 1205 1206 1213 1317 1412 1613 1614 1969 3024 3101 3572",
         ErrorKind.UNAVAILABLE: (
-            "1047 "  # a Galera node that is not ready
-            "1021 1037 1038 1040 1041 1114 1129 1135 1203 1223 1226 1290 1792 1836 3032 3168"
+            f"{_MYSQL_FAILOVER} 1021 1036 1037 1038 1040 1041 1114 1129 1135 1203 1223 1226 1637 3015 3168 3950 3989"  # full, or frozen
         ),
         # 1180: an error during COMMIT. 0: PyMySQL's InterfaceError on a closed socket.
-        ErrorKind.LOST: "0 1053 1077 1079 1080 1152 1158 1159 1160 1161 1180 1184 1927 2002 2003 2005 2006 2013 2014 2055 4031",
+        ErrorKind.LOST: (
+            "0 1053 1077 1079 1080 1152 1154 1156 1158 1159 1160 1161 1180 1181 1184 1927 2002 2003 2005 2006 2013 2014 2055 3169 "
+            "4031 4081 4082"
+        ),
         ErrorKind.MISSING_TABLES: "1054 1146 1176",
-        ErrorKind.REFUSED: "1044 1045 1049 1130 1142 1143 1227 1698",
+        ErrorKind.REFUSED: "1044 1045 1049 1130 1142 1143 1227 1698 1820 1862 2026 3118 3159 3955 4150 4151",
+        # Unknown syntax, a binary log that cannot record the statement, a table that Group Replication does not accept.
+        ErrorKind.UNSUPPORTED: "1064 1235 1661 1662 1663 1664 1665 1666 1667 3098",
         ErrorKind.DUPLICATE: "1062",
     }
 )
+# Numbers with a second meaning, and how to tell it. 1290 names whichever option is in the way. From 4000 on MySQL and MariaDB differ.
+_MYSQL_OTHER_MEANINGS = {
+    1290: "--secure-file-priv",
+    4031: "trigger",
+    4081: "variable",
+    4082: "variable",
+    4150: "in file",
+    4151: "in file",
+}
 _SQLITE_CODES = _by_code(
     {
         ErrorKind.DUPLICATE: "1555 2067",  # extended codes. The others are primary ones, which stand in the low byte.
@@ -87,13 +110,13 @@ def kind_of(error: Exception) -> ErrorKind:
         return ErrorKind.CONFLICT  # all connections of the pool are in use
     origin: Any = error.orig
     sqlite_code = getattr(origin, "sqlite_errorcode", None)
-    number = origin.args[0] if origin is not None and origin.args else None
-    state = getattr(origin, "sqlstate", None) or getattr(origin, "pgcode", None)
+    number, state = _codes(origin)
     found = None
     if isinstance(sqlite_code, int):
         found = _SQLITE_CODES.get(str(sqlite_code)) or _SQLITE_CODES.get(str(sqlite_code & 0xFF))
     elif isinstance(number, int):  # asked first: PyMySQL gives a coarse SQLSTATE beside it
-        found = _MYSQL_NUMBERS.get(str(number))
+        means_other = number in _MYSQL_OTHER_MEANINGS and _MYSQL_OTHER_MEANINGS[number] in str(origin)
+        found = None if means_other else _MYSQL_NUMBERS.get(str(number))
     elif isinstance(state, str):
         found = _SQLSTATES.get(state) or (ErrorKind.LOST if state.startswith("08") else None)
         # Somebody has changed a column that a prepared statement returns. The error's text depends on the server's language.
@@ -116,6 +139,28 @@ def kind_of(error: Exception) -> ErrorKind:
     return ErrorKind.LOST if spoken_by_driver else ErrorKind.OTHER
 
 
+def is_failover(error: BaseException | None) -> bool:
+    """
+    Whether the server accepts no writes from anybody, as a former primary does.
+
+    Narrower than `ErrorKind.UNAVAILABLE`: a statement can run out of memory or disk through its own fault, every time.
+    """
+    if not isinstance(error, DBAPIError) or kind_of(error) is not ErrorKind.UNAVAILABLE:
+        return False
+    number, state = _codes(error.orig)
+    return state == _READ_ONLY_STATE if number is None else str(number) in _MYSQL_FAILOVER.split()
+
+
+def _codes(origin: BaseException | None) -> tuple[int | None, str | None]:
+    """
+    The MySQL error number and the SQLSTATE of a driver's exception.
+    """
+    first = origin.args[0] if origin is not None and origin.args else None
+    if isinstance(first, dict):  # pg8000 passes on the fields of the server's message
+        return None, first.get("C")
+    return first if isinstance(first, int) else None, getattr(origin, "sqlstate", None) or getattr(origin, "pgcode", None)
+
+
 def first_line(error: Exception) -> str:
     """
     The driver's message in one line, without SQL and values.
@@ -123,4 +168,5 @@ def first_line(error: Exception) -> str:
     origin: BaseException = getattr(error, "orig", None) or error
     arguments: tuple[Any, ...] = origin.args
     text = str(arguments[1]) if len(arguments) > 1 and isinstance(arguments[0], int) else str(origin)
-    return next((line.strip() for line in text.splitlines() if line.strip()), type(origin).__name__)
+    line = next((line.strip() for line in text.splitlines() if line.strip()), type(origin).__name__)
+    return line if len(line) <= MAX_LINE else f"{line[:MAX_LINE]}…"

@@ -7,10 +7,9 @@ InnoDB locks the rows that it reads, not only those that fit. So every statement
 from __future__ import annotations
 
 import json
-import threading
 import weakref
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 import sqlalchemy as sa
@@ -25,13 +24,15 @@ from sqlalchemy.types import TypeDecorator
 from .._schema import INNODB, Query, Tables
 from .base import CLAIMED, LOCK_WAIT, SILENCE, ClaimFilter, Database, give_up_when_silent, text
 from .errors import ErrorKind, kind_of
+from .failover import follow_failovers, on_error
 
 __all__ = ["MySQL", "by_ordered_index", "by_primary_key", "by_ready_index"]
 
-UNDOING = (1213, 1020)  # a deadlock, and MariaDB's strict snapshots: the server has rolled back the whole transaction
+# The server has rolled back the whole transaction: a deadlock, MariaDB's snapshot isolation, a full lock table, Group Replication.
+UNDOING = (1213, 1020, 1206, 3101)
+LOCK_TIMEOUT = 1205
 HOPS = 50
 GUARDED = "sqlqueue_guarded"
-_listening = threading.Lock()
 
 
 class MySQL(Database):
@@ -55,23 +56,20 @@ class MySQL(Database):
         InnoDB does that at a deadlock, and goes on in a new transaction. A caller that catches the error could commit what came after
         without what came before. A rollback to a savepoint would fail, too, and hide the deadlock.
         """
+        follow_failovers(connection.engine)
         try:
             yield
         except DBAPIError as error:
-            if _is_undone(error):
+            if not connection.invalidated and _is_undone(connection, error):
                 connection.invalidate(error)
             raise
 
     def guard(self, connection: sa.Connection) -> None:
-        engine = connection.engine
-        if not event.contains(engine, "handle_error", _leave_if_undone):
-            # SQLAlchemy fails when two threads do this at once. Not for ever: a child may have been forked while another thread did it.
-            taken = _listening.acquire(timeout=1)
-            try:
-                event.listen(engine, "handle_error", _leave_if_undone)
-            finally:
-                if taken:
-                    _listening.release()
+        """
+        As `writing`, for the handler's own statements: it would commit half of its work.
+        """
+        super().guard(connection)
+        on_error(connection.engine, _leave_if_undone)
         connection.info[GUARDED] = weakref.ref(connection)  # this Connection, not the next one that gets the driver's from the pool
 
     def has_strict_snapshots(self, connection: sa.Connection) -> bool:
@@ -266,8 +264,17 @@ def _set_up(connection: Any, record: Any) -> None:
     connection.commit()
 
 
-def _is_undone(error: DBAPIError) -> bool:
-    return error.orig is not None and error.orig.args[:1] in [(number,) for number in UNDOING]
+def _is_undone(connection: sa.Connection, error: DBAPIError) -> bool:
+    number = error.orig.args[0] if error.orig is not None and error.orig.args else None
+    if number != LOCK_TIMEOUT:
+        return number in UNDOING
+    try:
+        # On the driver's cursor: SQLAlchemy may be in the middle of handling the error.
+        with closing(connection.connection.cursor()) as cursor:
+            cursor.execute("SELECT @@innodb_rollback_on_timeout")
+            return bool(cursor.fetchall()[0][0])
+    except Exception:
+        return True
 
 
 def _leave_if_undone(context: ExceptionContext) -> None:
@@ -275,7 +282,7 @@ def _leave_if_undone(context: ExceptionContext) -> None:
     if connection is None or connection.invalidated or not isinstance(error, DBAPIError):
         return
     guarded = connection.info.get(GUARDED)
-    if guarded is not None and guarded() is connection and _is_undone(error):
+    if guarded is not None and guarded() is connection and _is_undone(connection, error):
         context.is_disconnect, context.invalidate_pool_on_disconnect = True, False
 
 

@@ -34,6 +34,7 @@ from .base import (
     text,
 )
 from .expressions import on_conflict
+from .failover import follow_failovers
 from .notifications import NotificationListener, channel_of
 
 if TYPE_CHECKING:
@@ -78,6 +79,7 @@ class PostgreSQL(Database):
         """
         Read results at once, also where the caller streams them: PostgreSQL has no cursor for an INSERT.
         """
+        follow_failovers(connection.engine)
         options = connection.get_execution_options()
         theirs = {name: options[name] for name in ("stream_results", "yield_per") if options.get(name)}
         if not theirs:
@@ -96,7 +98,8 @@ class PostgreSQL(Database):
         level = getattr(driver_connection(connection), "isolation_level", None)
         known: dict[Any, bool] = connection.info.setdefault("sqlqueue_strict_snapshots", {})
         if level not in known:
-            found = connection.exec_driver_sql("SHOW transaction_isolation").scalar_one()
+            with self.writing(connection):
+                found = connection.exec_driver_sql("SHOW transaction_isolation").scalar_one()
             known[level] = found not in ("read committed", "read uncommitted")
         return known[level]
 
@@ -117,7 +120,7 @@ class PostgreSQL(Database):
         The text, with escapes for what is not ASCII if the database is not in UTF-8.
         """
         info = getattr(driver_connection(connection), "info", None)
-        encoding = info.parameter_status("server_encoding") if info else connection.exec_driver_sql("SHOW server_encoding").scalar()
+        encoding = info.parameter_status("server_encoding") if info else connection.exec_driver_sql("SELECT getdatabaseencoding()").scalar()
         return text if encoding in (None, "UTF8") else text.encode("ascii", "backslashreplace").decode()
 
     def among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:

@@ -370,6 +370,11 @@ def complete_own(connection: sa.Connection, tables: Tables, delivery: Delivery) 
 
     To free the key waits for open transactions that have pushed a duplicate of it.
     """
+    with database_of(connection.dialect).writing(connection):
+        return _complete_own(connection, tables, delivery)
+
+
+def _complete_own(connection: sa.Connection, tables: Tables, delivery: Delivery) -> bool:
     id, lease = delivery.id, (delivery.id, delivery.token)
     key = _on_own_row(connection, tables, lease, "SELECT {plan} unique_key FROM {jobs} WHERE {ours}").scalar() if delivery.unique else None
     chains = read_chains(connection, tables, [id]) if delivery._is_chained else {}

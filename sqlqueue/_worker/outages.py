@@ -118,6 +118,8 @@ def unusable(error: Exception, trouble: ErrorKind) -> UnusableDatabase:
             return UnusableDatabase(f"the tables are missing or of another version: {what}; {HOW_TO_MIGRATE}")
         case ErrorKind.REFUSED:
             return UnusableDatabase(f"the database refuses us: {what}; check user, password, database name and privileges")
+        case ErrorKind.UNSUPPORTED:
+            return UnusableDatabase(f"the server does not support a statement of the queue: {what}; run «sqlqueue doctor»")
         case ErrorKind.CONFLICT:
             return UnusableDatabase(f"the database stayed busy, somebody holds a lock: {what}; try again")
         case ErrorKind.LOST | ErrorKind.UNAVAILABLE:
