@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
 
 from ._backoff import Backoff, Exponential, seconds
 from ._middleware import Around
+from ._signature import signature_of
 from .errors import OptionError
 
 if TYPE_CHECKING:
@@ -223,7 +224,7 @@ def check_middleware(value: object, name: str = "middleware") -> tuple[Layer, ..
 
 def _takes(function: Callable[..., Any], arguments: int) -> bool:
     try:
-        inspect.signature(function).bind(*[None] * arguments)
+        signature_of(function).bind(*[None] * arguments)
     except TypeError:
         return False
     except ValueError:  # written in C, and has no signature

@@ -41,6 +41,7 @@ __all__ = [
     "is_event_class",
     "to_json",
     "type_name",
+    "unwrap",
 ]
 
 JSON: TypeAlias = "bool | int | float | str | list[JSON] | dict[str, JSON] | None"
@@ -542,7 +543,9 @@ def _codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
         # While freezegun holds the clock, `datetime` is a class of its own, to which all datetimes belong.
         if annotation is kind or (is_class and isinstance(kind, type) and issubclass(annotation, kind) and issubclass(kind, annotation)):
             return codec
-    if not is_class and not _is_alias(annotation):
+    if _is_alias(annotation):
+        return _read_alias(annotation, known)
+    if not is_class:
         return _read_form(annotation, lambda part: _codec_for(part, known))
     if annotation not in known:
         known[annotation] = Codec(
@@ -551,23 +554,42 @@ def _codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
             lambda value, levels: known[annotation].decode(value, levels),  # noqa: PLW0108
             frozenset((dict,)),
         )
-        read = _read_class if is_class else _read_form
-        known[annotation] = read(annotation, lambda part: _codec_for(part, known))
+        known[annotation] = _read_class(annotation, lambda part: _codec_for(part, known))
     return known[annotation]
+
+
+def _read_alias(annotation: Any, known: dict[Any, Codec]) -> Codec:
+    alias, value = typing.get_origin(annotation) or annotation, _alias_value(annotation)
+    if not any(part is alias for part in _parts_of(_alias_value(alias), [])):
+        return _codec_for(value, known)
+    if annotation in known:
+        return known[annotation]
+
+    def encode(item: Any, levels: int) -> Any:
+        return codec.encode(item, levels)
+
+    def decode(item: JSON, levels: int) -> Any:
+        return codec.decode(item, levels)
+
+    # A union inside a recursive alias needs the JSON types of the alias itself. Start with none, and repeat until they stop growing.
+    reference = Codec(alias.__name__, encode, decode, frozenset(), restores=False)
+    while True:
+        codec = _codec_for(value, known | {annotation: reference})
+        grown = dataclasses.replace(reference, reads=reference.reads | codec.reads, restores=reference.restores or codec.restores)
+        if grown == reference:
+            known[annotation] = codec
+            return codec
+        reference = grown
 
 
 def _read_form(annotation: Any, of: Callable[[Any], Codec]) -> Codec:  # noqa: PLR0911  # one for each form
     """
-    Read an annotation that is made of others: `list[…]`, `… | None`, an alias.
+    Read an annotation that is made of others: `list[…]`, `… | None`.
     """
     origin, parts = typing.get_origin(annotation), typing.get_args(annotation)
     name = getattr(origin, "_name", None)  # by name, as typing_extensions has classes of its own
-    if _is_alias(annotation):
-        return of(_alias_value(annotation))
     if isinstance(annotation, NewType):
         return of(annotation.__supertype__)
-    if _is_alias(origin):
-        return of(_alias_value(origin)[parts])
     if origin is Annotated or name in ("Required", "NotRequired", "ReadOnly", "Final"):
         return of(parts[0])
     if (origin is Literal or name == "Literal") and {type(part) for part in parts} <= _JSON_TYPES:
@@ -638,7 +660,7 @@ def _parts_of(annotation: Any, seen: list[Any]) -> Iterator[Any]:
     seen.append(annotation)
     yield annotation
     parts = [typing.get_origin(annotation), *typing.get_args(annotation)]
-    if _is_alias(annotation):
+    if _is_alias(annotation) and typing.get_origin(annotation) is None:  # with arguments, a recursive one would never end
         parts.append(_alias_value(annotation))
     elif isinstance(annotation, NewType):
         parts.append(annotation.__supertype__)
@@ -659,11 +681,45 @@ def _is_row(kind: Any) -> bool:
 
 def _is_alias(annotation: Any) -> bool:
     # By name: `type X = …` needs Python 3.12, typing_extensions has a class of its own before.
-    return type(annotation).__name__ == "TypeAliasType"
+    return type(typing.get_origin(annotation) or annotation).__name__ == "TypeAliasType"
 
 
-def _alias_value(alias: Any) -> Any:
-    return evaluate(alias.__value__, getattr(sys.modules.get(alias.__module__), "__dict__", {}))
+def _alias_value(annotation: Any) -> Any:
+    """
+    What an alias stands for, with its type arguments filled in.
+    """
+    alias, arguments = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
+    declared = alias.__type_params__
+    names = getattr(sys.modules.get(alias.__module__), "__dict__", {})
+    value = evaluate(alias.__value__, names, {parameter.__name__: parameter for parameter in declared})
+    if not arguments:
+        return value
+    if not all(isinstance(parameter, TypeVar) for parameter in declared):  # *Ts or **P
+        return value[arguments]
+    if len(arguments) > len(declared):
+        raise UnsupportedAnnotation(f"{alias.__name__} has too many type arguments")
+    bound = dict(zip(declared, arguments, strict=False))
+    for parameter in declared[len(arguments) :]:
+        if hasattr(parameter, "has_default") and parameter.has_default():
+            bound[parameter] = _substitute(parameter.__default__, bound)
+    return _substitute(value, bound)
+
+
+def _substitute(annotation: Any, bound: Mapping[Any, Any]) -> Any:
+    if isinstance(annotation, TypeVar):
+        return bound.get(annotation, annotation)
+    # Subscription goes by order of appearance, which need not be the order of declaration.
+    used = getattr(annotation, "__parameters__", ())
+    return annotation[tuple(bound.get(one, one) for one in used)] if bound.keys() & used else annotation
+
+
+def unwrap(annotation: Any) -> Any:
+    """
+    The annotation behind any aliases and ``Annotated[…]``.
+    """
+    if _is_alias(annotation):
+        return unwrap(_alias_value(annotation))
+    return unwrap(annotation.__origin__) if typing.get_origin(annotation) is Annotated else annotation
 
 
 def _is_typed_dict(kind: type) -> bool:

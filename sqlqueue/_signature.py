@@ -12,10 +12,10 @@ from inspect import Parameter
 from threading import RLock
 from typing import Any, Optional
 
-from ._serialization import JSON, Serializer, UnsupportedAnnotation, evaluate, type_name
+from ._serialization import JSON, Serializer, UnsupportedAnnotation, evaluate, type_name, unwrap
 from .errors import ArgumentError, RegistrationError
 
-__all__ = ["Signature"]
+__all__ = ["Signature", "signature_of"]
 
 BY_POSITION = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 ASYNC_SESSIONS = {"AsyncSession": "sqlalchemy.ext.asyncio", "AsyncConnection": "sqlalchemy.ext.asyncio"}
@@ -93,7 +93,7 @@ class Signature:
         if not self._positional or not self._required <= {self._positional[0]}:
             raise RegistrationError(f"{self._name}: it has to take one argument, the event; others need a default")
         parameter = next(one for one in self._read_parameters() if one.name == self._positional[0])
-        return parameter.name, _unwrap(self._evaluate(parameter))
+        return parameter.name, unwrap(self._evaluate(parameter))
 
     def encode(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, JSON]:
         """
@@ -187,12 +187,7 @@ class Signature:
 
     def _read_parameters(self) -> list[Parameter]:
         try:
-            if sys.version_info >= (3, 14):
-                import annotationlib  # new in Python 3.14
-
-                signature = inspect.signature(self._function, annotation_format=annotationlib.Format.FORWARDREF)
-            else:
-                signature = inspect.signature(self._function)
+            signature = signature_of(self._function)
         except (TypeError, ValueError) as error:
             raise RegistrationError(f"{self._name}: its signature cannot be read") from error
         return list(signature.parameters.values())
@@ -204,7 +199,7 @@ class Signature:
         A class that is imported for type checkers only never becomes a name. Then the text of the annotation decides.
         """
         try:
-            return _unwrap(self._evaluate(parameter)), True
+            return unwrap(self._evaluate(parameter)), True
         except Exception:
             text = getattr(parameter.annotation, "__forward_arg__", parameter.annotation)
             name = text.strip("'\" ").rpartition(".")[2] if isinstance(text, str) else ""
@@ -218,9 +213,9 @@ class Signature:
         place = f"{self._name}: parameter {parameter.name!r}"
         try:
             annotation = self._evaluate(parameter)
-            if _unwrap(annotation) is self._context_type:
+            if unwrap(annotation) is self._context_type:
                 raise UnsupportedAnnotation("the context must be the first parameter, taken by position")
-            if _is_session(_unwrap(annotation)):
+            if _is_session(unwrap(annotation)):
                 raise UnsupportedAnnotation("a session or Connection must be the first parameter, or follow the context, taken by position")
             if parameter.default is None:  # `note: str = None`, as people write it
                 annotation = Optional[annotation]  # noqa: UP045  # not all have an |
@@ -255,11 +250,15 @@ def _is_session(annotation: Any, names: Iterable[str] = SESSIONS) -> bool:
     return isinstance(annotation, type) and issubclass(annotation, classes)
 
 
-def _unwrap(annotation: Any) -> Any:
+def signature_of(function: Callable[..., Any]) -> inspect.Signature:
     """
-    The annotation inside ``Annotated[…]``.
+    `inspect.signature` that accepts undefined names in annotations, such as those imported under ``TYPE_CHECKING``.
     """
-    return getattr(annotation, "__origin__", annotation) if hasattr(annotation, "__metadata__") else annotation
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
+    return inspect.signature(function)
 
 
 def _innermost(function: Any) -> Any:
