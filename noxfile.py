@@ -1,8 +1,10 @@
 """
 What a contributor types, and the same in CI:
 
-    nox -s tests                        SQLite and every server that is found; arguments after -- go to pytest
-    nox -s tests-postgresql             one database, required (tests-sqlite, tests-mysql, tests-mariadb)
+    nox                                 the tests that need no server, browser or broker; arguments after -- go to pytest
+    nox -s integration                  the other tests, on every server that is found
+    nox -s tests-postgresql             both kinds on one database, required (tests-sqlite, tests-mysql, tests-mariadb)
+    nox -s matrix                       the oldest and the newest supported Python, PostgreSQL and MySQL; needs micromamba
     nox -s lint types schemas lowest    the rest of the gate
     nox -s schemas -- --write           after a change of the tables
     nox -s docs                         the site, into site/; -- serve shows it at http://127.0.0.1:8000
@@ -13,7 +15,11 @@ What a contributor types, and the same in CI:
 
 from __future__ import annotations
 
+import os
 import re
+import shutil
+import tempfile
+from pathlib import Path
 
 import nox
 
@@ -26,6 +32,11 @@ DATABASES = ("sqlite", "postgresql", "mysql", "mariadb")
 PYPROJECT = nox.project.load_toml("pyproject.toml")
 SMOKE = [f"tests/test_{name}.py" for name in ("push", "push_async", "claim", "worker", "install")]
 IN_PARALLEL = ("-n", "auto", "--dist", "worksteal")
+REGULAR = "not chaos and not nightly"
+
+# SQLite tests mostly wait for fsync, so their files go to a RAM disk where there is a large one.
+if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 4 * 10**9:
+    os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", "/dev/shm")
 
 
 def install(session: nox.Session, *groups: str) -> None:
@@ -34,9 +45,40 @@ def install(session: nox.Session, *groups: str) -> None:
 
 @nox.session
 def tests(session: nox.Session) -> None:
-    """The suite, on every database that is found."""
+    """The tests that need only Python and SQLite. About three minutes."""
     install(session, "test")
-    session.run("pytest", *IN_PARALLEL, *session.posargs)
+    only = {"SQLQUEUE_TEST_DATABASES": "sqlite", "SQLQUEUE_TEST_REQUIRE": None}
+    session.run("pytest", "-m", f"not integration and {REGULAR}", *IN_PARALLEL, *session.posargs, env=only)
+
+
+@nox.session
+def integration(session: nox.Session) -> None:
+    """What `tests` leaves out: database servers, the browser, brokers and slow tests."""
+    install(session, "test")
+    session.run("pytest", "-m", f"integration and {REGULAR}", *IN_PARALLEL, *session.posargs)
+
+
+@nox.session(venv_backend="micromamba")
+@nox.parametrize(("python", "postgresql", "mysql"), [("3.11", "13", "8.0.21"), ("3.15", "18", "9")], ids=["oldest", "newest"])
+def matrix(session: nox.Session, postgresql: str, mysql: str) -> None:
+    """The contract tests with Python, PostgreSQL and MySQL from conda-forge."""
+    install(session, "test")
+    # Outside the checkout, and readable: under root, PostgreSQL runs as another user.
+    with tempfile.TemporaryDirectory(prefix="sqlqueue-matrix-") as folder:
+        Path(folder).chmod(0o755)
+        path = os.environ["PATH"]
+        # One environment each, because old servers need old libraries.
+        for package, version in (("postgresql", postgresql), ("mysql-server", mysql)):
+            options = ("--quiet", "--yes", "--override-channels", "--channel=conda-forge", f"--prefix={folder}/{package}")
+            session.run("micromamba", "create", *options, f"{package}={version}", external=True)
+            path = f"{folder}/{package}/bin{os.pathsep}{path}"
+        environment = {
+            "PATH": path,
+            "SQLQUEUE_TEST_DATABASES": "sqlite,postgresql,mysql",
+            "SQLQUEUE_TEST_POSTGRESQL_URL": None,
+            "SQLQUEUE_TEST_MYSQL_URL": None,
+        }
+        session.run("pytest", "-m", f"not slow and {REGULAR}", *IN_PARALLEL, *session.posargs, env=environment)
 
 
 def tests_on(database: str) -> None:

@@ -4,6 +4,9 @@ Fixtures, and which databases the tests run on.
 A test that takes `server`, `database`, `engine`, `observer` or `queue` runs once on each database. SQLQUEUE_TEST_DATABASES=sqlite,mysql
 restricts them, SQLQUEUE_TEST_REQUIRE=postgresql,mysql turns a missing one into an error, `@pytest.mark.databases("mysql", "mariadb")`
 restricts one test. A test that stops a server or changes its settings is marked `own_server`: others may use the common one meanwhile.
+
+Tests that are `slow` or use a database server or the browser are marked `integration` here, and plain `nox` leaves them out. A test that
+needs any other program sets that mark itself.
 """
 
 from __future__ import annotations
@@ -12,7 +15,6 @@ import gc
 import os
 import shutil
 import sys
-import zlib
 from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -27,23 +29,11 @@ from tests.support.internals import consumer_of
 if TYPE_CHECKING:
     from sqlqueue import Queue
 
-ONCE = (
-    "acceptance.poison acceptance.workers aliases async_handlers cli events examples failure_log flask headers memory middleware"
-    " middleware_async misbehaving_handlers options publish recipes testing_clock testing_fake testing_inline timeouts worker_ahead"
-    " worker_garbage worker_outcomes worker_signals"
+DATABASE_INDEPENDENT = (
+    "aliases annotations cli events failure_log headers memory middleware middleware_async misbehaving_handlers options publish"
+    " testing_clock testing_fake testing_inline worker_garbage"
 )
-"""
-Modules whose tests run by day on one database. They know nothing of databases, or are expensive, and the storms of tests/chaos do worse to
-processes on every database.
-"""
-TWICE = (
-    "acceptance.handlers acceptance.transactional cli_work clocks doctor fork limits limits_processes metrics middleware_builtin model"
-    " sensitive shutdown steering testing_drain testing_drain_sessions unique_processes waking web worker worker_leases worker_lost"
-    " worker_trouble worker_trouble_locks worker_trouble_network worker_trouble_refusals workers_listed"
-)
-"""
-Modules whose tests run by day on two databases. They are about workers and processes.
-"""
+"""Modules about code that is the same on every database. They run on the first one; only `nox -s nightly` repeats them on the others."""
 
 SERVERS = pytest.StashKey[Servers]()
 WANTED = pytest.StashKey[list[str]]()
@@ -80,27 +70,13 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
     """Half of the time tests wait for a server, a lock or a process."""
-    return 2 * (os.cpu_count() or 1)
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return min(2 * cores, 8)  # each process may start servers of its own
 
 
 @pytest.hookimpl(optionalhook=True)  # of pytest-xdist, which runs the tests in several processes
 def pytest_configure_node(node: Any) -> None:
     node.workerinput["servers"] = str(node.config.stash[SERVERS].folder)
-
-
-def by_day(names: list[str], module: str, test: str, *, is_slow: bool) -> list[str]:
-    """
-    The databases that a test runs on unless they are chosen. `nox -s nightly` runs all tests on all of them.
-
-    MySQL and MariaDB take turns. Of slow tests and those of `TWICE`, all servers do.
-    """
-    if module in ONCE.split() or len(names) == 1:
-        return names[:1]
-    turn = zlib.crc32(test.encode())
-    if is_slow or module in TWICE.split():
-        return [names[0], names[1 + turn % (len(names) - 1)]]
-    left_out = ("mysql", "mariadb")[turn % 2]
-    return [name for name in names if name != left_out] if len(names) > 2 else names
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -111,15 +87,20 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     servers = metafunc.config.stash[SERVERS]
     names = [name for name in names_in("SQLQUEUE_TEST_DATABASES", ",".join(NAMES)) if mark is None or name in mark.args]
     module = metafunc.module.__name__.removeprefix("tests.").replace("test_", "")
-    is_slow = metafunc.definition.get_closest_marker("slow") is not None
-    today = names if "SQLQUEUE_TEST_DATABASES" in os.environ else by_day(names, module, metafunc.function.__name__, is_slow=is_slow)
+    regular = names[:1] if module in DATABASE_INDEPENDENT.split() else names
     parameters = []
     for name in names:
         reason = servers.missing(name)
-        marks = [pytest.mark.skip(reason=f"{name}: {reason}")] if reason else [] if name in today else [pytest.mark.nightly]
+        marks = [pytest.mark.skip(reason=f"{name}: {reason}")] if reason else [] if name in regular else [pytest.mark.nightly]
         parameters.append(pytest.param((name, own), id=name, marks=marks))
     # Of session scope, so that pytest groups the tests: all of one database, then all of the next.
     metafunc.parametrize("server", parameters, indirect=True, scope="session")
+
+
+def pytest_itemcollected(item: pytest.Function) -> None:
+    needs_server = "server" in item.fixturenames and item.callspec.params["server"] not in (("sqlite", False), ("sqlite", True))
+    if needs_server or "browser" in item.fixturenames or item.get_closest_marker("slow"):
+        item.add_marker(pytest.mark.integration)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:

@@ -22,10 +22,10 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cache, partial
-from itertools import count
+from itertools import count, cycle
 from pathlib import Path
 from typing import ClassVar
 
@@ -111,13 +111,23 @@ def output_of(*command: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
 
+def port_sequence() -> Iterator[int]:
+    """Ports below the kernel's ephemeral range. Parallel test processes get disjoint sets, so none takes the port of a stopped server."""
+    processes = 16
+    number = int(os.environ.get("PYTEST_XDIST_WORKER", "gw-1").removeprefix("gw")) + 1
+    ports = range(20_000 + number % processes, 32_000, processes)
+    return cycle(random.sample(ports, len(ports)))
+
+
+PORTS = port_sequence()
+
+
 def free_port() -> int:
-    """A port below the range from which the kernel serves clients: nobody gets it by accident while the server is down."""
     while True:
-        port = random.randrange(20_000, 32_000)
-        with socket.socket() as probe:
-            if probe.connect_ex(("127.0.0.1", port)) != 0:
-                return port
+        port = next(PORTS)
+        with socket.socket() as probe, suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
 
 
 class Guardian:

@@ -130,6 +130,7 @@ def test_the_two_commands_of_the_readme_install_show_and_test() -> None:
     demo, tests = lines(blocks("README.md", "sh")[0])
     assert demo == "python3 -m venv .venv && .venv/bin/pip install -q . nox && .venv/bin/sqlqueue demo"
     assert tests == ".venv/bin/nox"
+    assert f"{tests} || failed=1" in lines((ROOT / ".ci/run").read_text())
 
 
 def test_every_extra_that_a_page_installs_exists() -> None:

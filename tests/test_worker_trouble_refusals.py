@@ -4,6 +4,7 @@ A database that answers, and says no: read-only for a while, or no longer willin
 
 from __future__ import annotations
 
+import os
 import re
 import threading
 from collections import Counter
@@ -23,7 +24,7 @@ from tests.support.internals import consumer_of, tables_of
 from tests.workers import PATIENCE, Gate, eventually, expire, failures, jobs, push, run_beside, work_off, working
 
 SERVERS = pytest.mark.databases("postgresql", "mysql", "mariadb")
-USER = "sqlqueue_plain"
+USER = f"sqlqueue_plain_{os.getpid()}"  # roles belong to the server, which parallel test processes share
 
 
 @pytest.fixture
@@ -205,7 +206,7 @@ def test_connections_that_still_lead_to_the_old_primary_are_given_up(queue: Queu
         gate.await_arrivals(2)
         failed_over.set()
         gate.open()
-        survived = moved.wait_empty(3)
+        survived = moved.wait_empty(PATIENCE)
         if not survived:
             for driver in old:
                 driver.close()  # so that the worker can end

@@ -84,6 +84,7 @@ def test_a_frozen_worker_goes_on_with_what_it_ran(site: Site) -> None:
 
 
 @pytest.mark.databases("sqlite")
+@pytest.mark.integration  # libfaketime
 def test_a_worker_whose_host_s_clock_jumps_goes_on_with_what_it_ran(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     """A file has no clock but that one."""
     clock = site.folder / "clock"
