@@ -51,6 +51,7 @@ nav:
       - guides/retries.md
       - guides/unique.md
       - guides/transactional.md
+      - guides/asyncio.md
       - guides/workflows.md
       - guides/ordered.md
       - guides/schedules.md

@@ -263,6 +263,14 @@ def test_transactional_handlers_write_as_their_page_says(shop: Any, directory: P
         assert session.get(shop.Order, 1).receipts == 1, "set to 0, then counted"
 
 
+def test_an_async_handler_writes_as_its_page_says(shop):
+    with shop.Session(shop.engine) as session, session.begin():
+        session.add(shop.Order(email="ann@example.com"))
+    execute(blocks("docs/guides/asyncio.md", "python")[0], "docs/guides/asyncio.md")
+    with shop.Session(shop.engine) as session:
+        assert session.get(shop.Order, 1).receipts == 1
+
+
 def test_the_code_about_events_runs(shop: Any, capsys: pytest.CaptureFixture[str]) -> None:
     names: dict[str, Any] = {"__name__": "events_page"}
     for code in blocks("docs/guides/events.md", "python"):

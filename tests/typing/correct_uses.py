@@ -86,6 +86,15 @@ async def bare_asynchronous(number: int) -> int:
     return number
 
 
+@queue.job
+async def with_async_session(session: AsyncSession, number: int) -> int:
+    return number
+
+
+@queue.job(max_attempts=2)
+async def with_async_connection(context: JobContext, connection: AsyncConnection, number: int) -> None: ...
+
+
 class OwnSession(Session): ...
 
 
@@ -179,6 +188,10 @@ def push(session: Session, scoped: scoped_session[Session], connection: sa.Conne
 async def push_async(session: AsyncSession, connection: AsyncConnection, scoped: async_scoped_session[AsyncSession]) -> None:
     assert_type(await bare.push_async(session, 1), Pushed)
     await bare.push_async(scoped, 1)
+    assert_type(await with_async_session(session, 1), int)
+    async with Queue(session_factory=scoped).begin_async() as own:
+        await with_async_session.push_async(own, 1)
+        await with_async_connection.push_async(own, number=1)
     await asynchronous.push_async(session, 1)
     assert_type(await asynchronous(1), str)
     assert_type(await bare_asynchronous(1), int)
