@@ -353,7 +353,7 @@ def test_urls_become_those_of_our_drivers(url: str, driver: str) -> None:
 
 def test_the_options_of_an_asynchronous_url_become_those_of_our_driver() -> None:
     made = consumer_url("postgresql+asyncpg://u:p@/d?host=h&ssl=require&prepared_statement_cache_size=0&timeout=5")
-    assert dict(made.query) == {"host": "h", "sslmode": "require"}
+    assert dict(made.query) == {"host": "h", "sslmode": "require", "connect_timeout": "5"}
 
 
 # --- the clock --------------------------------------------------------------------------------------------------------

@@ -17,7 +17,7 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import QueuePool
 
-from .._database import READS, ErrorKind, consumer_engine, database_of, follow_failovers, is_failover, kind_of
+from .._database import READS, SLOW_CONNECT, ErrorKind, consumer_engine, database_of, follow_failovers, is_failover, kind_of
 from ..errors import UnusableDatabase
 
 __all__ = ["OwnEngine", "Transactions"]
@@ -157,7 +157,7 @@ class Transactions:
                 Without it the error is raised.
         """
         for left in reversed(range(tries)):
-            committing = False
+            committing, connection, began = False, None, time.monotonic()
             try:
                 with self._own.get().connect() as connection:
                     if reads:
@@ -176,6 +176,8 @@ class Transactions:
                         maybe_applied()
                 if kind is ErrorKind.UNAVAILABLE and left < tries - 1:
                     again = False  # a new connection has not helped
+                if kind is ErrorKind.LOST and connection is None and time.monotonic() - began > SLOW_CONNECT:
+                    again = False  # the connect has timed out: report it now, not after several timeouts
                 if not again or not left:
                     raise
                 time.sleep(PAUSE * (tries - left) * (0.5 + random.random()))

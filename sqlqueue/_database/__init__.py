@@ -7,6 +7,7 @@ All that knows one database from another, apart from the column types in the sch
 from __future__ import annotations
 
 from .base import CannotListen, ClaimFilter, Database, Listener, ListenerLost, text
+from .connecting import SLOW_CONNECT
 from .engines import consumer_engine, consumer_url, database_label, database_of, missing_file, producer_engine
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, kind_of
 from .expressions import after, before, insert_rows, now, now_read
@@ -20,6 +21,7 @@ __all__ = [
     "DATABASE_ERRORS",
     "OFFLINE_URLS",
     "READS",
+    "SLOW_CONNECT",
     "CannotListen",
     "ClaimFilter",
     "Database",

@@ -4,15 +4,16 @@ The interface to a database, with the implementation that most of them share. Ea
 
 from __future__ import annotations
 
+import inspect
 import os
 import socket
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Any, ClassVar, Protocol
+from typing import Any, ClassVar, Protocol, TypeAlias
 
 import sqlalchemy as sa
 from sqlalchemy.engine import Engine
@@ -23,19 +24,28 @@ from .failover import follow_failovers
 
 __all__ = [
     "CLAIMED",
+    "CONNECT_TIMEOUT",
     "LOCK_WAIT",
     "SILENCE",
     "CannotListen",
     "ClaimFilter",
+    "Connect",
     "Database",
     "Listener",
     "ListenerLost",
+    "Untranslatable",
+    "current_password",
     "driver_connection",
     "find_lanes_by_recursion",
     "give_up_when_silent",
     "text",
 ]
 
+Connect: TypeAlias = Callable[..., Any]
+"""A driver's `connect`."""
+
+CONNECT_TIMEOUT = 10
+"""Seconds that each host has for accepting a connection, unless the application has set a timeout."""
 SILENCE = 30
 """
 Seconds after which the other end of a connection is taken for dead. A host that loses its power closes none, and servers keep the locks of
@@ -114,6 +124,12 @@ class ClaimFilter:
             yield f"id NOT IN ({', '.join(map(str, sorted(self.skip)))})"
 
 
+class Untranslatable(Exception):
+    """
+    Our driver cannot connect the way the application's does. The message says why.
+    """
+
+
 class ListenerLost(Exception):
     """
     The connection of a listener is gone.
@@ -166,6 +182,8 @@ class Database(ABC):
     """The driver of the queue's own connections."""
     package: ClassVar[str]
     """The Python package of that driver."""
+    tls_example: ClassVar[str] = ""
+    """The options of a URL that verify the server's certificate."""
     poll_max: ClassVar[float]
     """The longest pause between two polls of an idle worker, in seconds, where nothing wakes it."""
     lease_grace: ClassVar[float] = 0.0
@@ -178,6 +196,27 @@ class Database(ABC):
     """A plain SELECT can be older than a locking one in the same transaction, at the level that applications use."""
 
     # --- connections ------------------------------------------------------------------------------------------------------
+
+    def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
+        """
+        The options of another driver's URL, for our driver.
+        """
+        return query
+
+    def translated(self, driver: str, given: Mapping[str, Any]) -> AbstractContextManager[dict[str, Any]]:
+        """
+        Another driver's connection arguments, for our driver. Connect inside the block.
+
+        Raises:
+            Untranslatable: the connection would lead elsewhere, or be less secure.
+        """
+        return nullcontext(dict(given))
+
+    def connect(self, connect: Connect, args: Sequence[Any], arguments: dict[str, Any]) -> Any:
+        """
+        Connect with our driver, and give up on a server that does not answer.
+        """
+        return connect(*args, **arguments)
 
     @abstractmethod
     def prepare(self, engine: Engine) -> None:
@@ -424,6 +463,18 @@ def give_up_when_silent(descriptor: int) -> None:
             one.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             for name, value in options.items():
                 one.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+def current_password(password: Any) -> str:
+    """
+    Resolve a password that a driver also accepts as bytes or as a function.
+    """
+    value = password() if callable(password) else password
+    if inspect.isawaitable(value):
+        if inspect.iscoroutine(value):
+            value.close()
+        raise Untranslatable("its password comes from an async function, which needs your event loop")
+    return value.decode() if isinstance(value, bytes) else str(value)
 
 
 def driver_connection(connection: sa.Connection) -> Any:

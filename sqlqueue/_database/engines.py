@@ -6,10 +6,7 @@ from __future__ import annotations
 
 import math
 import os
-import re
-import threading
 import time
-from collections.abc import Mapping
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -21,9 +18,9 @@ from sqlalchemy.engine import URL, Engine, make_url
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import AssertionPool, Pool, SingletonThreadPool, StaticPool
 
-from .._schema import INNODB
 from ..errors import NotConfigured, OptionError
-from .base import Database
+from .base import Database, Untranslatable
+from .connecting import connect_like, connect_through, connect_to_url
 from .errors import ErrorKind, kind_of
 from .failover import follow_failovers
 from .mysql import MySQL
@@ -36,10 +33,6 @@ DATABASES: dict[str, Database] = {"postgresql": PostgreSQL(), "mysql": MySQL(), 
 PRODUCER_WAIT = 30  # seconds. On SQLite the write lock goes to one of those that wait, not to the first.
 SHORT_PAUSE = 0.05  # seconds in which no server is restarted
 RETURNED = "sqlqueue_returned"
-ASYNCPG_NAMES = {"database": "dbname"} | {
-    name: name for name in ("host", "port", "user", "password", "passfile", "service", "target_session_attrs", "krbsrvname", "gsslib")
-}
-MYSQL_NAMES = ("host", "port", "user", "password", "unix_socket", "charset", "sql_mode", "init_command", "connect_timeout", "ssl")
 
 
 def database_of(dialect: sa.Dialect) -> Database:
@@ -85,9 +78,13 @@ def consumer_url(url: str | URL) -> URL:
     backend = "postgresql" if parsed.drivername == "postgres" else parsed.get_backend_name()
     if backend not in DATABASES:
         raise OptionError(f"url: {parsed.drivername} is not supported; use postgresql, mysql, mariadb or sqlite")
-    if parsed.drivername == "postgresql+asyncpg":
-        parsed = parsed.set(query=_from_asyncpg(parsed.query))
-    parsed = parsed.set(drivername=f"{backend}+{DATABASES[backend].driver}")
+    try:
+        query = DATABASES[backend].translated_query(parsed.drivername.partition("+")[2], parsed.query)
+    except Untranslatable as reason:
+        raise OptionError(f"url: {reason}") from None
+    parsed = parsed.set(drivername=f"{backend}+{DATABASES[backend].driver}", query=query)
+    if isinstance(query.get("password"), str):  # only in its usual place is it hidden when the URL is shown
+        parsed = parsed.set(password=query["password"]).difference_update_query(["password"])
     if backend != "sqlite":
         return parsed
     file = parsed.database or ""
@@ -102,7 +99,7 @@ def consumer_engine(source: URL | Engine) -> Engine:
     An engine of the queue's own: READ COMMITTED, bounded waits for locks, and on SQLite transactions that lock at BEGIN.
 
     From an Engine with our driver it takes the way of connecting, with the application's own connect listeners, but none of its
-    connections. From an engine with another driver it takes the place that it connects to.
+    connections. From an engine with another driver it takes the connection arguments.
     """
     url = consumer_url(source if isinstance(source, URL) else source.url)
     database = _usable(url)
@@ -110,13 +107,13 @@ def consumer_engine(source: URL | Engine) -> Engine:
     if isinstance(source, Engine) and source.driver == url.get_driver_name() and not source.dialect.is_async and not _shares(source.pool):
         options["pool"] = pool = source.pool.recreate()
         event.listen(pool, "connect", _end_transaction)
-    else:
-        options["connect_args"] = _connect_arguments(source)
     if database.locks_rows:
         options["isolation_level"] = "READ COMMITTED"
     engine = sa.create_engine(url, **options)
-    if "pool" not in options:
-        event.listen(engine, "connect", _end_transaction, insert=True)
+    if isinstance(source, URL) or "pool" not in options:
+        _set_up_connecting(engine, database, source)
+    elif database.locks_rows:
+        connect_through(engine, database, source)
     database.prepare(engine)
     event.listen(engine, "handle_error", _leave_a_server_that_refuses)
     return engine
@@ -128,18 +125,26 @@ def producer_engine(source: URL | Engine) -> Engine:
     """
     url = consumer_url(source if isinstance(source, URL) else source.url)
     database = _usable(url)
-    arguments = _connect_arguments(source)
-    if not database.locks_rows and "timeout" not in url.query:
-        arguments["timeout"] = PRODUCER_WAIT
+    arguments = {} if database.locks_rows or "timeout" in url.query else {"timeout": PRODUCER_WAIT}
     # The handlers of a worker's ten slots take turns: a smaller pool would close and open connections all the time.
     engine = sa.create_engine(url, pool_size=10, max_overflow=5, connect_args=arguments)
-    event.listen(engine, "connect", _end_transaction, insert=True)
+    _set_up_connecting(engine, database, source)
     if database.locks_rows:
         _ping_after_a_pause(engine)
     follow_failovers(engine)
     if isinstance(database, PostgreSQL):
         event.listen(engine, "connect", prepare_nothing_behind_a_pooler)
     return engine
+
+
+def _set_up_connecting(engine: Engine, database: Database, source: URL | Engine) -> None:
+    event.listen(engine, "connect", _end_transaction, insert=True)
+    if isinstance(database, SQLite):
+        return
+    if isinstance(source, URL):
+        connect_to_url(engine, database)
+    else:
+        connect_like(engine, database, source)
 
 
 def _usable(url: URL) -> Database:
@@ -197,55 +202,3 @@ def _ping_after_a_pause(engine: Engine) -> None:
 
     event.listen(engine, "checkin", returned)
     event.listen(engine, "checkout", taken)
-
-
-# --- where an application's engine connects to ----------------------------------------------------------------------------
-
-
-class _Seen(Exception):
-    """
-    Ends an attempt to connect, once its arguments are known.
-    """
-
-
-def _connect_arguments(source: URL | Engine) -> dict[str, Any]:
-    """
-    The arguments with which an engine of another driver connects, as our driver names them. Its `connect_args` may name another schema
-    than its URL.
-    """
-    if isinstance(source, URL):
-        return {}
-    given: dict[str, Any] = {}
-    thread = threading.get_ident()
-
-    def see(dialect: sa.Dialect, record: Any, arguments: Any, parameters: dict[str, Any]) -> None:
-        if threading.get_ident() == thread:
-            given.update(parameters)
-            raise _Seen
-
-    event.listen(source, "do_connect", see)
-    try:
-        source.pool.recreate().connect().close()
-    except Exception:  # _Seen. An engine with a `creator` of its own shows no arguments, and may raise anything.
-        pass
-    finally:
-        event.remove(source, "do_connect", see)
-    if source.driver == "asyncpg":
-        return _from_asyncpg(given)
-    if source.dialect.name in INNODB:
-        return {name: given[name] for name in MYSQL_NAMES if name in given}
-    if source.dialect.name == "postgresql":  # the others know libpq's names, and a few objects of their own
-        return {name: value for name, value in given.items() if type(value) in (str, int)}
-    return {}
-
-
-def _from_asyncpg(given: Mapping[str, Any]) -> dict[str, Any]:
-    words = {ASYNCPG_NAMES[name]: value for name, value in given.items() if name in ASYNCPG_NAMES and not isinstance(value, list)}
-    encrypted = given.get("ssl")
-    if encrypted is not None:
-        words["sslmode"] = encrypted if isinstance(encrypted, str) else "require" if encrypted else "disable"
-    settings = dict(given.get("server_settings") or {})
-    if "application_name" in settings:
-        words["application_name"] = settings.pop("application_name")
-    escaped = {name: re.sub(r"([\\\s])", r"\\\1", str(value)) for name, value in settings.items() if name != "jit"}  # ours is off
-    return words | ({"options": " ".join(f"-c {name}={value}" for name, value in escaped.items())} if escaped else {})

@@ -26,7 +26,7 @@ class ErrorKind(Enum):
     LOST = "the connection is gone or cannot be made: a COMMIT under way may have been applied"
     UNAVAILABLE = "the server refuses for a while: it is read-only, starting or full"
     MISSING_TABLES = "the tables are missing, or have another version"
-    REFUSED = "wrong password, unknown database or missing privilege"
+    REFUSED = "wrong password, untrusted certificate, unknown database or missing privilege"
     UNSUPPORTED = "the server's version or configuration rules the statement out, whatever the data"
     DUPLICATE = "a key is taken"
     OTHER = "a mistake in the statement or the data"
@@ -91,6 +91,8 @@ _MYSQL_OTHER_MEANINGS = {
     4150: "in file",
     4151: "in file",
 }
+# Drivers report these like a server that is down.
+_TLS_REFUSALS = ("certificate verify failed", "does not match host name", "root certificate file", "requires a valid client certificate")
 _SQLITE_CODES = _by_code(
     {
         ErrorKind.DUPLICATE: "1555 2067",  # extended codes. The others are primary ones, which stand in the low byte.
@@ -111,6 +113,8 @@ def kind_of(error: Exception) -> ErrorKind:
     origin: Any = error.orig
     sqlite_code = getattr(origin, "sqlite_errorcode", None)
     number, state = _codes(origin)
+    if error.statement is None and any(words in str(origin) for words in _TLS_REFUSALS):
+        return ErrorKind.REFUSED
     found = None
     if isinstance(sqlite_code, int):
         found = _SQLITE_CODES.get(str(sqlite_code)) or _SQLITE_CODES.get(str(sqlite_code & 0xFF))
@@ -122,11 +126,13 @@ def kind_of(error: Exception) -> ErrorKind:
         # Somebody has changed a column that a prepared statement returns. The error's text depends on the server's language.
         if state == "0A000" and getattr(getattr(origin, "diag", None), "source_function", None) == "RevalidateCachedQuery":
             found = ErrorKind.CONFLICT
-    if found is not None:
-        return found
+    return found or _kind_by_message(error, has_code=any(code is not None for code in (sqlite_code, number, state)))
+
+
+def _kind_by_message(error: DBAPIError, *, has_code: bool) -> ErrorKind:
     if error.connection_invalidated:
         return ErrorKind.LOST
-    text = str(origin)
+    text = str(error.orig)
     if "no such table" in text or "no such column" in text:
         return ErrorKind.MISSING_TABLES
     # libpq gives no code for an error at login, only the server's words.
@@ -134,7 +140,6 @@ def kind_of(error: Exception) -> ErrorKind:
     if "FATAL" in text and any(words in text for words in refusals):
         return ErrorKind.REFUSED
     # Without a code the driver itself spoke: it could not reach the server, lost it, or lost its place in the protocol.
-    has_code = isinstance(sqlite_code, int) or isinstance(number, int) or isinstance(state, str)
     spoken_by_driver = isinstance(error, OperationalError | InterfaceError | InternalError) and not has_code
     return ErrorKind.LOST if spoken_by_driver else ErrorKind.OTHER
 

@@ -7,9 +7,10 @@ InnoDB locks the rows that it reads, not only those that fit. So every statement
 from __future__ import annotations
 
 import json
+import ssl
 import weakref
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from typing import Any
 
 import sqlalchemy as sa
@@ -22,9 +23,10 @@ from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator
 
 from .._schema import INNODB, Query, Tables
-from .base import CLAIMED, LOCK_WAIT, SILENCE, ClaimFilter, Database, give_up_when_silent, text
+from .base import CLAIMED, CONNECT_TIMEOUT, LOCK_WAIT, SILENCE, ClaimFilter, Connect, Database, give_up_when_silent, text
 from .errors import ErrorKind, kind_of
 from .failover import follow_failovers, on_error
+from .pymysql_arguments import for_pymysql, query_for_pymysql
 
 __all__ = ["MySQL", "by_ordered_index", "by_primary_key", "by_ready_index"]
 
@@ -44,6 +46,24 @@ class MySQL(Database):
     driver = package = "pymysql"
     poll_max = 0.3
     has_old_snapshots = True
+    tls_example = "ssl_ca=/path/to/ca.pem"
+
+    def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
+        return query_for_pymysql(driver, query)
+
+    def translated(self, driver: str, given: Mapping[str, Any]) -> AbstractContextManager[dict[str, Any]]:
+        return nullcontext(for_pymysql(driver, given))
+
+    def connect(self, connect: Connect, args: Sequence[Any], arguments: dict[str, Any]) -> Any:
+        # PyMySQL's connect_timeout ends with the TCP handshake. Only read_timeout limits the wait for the server's greeting, and
+        # there is no public way to lift it afterwards.
+        connection = connect(*args, **arguments | {"read_timeout": arguments.get("connect_timeout") or CONNECT_TIMEOUT})
+        connection._read_timeout = arguments.get("read_timeout")
+        wants_tls = arguments.get("ssl") and not arguments.get("ssl_disabled") and not connection.unix_socket
+        if wants_tls and not isinstance(connection._sock, ssl.SSLSocket):  # older releases of PyMySQL fall back silently
+            connection.close()
+            raise connection.OperationalError(2026, "SSL is required, and the server does not offer it")
+        return connection
 
     def prepare(self, engine: Engine) -> None:
         event.listen(engine, "connect", _set_up)

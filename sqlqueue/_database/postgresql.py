@@ -4,9 +4,10 @@ PostgreSQL.
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from datetime import datetime, timedelta
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -23,9 +24,11 @@ from sqlalchemy.sql.functions import FunctionElement
 from .._schema import EARLIEST, LATEST, Tables
 from .base import (
     CLAIMED,
+    CONNECT_TIMEOUT,
     LOCK_WAIT,
     SILENCE,
     ClaimFilter,
+    Connect,
     Database,
     Listener,
     driver_connection,
@@ -35,6 +38,7 @@ from .base import (
 )
 from .expressions import on_conflict
 from .failover import follow_failovers
+from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener, channel_of
 
 if TYPE_CHECKING:
@@ -66,6 +70,19 @@ class PostgreSQL(Database):
     driver = package = "psycopg"
     poll_max = 1.0
     writes_with_key = True
+    tls_example = "sslmode=verify-full&sslrootcert=/path/to/ca.pem"
+
+    def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
+        return query_for_libpq(driver, query)
+
+    def translated(self, driver: str, given: Mapping[str, Any]) -> AbstractContextManager[dict[str, Any]]:
+        return for_libpq(driver, given)
+
+    def connect(self, connect: Connect, args: Sequence[Any], arguments: dict[str, Any]) -> Any:
+        conninfo = args[0] if args else arguments.get("conninfo", "")
+        if "connect_timeout" not in conninfo and "PGCONNECT_TIMEOUT" not in os.environ:
+            arguments = {"connect_timeout": CONNECT_TIMEOUT} | arguments
+        return connect(*args, **arguments)
 
     def prepare(self, engine: Engine) -> None:
         event.listen(engine, "connect", _set_up)

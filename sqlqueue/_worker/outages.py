@@ -117,7 +117,11 @@ def unusable(error: Exception, trouble: ErrorKind) -> UnusableDatabase:
         case ErrorKind.MISSING_TABLES:
             return UnusableDatabase(f"the tables are missing or of another version: {what}; {HOW_TO_MIGRATE}")
         case ErrorKind.REFUSED:
-            return UnusableDatabase(f"the database refuses us: {what}; check user, password, database name and privileges")
+            if "certificate" in what:
+                line = f"no trusted connection to the database: {what}; check the TLS settings"
+            else:
+                line = f"the database refuses us: {what}; check user, password, database name and privileges"
+            return UnusableDatabase(line)
         case ErrorKind.UNSUPPORTED:
             return UnusableDatabase(f"the server does not support a statement of the queue: {what}; run «sqlqueue doctor»")
         case ErrorKind.CONFLICT:
