@@ -12,7 +12,18 @@ from enum import StrEnum
 from itertools import islice
 from typing import Any
 
-__all__ = ["LONGEST_CHAIN", "NOT_RECORDED", "Failure", "Reason", "chain", "clean_text", "forget_variables", "one_line", "words_of"]
+__all__ = [
+    "LONGEST_CHAIN",
+    "NOT_RECORDED",
+    "Failure",
+    "Reason",
+    "chain",
+    "clean_text",
+    "forget_variables",
+    "one_line",
+    "shortened",
+    "words_of",
+]
 
 LAST_ERROR_LENGTH = 8 * 1024
 LONGEST_CHAIN = 50  # causes of an exception that are looked at
@@ -20,6 +31,9 @@ MESSAGE_LENGTH = 32 * 1024
 TRACEBACK_LENGTH = 64 * 1024
 CLASS_LENGTH = 255
 LINE_LENGTH = 200
+LOGGED_TRACEBACK_LENGTH = 32 * 1024
+LOGGED_MESSAGE_LENGTH = 1024
+LOGGED_CAUSES = 4
 NOT_RECORDED = "the message is not recorded, as the job has a Sensitive argument"
 
 
@@ -88,6 +102,34 @@ def words_of(error: BaseException) -> str:
     """
     _hide_parameters(error)
     return f"{_class_name(error)}: {_message(error)}"
+
+
+def shortened(error: BaseException, formatted: str | None = None) -> BaseException:
+    """
+    The exception for logs and traces: itself, or a stand-in if it would print a huge traceback.
+
+    The stand-in has the same class name and frames, by which error trackers group events, and the first few causes. Messages are truncated.
+
+    Args:
+        formatted: its traceback, if the caller has formatted it already.
+    """
+    if len(formatted or _traceback(error, with_messages=True)) <= LOGGED_TRACEBACK_LENGTH:
+        return error
+    return _stand_in(error, LOGGED_CAUSES)
+
+
+def _stand_in(error: BaseException, causes: int) -> BaseException:
+    module, _, name = clean_text(_class_name(error), CLASS_LENGTH).rpartition(".")
+    kind = type(name, (Exception,), {"__module__": module or "builtins"})
+    copy: BaseException = kind(clean_text(_message(error), LOGGED_MESSAGE_LENGTH))
+    with contextlib.suppress(BaseException):  # the attributes of an application's exception may raise
+        copy.__traceback__ = error.__traceback__
+        cause = error.exceptions[0] if isinstance(error, BaseExceptionGroup) else error.__cause__
+        if causes and cause is not None:
+            copy.__cause__ = _stand_in(cause, causes - 1)
+        elif causes and error.__context__ is not None and not error.__suppress_context__:
+            copy.__context__ = _stand_in(error.__context__, causes - 1)
+    return copy
 
 
 def clean_text(text: str, limit: int) -> str:

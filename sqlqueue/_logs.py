@@ -8,12 +8,14 @@ import contextlib
 import logging
 from typing import Any
 
+from ._failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
+
 __all__ = ["job_log", "log", "log_ended"]
 
 
 class QuietLogger:
     """
-    A logger whose handlers and filters may raise whatever they like: nothing of it reaches who logs.
+    A logger whose handlers and filters may raise whatever they like: nothing of it reaches the caller. Huge values are truncated.
     """
 
     def __init__(self, name: str) -> None:
@@ -27,7 +29,7 @@ class QuietLogger:
 
     def log(self, level: int, text: str, *values: object, **options: Any) -> None:
         with contextlib.suppress(BaseException):
-            self._logger.log(level, text, *values, stacklevel=2, **options)
+            self._logger.log(level, text, *map(_truncated, values), stacklevel=2, **options)
 
     def info(self, text: str, *values: object) -> None:
         self.log(logging.INFO, text, *values)
@@ -40,6 +42,12 @@ class QuietLogger:
 
     def error(self, text: str, *values: object) -> None:
         self.log(logging.ERROR, text, *values)
+
+
+def _truncated(value: object) -> object:
+    if isinstance(value, str | BaseException) and len(text := str(value)) > LOGGED_TRACEBACK_LENGTH:
+        return clean_text(text, LOGGED_MESSAGE_LENGTH)
+    return value
 
 
 log = QuietLogger("sqlqueue")
@@ -57,6 +65,7 @@ def log_ended(
     Args:
         error: its traceback goes with the record.
     """
+    name = str(_truncated(str(name)))  # a damaged row can hold anything
     about = {"job_id": id, "job_name": name, "queue": queue, "attempt": attempt}
-    literally = str(name).replace("%", "%%")
+    literally = name.replace("%", "%%")
     job_log.log(level, f"{status} %d {literally}%s", id, text, extra=about, exc_info=error)

@@ -13,6 +13,7 @@ from opentelemetry import propagate, trace
 from opentelemetry.trace import SpanKind, StatusCode
 
 from ._context import JobContext
+from ._failure import shortened
 from ._middleware import Around
 from ._outcomes import Discard, Release
 from ._queue import Queue
@@ -59,7 +60,7 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
                 raise
             except BaseException as error:
                 if not queue._registry.find(context.name).signature.sensitive:
-                    span.record_exception(error)
+                    span.record_exception(shortened(error))
                 span.set_status(StatusCode.ERROR, type(error).__name__)
                 raise
 

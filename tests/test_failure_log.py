@@ -12,7 +12,8 @@ import pytest
 from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fixed, Queue, Sensitive
+from sqlqueue import Fail, Fixed, Queue, Sensitive
+from sqlqueue.events import JobFailed
 from tests.rows import moment_of, put, put_each
 from tests.workers import push, work_off
 
@@ -120,3 +121,56 @@ def test_an_odd_name_of_a_job_is_no_format(queue: Queue, observer: Engine, failu
     work_off(queue)
     (record,) = failures()
     assert " 100%s" in record.getMessage()
+
+
+HUGE = "start " + "x" * 1_000_000 + " end"
+
+
+def with_attributes(error, **attributes):
+    for name, value in attributes.items():
+        setattr(error, name, value)
+    return error
+
+
+HUGE_ERRORS = {
+    "message": lambda: ValueError(HUGE),
+    "many lines": lambda: ValueError("line\n" * 200_000),
+    "Fail": lambda: Fail(HUGE),
+    "cause": lambda: with_attributes(ValueError("short"), __cause__=KeyError(HUGE)),
+    "context": lambda: with_attributes(ValueError("short"), __context__=KeyError(HUGE)),
+    "note": lambda: with_attributes(ValueError("short"), __notes__=[HUGE]),
+    "group": lambda: ExceptionGroup("several", [ValueError(HUGE) for _ in range(3)]),
+}
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("where", HUGE_ERRORS)
+def test_a_huge_error_is_truncated_and_keeps_its_class_name_and_frames(queue, caplog, failures, where, is_async):
+    def parse():
+        raise HUGE_ERRORS[where]()
+
+    async def parse_async():
+        parse()
+
+    queue.job(name="parse", max_attempts=2, backoff=Fixed(0))(parse_async if is_async else parse)
+    push(queue, "parse")
+    work_off(queue)
+    assert len(caplog.text) < 10_000
+    assert {record.exc_info[0].__name__ for record in failures()} == {type(HUGE_ERRORS[where]()).__name__}
+    assert ", in parse\n" in caplog.text
+    assert where == "note" or "characters cut" in caplog.text
+
+
+@pytest.mark.databases("sqlite")
+def test_huge_errors_of_listeners_and_huge_columns_are_truncated(queue, observer, caplog):
+    @queue.on(JobFailed)
+    def alert(event):
+        raise ValueError(HUGE)
+
+    caplog.set_level(logging.DEBUG, "sqlqueue")
+    put(observer, queue, name=HUGE, max_attempts=1)
+    put(observer, queue, last_error=HUGE, attempts=5)
+    put(observer, queue, reserved_by=HUGE, lease_in=-1, max_attempts=2)
+    assert work_off(queue).counts == {"failed": 3}
+    assert len(caplog.text) < 20_000

@@ -18,11 +18,11 @@ from typing import Any
 from .._backoff import delay_after, seconds
 from .._context import CallNext, Layer, RunningJob, make_current
 from .._event_bus import Listeners
-from .._failure import Failure, Reason, chain, forget_variables, one_line
+from .._failure import Failure, Reason, chain, forget_variables, one_line, shortened
 from .._job import Delivery, Job
 from .._logs import log
 from .._middleware import check_kinds, raise_outcome, wrap
-from .._outcomes import DONE, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
+from .._outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
 from .._queue import Queue
 from ..errors import JobTimeout, UnknownJob
 from ..events import JobAttempted, JobTimedOut
@@ -109,6 +109,9 @@ async def run_delivery_async(
         await lifespan.open()
     except BaseException:  # logged there. The job has not run, so it has used no attempt
         ended(Outcome(Status.RELEASED, REOPEN_PAUSE))
+        return
+    if not running.may_start:  # the lifespan may have taken long to open
+        ended(RETURNED)
         return
     try:
         await run.prepare(in_session)()
@@ -294,7 +297,7 @@ class _Run:
         if self._caught is not None or self._is_sensitive:
             return outcome
         forget_variables(error)
-        return replace(outcome, error=error)
+        return replace(outcome, error=shortened(error, failure.traceback))
 
 
 def emit_attempted(listeners: Listeners, delivery: Delivery, worker: str, outcome: Outcome, seconds: float) -> None:
