@@ -99,6 +99,8 @@ class RunningJob:
     lost: bool = False
     """Another worker may have it by now."""
     lost_because: str | None = None
+    is_withdrawn: bool = False
+    """Its queue was paused or its batch has stopped since the claim. A handler that is already running continues."""
     interrupt: Callable[[], object] = lambda: None
     """Cancels an async handler."""
     on_connected: Callable[[], object] = lambda: None
@@ -139,9 +141,11 @@ class RunningJob:
     @property
     def may_start(self) -> bool:
         """
-        Whether the job can still be ours. The process may have been frozen since its claim.
+        Whether the claim still stands. The job may have waited since, or the process may have been frozen.
+
+        A job past its deadline is only returned. The next claim fails it, by the database's clock.
         """
-        return not self.lost and self.lease_left >= 0
+        return not (self.lost or self.is_withdrawn or self.lease_left < 0 or self.delivery._expires_within(0))
 
     @property
     def is_running(self) -> bool:

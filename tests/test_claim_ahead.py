@@ -115,7 +115,7 @@ def test_a_group_is_handed_back_by_one_statement(queue: Queue, observer: Engine)
     handed = deliveries(queue, 100, 0)
     with statements_of(consumer_of(queue).engine) as seen:
         hand_back(queue, handed)
-    assert len(seen) == 2
+    assert len(seen) == (3 if observer.dialect.name == "postgresql" else 2), "lock, update, and wake idle workers"
 
 
 def test_handing_back_again_after_a_lost_answer_counts(queue: Queue, observer: Engine) -> None:

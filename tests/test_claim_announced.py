@@ -247,8 +247,8 @@ def test_after_a_full_claim_an_announced_job_is_not_taken_out_of_turn(queue: Que
     claims: list[tuple[bool, int]] = []
     claim = Claimer.claim
 
-    def note(claimer: Claimer, *arguments: Any, announced: bool) -> list[RunningJob]:
-        found = claim(claimer, *arguments, announced=announced)
+    def note(claimer: Claimer, *arguments: Any, announced: bool, **options: Any) -> list[RunningJob]:
+        found = claim(claimer, *arguments, announced=announced, **options)
         claims.append((announced, len(found)))
         return found
 

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from sqlalchemy import Engine
 
-from sqlqueue import Queue, Worker
+from sqlqueue import JobContext, Queue, Worker
 from tests.acceptance.processes import Site, site_on
 from tests.rows import moment_of, put, statements_of
 from tests.servers import Database
@@ -49,15 +49,17 @@ def test_short_jobs_come_in_large_claims(queue: Queue) -> None:
 
 def test_long_jobs_are_not_taken_ahead(queue: Queue, observer: Engine) -> None:
     held: list[int] = []
+    ended: set[int] = set()
 
     @queue.job(name="long")
-    def long() -> None:
-        time.sleep(0.15)
-        held.append(sum(row["reserved_until"] is not None for row in jobs(observer, queue)))
+    def long(context: JobContext) -> None:
+        time.sleep(0.25)
+        held.append(len({row["id"] for row in jobs(observer, queue) if row["reserved_until"] is not None} - ended))
+        ended.add(context.id)
 
     push(queue, "long", 6)
     assert work_off(queue, concurrency=2).counts == {"done": 6}
-    assert max(held) <= 2 + 1, "a settlement may be under way"
+    assert max(held) <= 2
 
 
 def test_the_shorter_the_jobs_the_more_of_them_wait_in_memory(queue: Queue) -> None:

@@ -4,6 +4,7 @@ Claiming: lease due rows in one transaction, judge them, and return or reject th
 
 from __future__ import annotations
 
+import itertools
 import logging
 import secrets
 import time
@@ -102,7 +103,7 @@ class ClaimRequest:
     starting: bool = False
     """The jobs start at once, so unique keys that last until the start are freed."""
     sparing: bool = False
-    """Search for lanes in at most a tenth of the time. For callers that claim again soon."""
+    """For callers that claim again soon: limit the time spent searching, so an empty result does not prove that nothing is due."""
     skip: Collection[int] = ()
     """The ids of jobs that may not be taken."""
     count_failed: Callable[[int], None] | None = None
@@ -124,6 +125,8 @@ class Claim:
         self._taken: list[tuple[tuple[int, float], Any, int, Delivery]] = []
         self._waiting: set[int] = set()
         """Jobs whose turn has not come."""
+        self._postponed: list[int] = []
+        """Jobs that were put back for a moment. They may be due again before this claim ends."""
         self._connection = connection
         self._tables = tables
         self._request = request
@@ -149,7 +152,9 @@ class Claim:
         """
         request = self._request
         for lane in lanes:
-            for _ in range(ROUNDS):
+            for rounds in itertools.count():
+                if rounds >= ROUNDS and (request.sparing or self._taken or self.goes_on):
+                    break  # in any other case the caller would conclude that nothing is due
                 wanted = request.limit - len(self._taken)
                 prefetch = wanted <= 0
                 if prefetch and (wanted := wanted + request.prefetch) <= 0:
@@ -166,10 +171,10 @@ class Claim:
                     fresh_only=fresh_only,
                     prefetch=prefetch,
                     never_rerun=request.never_rerun,
-                    skip=request.skip,
+                    skip=(*request.skip, *self._postponed),
                 )
-                lease = self.lease._replace(seconds=min(request.lease, WAITING_LEASE)) if prefetch else self.lease
                 began = time.monotonic()
+                lease = self.lease._replace(seconds=min(request.lease, WAITING_LEASE) if prefetch else request.lease, began=began)
                 rows = lease_due(self._connection, self._tables, lease, search)
                 if prefetch and len(rows) < wanted:
                     known.note_prefetch(lane, began)
@@ -224,10 +229,14 @@ class Claim:
         for start in range(0, len(rejected), GROUP):
             back += [(row, now + timedelta(seconds=BLOCKED_PAUSE)) for row in self._reject(rejected[start : start + GROUP])]
         if back:
-            put_back(self._connection, self._tables, back)
+            self._put_back(back)
         precedence = lane.precedence
         self._taken += [(precedence, row.due, row.id, delivery) for row, delivery in run.values()]
         return must_wait
+
+    def _put_back(self, rows: Sequence[tuple[ClaimedRow, datetime | None]]) -> None:
+        put_back(self._connection, self._tables, rows)
+        self._postponed += [row.id for row, due in rows if due is not None]
 
     def _reject(self, rejected: Rejected) -> list[ClaimedRow]:
         """
@@ -245,7 +254,7 @@ class Claim:
         """
         Delete the members of batches that were cancelled or have stopped. Returns the other rows.
         """
-        batches = {row.batch_id for row in rows if row.batch_id is not None}
+        batches = {row.batch_id for row in rows if type(row.batch_id) is int}  # anything else is damage
         if not (batches and (stopped := stopped_batches(self._connection, self._tables, batches))):
             return rows
         members = [row for row in rows if row.batch_id in stopped and (row.id, row.reserved_token) not in self._request.held]
@@ -257,7 +266,7 @@ class Claim:
             self.skipped += [row for row in group if row.id in skipped]
             # A duplicate push holds their keys.
             later = now + timedelta(seconds=BLOCKED_PAUSE)
-            put_back(self._connection, self._tables, [(row, later) for row in group if row.id in blocked])
+            self._put_back([(row, later) for row in group if row.id in blocked])
         leaving = {row.id for row in members}
         return [row for row in rows if row.id not in leaving]
 
@@ -319,7 +328,7 @@ def judge(
         _ordered_by=row.ordered_by,
         _may_wait=not (last_attempt or abandoned or row.name in never_rerun or len(row.payload) > SMALL),
         _last_error=row.last_error,
-        _expires=None if deadline is None else time.monotonic() + (deadline - now).total_seconds(),
+        _expires=None if deadline is None else lease.began + (deadline - now).total_seconds(),
         _claimed=lease.began,
         _lease=lease.seconds,
     )
@@ -329,8 +338,16 @@ def _find_damage(row: ClaimedRow, lane: Lane) -> str | None:
     """
     Look for values that no job can have. The payload is not read yet.
     """
-    numbers = type(row.attempts) is type(row.max_attempts) is type(lane.priority) is int
-    if not (numbers and type(row.name) is type(row.payload) is type(lane.queue) is type(row.unique_key or "") is str):
+    if not (  # SQLite stores any value in any column
+        type(row.attempts) is type(row.max_attempts) is type(lane.priority) is int
+        and type(row.name) is type(row.payload) is type(lane.queue) is str
+        and (row.batch_id is None or type(row.batch_id) is int)
+        and (row.unique_key is None or type(row.unique_key) is str)
+        and (row.ordered_by is None or type(row.ordered_by) is str)
+        and (row.last_error is None or type(row.last_error) is str)
+        and (row.reserved_by is None or type(row.reserved_by) is str)
+        and (row.deadline is None or isinstance(row.deadline, str | datetime))
+    ):
         return "a column holds a value of another type"
     if row.attempts < 0 or row.max_attempts < 1:
         return f"attempts is {row.attempts} and max_attempts is {row.max_attempts}"

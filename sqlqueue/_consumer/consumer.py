@@ -4,6 +4,7 @@ Claim, settle and renew jobs, in short transactions on the queue's own connectio
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import secrets
@@ -20,12 +21,13 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from .._context import Progress
-from .._database import ClaimFilter, ErrorKind, database_of, first_line, kind_of, now
+from .._database import ClaimFilter, ErrorKind, database_of, first_line, is_failover, kind_of, now
 from .._event_bus import Listeners
 from .._job import Delivery
 from .._logs import log
 from .._outcomes import RETURNED
 from .._schema import Tables, in_utc
+from .._store.controls import list_controls, paused_queues
 from .._store.leases import ClaimedRow, Lane, Lease, first_due, lease_due, lost_leases, put_back, renew
 from .._store.settlements import GROUP, Results, Settlement, settle
 from .._store.unique_keys import LONGEST_AGO, SWEPT, delete_expired, expired_keys
@@ -40,8 +42,9 @@ __all__ = ["Consumer", "KeyStore", "host_name"]
 T = TypeVar("T")
 
 MOST_MAYBE_APPLIED = 10_000  # more than a worker ever has unsettled
-CLEARING_TIME = 1.0  # seconds for which a claim goes on that finds only jobs that must not run
+CLEARING_TIME = 1.0  # seconds for which a sparing claim goes on that finds only jobs that must not run
 REFUSED_PAUSE = 60.0
+MAX_REFUSED = 100  # rows that one claim passes over before it raises the error instead
 NO_PROGRESS: Mapping[int, Progress] = {}
 SWEEPING_TIME = 2.0
 LOST_CLAIM_TIME = 5.0  # seconds for which a server may be busy with a COMMIT whose connection is gone
@@ -87,13 +90,15 @@ class Consumer:
 
     def claim(self, request: ClaimRequest) -> list[Delivery]:
         """
-        Take due jobs, in order of precedence.
+        Take due jobs, in order of precedence. Unless the request is `sparing`, an empty result means that no job can be claimed.
         """
         if self._lost_claims:
             self.give_back()
         if self._refused:
             self._refused = {id: until for id, until in self._refused.items() if until > time.monotonic()}
             request = replace(request, skip=list(self._refused))
+        if not request.sparing:
+            self._forget_resumed()
         until = time.monotonic() + CLEARING_TIME
         while True:
             try:
@@ -103,7 +108,7 @@ class Consumer:
                     raise
                 return self._claim_one_by_one(request, until)
             deliveries = claim.deliveries if claim else []
-            if deliveries or not claim or not claim.goes_on or time.monotonic() > until:
+            if deliveries or not claim or not claim.goes_on or (request.sparing and time.monotonic() > until):
                 return deliveries
 
     def _claim(self, request: ClaimRequest) -> Claim | None:
@@ -139,7 +144,7 @@ class Consumer:
         try:
             claim = self.write(take)
         except DBAPIError as error:
-            if claims and kind_of(error) is ErrorKind.LOST:
+            if claims and (kind_of(error) is ErrorKind.LOST or is_failover(error)):
                 # It may have been committed. Nobody would run these jobs, and when their leases end they would count as abandoned.
                 back = [Settlement(delivery, RETURNED) for delivery in claims[-1].deliveries]
                 self._lost_claims.append((time.monotonic() + LOST_CLAIM_TIME, back))
@@ -159,7 +164,8 @@ class Consumer:
         Some row cannot be claimed, and takes the others with it. Pass over it for a while, and take the others.
         """
         taken: list[Delivery] = []
-        while len(taken) < request.limit and time.monotonic() < until:
+        max_refused = math.inf if request.sparing else len(self._refused) + MAX_REFUSED
+        while len(taken) < request.limit and (time.monotonic() < until or not (taken or request.sparing)):
             first = None
             try:
                 lanes = self.read(lambda connection: self._lanes.search(connection, self._tables, request.queues)).due()
@@ -172,7 +178,7 @@ class Consumer:
                     break
                 taken += claim.deliveries
             except Exception as error:
-                if first is not None and _may_be_of_one_row(error):
+                if first is not None and _may_be_of_one_row(error) and len(self._refused) < max_refused:
                     self._refused[first] = time.monotonic() + REFUSED_PAUSE
                     log.error("job %d cannot be claimed and is passed over for %g s: %s", first, REFUSED_PAUSE, first_line(error))
                 elif taken:  # they are ours, and nobody else would run them. The error will show at the next claim.
@@ -180,6 +186,14 @@ class Consumer:
                 else:
                     raise
         return taken
+
+    def _forget_resumed(self) -> None:
+        """
+        Drop pauses that have ended since a worker last looked. That worker may have stopped long ago.
+        """
+        if self.paused:
+            still_paused = paused_queues(self.read(lambda connection: list_controls(connection, self._tables)))
+            self.paused &= still_paused
 
     def _open(self, lanes: list[Lane]) -> list[Lane]:
         """
@@ -248,10 +262,11 @@ class Consumer:
 
         A plain read: a lock on a row does not hide it.
         """
+        self._forget_resumed()
         lanes = self._open(self.read(lambda connection: self._lanes.search(connection, self._tables, queues)).lanes)
-        if self._refused:  # nobody should wait for jobs that nobody can claim
-            lanes = [lane for lane in lanes if lane.due_in > 0 or self._first_due([lane])]
-        return min((lane.due_in for lane in lanes), default=None)
+        # Nobody should wait for jobs that nobody can claim: refused ones, and damaged rows that only look due.
+        lanes = sorted(lanes, key=lambda lane: lane.due_in)
+        return next((lane.due_in for lane in lanes if lane.due_in > 0 or self._first_due([lane]) is not None), None)
 
     def soonest(self, queues: Sequence[str]) -> float | None:
         """
@@ -299,6 +314,8 @@ class Consumer:
             return settle(connection, self._tables, group, worker, repeated=repeated, is_last_try=is_last_try)
 
         results = self._transactions.write(write, maybe_applied=note)
+        if results.has_returned:
+            self._lanes.invalidate()
         if maybe_applied:
             for lease in leases:
                 if lease[0] not in results.blocked:

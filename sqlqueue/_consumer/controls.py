@@ -33,7 +33,7 @@ class Controls:
         The names of the paused queues.
         """
         names = self._database.consumer.read(lambda connection: store.list_controls(connection, self._database.tables))
-        return sorted(name.removeprefix(store.PAUSE) for name in names if name.startswith(store.PAUSE))
+        return sorted(store.paused_queues(names))
 
     def restart_workers(self) -> None:
         self._database.consumer.write(lambda connection: store.set_control(connection, self._database.tables, store.RESTART))

@@ -21,7 +21,7 @@ from .._store.leases import Lane, find_lanes
 
 __all__ = ["KnownLanes", "LaneCache"]
 
-REMEMBERED, LONGEST_REMEMBERED = 1.0, 10.0
+REMEMBERED, LONGEST_REMEMBERED = 0.5, 10.0  # seconds for which a busy worker can miss a new, more urgent lane
 SHARE = 10  # a search may follow after ten times as long as the last one took
 CHEAP_SEARCH = 0.002  # seconds. Shorter ones are not worth saving.
 SLOW_PREFETCH = 0.02
@@ -52,6 +52,8 @@ class KnownLanes:
     """
     By lane until when nothing is prefetched from it. Where few jobs may wait in a worker's memory, each such search reads the whole lane.
     """
+    is_outdated: bool = False
+    """Jobs were returned to positions before the low-water marks."""
     _back_at: float = 0.0
 
     @property
@@ -67,7 +69,7 @@ class KnownLanes:
 
     @property
     def is_fresh(self) -> bool:
-        return self.age < min(max(REMEMBERED, SHARE * self.took), LONGEST_REMEMBERED)
+        return not self.is_outdated and self.age < min(max(REMEMBERED, SHARE * self.took), LONGEST_REMEMBERED)
 
     def due(self) -> list[Lane]:
         """
@@ -133,6 +135,13 @@ class LaneCache:
 
     def get(self, queues: Sequence[str]) -> KnownLanes | None:
         return self._known.get(tuple(queues))
+
+    def invalidate(self) -> None:
+        """
+        Make claims search again as soon as they may.
+        """
+        for known in list(self._known.values()):
+            known.is_outdated = True
 
     def search(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> KnownLanes:
         """

@@ -68,6 +68,8 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
             raise NotStarted("its lease ended before there was one")
         if delivery._expires_within(0):
             raise NotStarted("its deadline passed before there was one")
+        if running.is_withdrawn:
+            raise NotStarted("its queue was paused or its batch stopped before there was one")
         running.on_connected()
         if isinstance(session, Session):
             _ended_by_handler[session] = False

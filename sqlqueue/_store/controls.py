@@ -5,7 +5,7 @@ Requests to all workers: pause a queue, restart, cancel a running job.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import sqlalchemy as sa
 
@@ -17,7 +17,18 @@ from ..errors import LockTimeout
 from .ordered_jobs import FAR
 from .settlements import Failing, move_to_failed
 
-__all__ = ["CANCEL", "PAUSE", "RESTART", "cancel_job", "delete_old_controls", "list_controls", "make_due", "remove_control", "set_control"]
+__all__ = [
+    "CANCEL",
+    "PAUSE",
+    "RESTART",
+    "cancel_job",
+    "delete_old_controls",
+    "list_controls",
+    "make_due",
+    "paused_queues",
+    "remove_control",
+    "set_control",
+]
 
 PAUSE, CANCEL, RESTART = "pause:", "cancel:", "restart"
 CANCELS_KEPT = 600 * 1_000_000
@@ -30,6 +41,13 @@ def list_controls(connection: sa.Connection, tables: Tables) -> dict[str, str | 
     """
     controls = tables.controls.c
     return {row.name: row.value for row in connection.execute(sa.select(controls.name, controls.value))}
+
+
+def paused_queues(controls: Iterable[str]) -> frozenset[str]:
+    """
+    The queues that are paused according to the result of `list_controls`.
+    """
+    return frozenset(name.removeprefix(PAUSE) for name in controls if name.startswith(PAUSE))
 
 
 def set_control(connection: sa.Connection, tables: Tables, name: str, value: str | None = None) -> None:

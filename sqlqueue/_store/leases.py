@@ -75,8 +75,22 @@ def find_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str])
     lanes = []
     for queue, priority, next_at, moment in database_of(connection.dialect).find_lanes(connection, tables, queues):
         searched = in_utc(moment)
-        lanes.append(Lane(queue, priority, next_at, (in_utc(next_at) - searched).total_seconds(), ranks.get(queue, 0), searched))
+        first, due_in = next_at, (in_utc(next_at) - searched).total_seconds()
+        if due_in > 0 and isinstance(moment, str) and _sorts_before(next_at, moment):
+            first, due_in = "", 0.0  # or this damaged row would hide the due jobs behind it
+        lanes.append(Lane(queue, priority, first, due_in, ranks.get(queue, 0), searched))
     return sorted(lanes, key=lambda lane: (lane.precedence, lane.first))
+
+
+def _sorts_before(stored: str, timestamp: str) -> bool:
+    """
+    Compare as SQLite does, which keeps timestamps as text and sorts numbers before any text.
+    """
+    try:
+        float(stored)
+    except ValueError:
+        return stored <= timestamp
+    return True
 
 
 def in_lane(tables: Tables, lane: Lane) -> tuple[sa.ColumnElement[bool], ...]:

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import Database, after, database_of, now
+from .._database import Database, after, database_of, now, wake_sleepers
 from .._failure import CLASS_LENGTH, Failure, Reason
 from .._job import Delivery
 from .._outcomes import Outcome, Status
@@ -88,6 +88,8 @@ class Results:
     """Jobs that are not there any more. They may have been cancelled."""
     following: set[int] = field(default_factory=set)
     """Jobs whose turn has come. Call `unpark` for them after the commit."""
+    has_returned: bool = False
+    """Some jobs are back at their old positions in the queue."""
 
 
 def settle(
@@ -133,6 +135,10 @@ def settle(
         ours = [one for one in ours if one.delivery.id not in results.blocked]
         _write(connection, tables, ours, worker)
         results.settled.update(one.delivery.id for one in ours)
+        if queues := {one.delivery.queue for one in ours if one.outcome.status is Status.RETURNED}:
+            results.has_returned = True
+            if database_of(connection.dialect).wakes_by_push(connection):  # idle workers poll rarely there
+                connection.execute(sa.select(wake_sleepers(tables)), {"queues": sorted(queues)})
     if len(results.settled) < len(group):
         _sort_out_rest(connection, tables, group, results, repeated)
     ended = results.gone | {delivery.id for delivery, outcome in group if outcome.status in LEAVING and delivery.id in results.settled}

@@ -113,7 +113,7 @@ def get_jobs(connection: sa.Connection, tables: Tables, where: Sequence[sa.Colum
             available_at=None if row.available_at > FAR else row.available_at,
             batch=row.batch_id,
             worker=row.reserved_by,
-            progress=None if row.progress is None else Progress(**from_json(row.progress)),  # type: ignore[arg-type]  # as it was written
+            progress=_progress(row.progress),
             headers=read_headers(row.headers),
             followed_by=_following(row.chain),
         )
@@ -128,6 +128,13 @@ def read_headers(text: str | None) -> dict[str, str]:
     with suppress(ArgumentError):
         return {name: str(value) for name, value in from_json(text or "{}").items()}
     return {}
+
+
+def _progress(text: str | None) -> Progress | None:
+    try:
+        return None if text is None else Progress(**from_json(text))  # type: ignore[arg-type]  # as it was written
+    except (ArgumentError, TypeError):  # a damaged row must still be listed
+        return None
 
 
 def _following(chain: str | None) -> tuple[str, ...]:

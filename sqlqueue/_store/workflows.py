@@ -174,8 +174,9 @@ def append_changes(connection: sa.Connection, tables: Tables, changes: Mapping[i
     """
     Note what a transaction changes in batches. Call `fold` for them after its commit.
     """
-    if changes:
-        connection.execute(sa.insert(tables.batch_changes), [{"batch_id": id, **change._asdict()} for id, change in changes.items()])
+    # On SQLite a damaged job can have anything in `batch_id`.
+    if rows := [{"batch_id": id, **change._asdict()} for id, change in changes.items() if isinstance(id, int)]:
+        connection.execute(sa.insert(tables.batch_changes), rows)
 
 
 def unfolded_batches(connection: sa.Connection, tables: Tables) -> Sequence[int]:

@@ -75,6 +75,7 @@ class Claimer:
             now = time.monotonic()
             if (limit := self._reached_limit(now - began)) is not None:
                 return limit
+            slots.return_overdue()
 
             # How many: a job for each free slot, and some to wait in memory. Half of those have to be gone before more come, so that claims
             # are few and large.
@@ -92,16 +93,15 @@ class Claimer:
                     slots.wake_at = few
                 else:
                     slots.wake_at = -1 if free else worker.concurrency - 1
-                slots.return_stuck()
                 if self._load(is_ordered)[0] <= slots.wake_at < busy:
                     continue  # so few are left by now, and nobody has woken us
-                pause = min(next_poll - now, LIMITS_EVERY) if wanted else FULL_PAUSE
+                pause = min(next_poll - now, LIMITS_EVERY if free else FULL_PAUSE) if wanted else FULL_PAUSE
                 if listener.wait(pause, has_room=wanted > 0 and not is_full):
                     next_poll = min(next_poll, not_before)
                 continue
 
             try:
-                claimed = self.claim(free, wanted - free, stop, announced=not is_full)
+                claimed = self.claim(free, wanted - free, stop, announced=not is_full, sparing=True)
                 if not claimed and worker.stop_when_empty and self._is_empty():
                     return "empty"
             except DATABASE_ERRORS as error:
@@ -138,12 +138,13 @@ class Claimer:
             return len(self._in_flight) - self._settler.blocked, min(slots.prefetch, MOST_ORDERED)
         return slots.busy, slots.prefetch
 
-    def claim(self, free: int, prefetch: int, stop: threading.Event, *, announced: bool = False) -> list[RunningJob]:
+    def claim(self, free: int, prefetch: int, stop: threading.Event, *, announced: bool = False, sparing: bool = False) -> list[RunningJob]:
         """
         Claim jobs for free slots, and others that are going to wait for one.
 
         Args:
             announced: try first what a notification has named. After a full claim there may be more urgent jobs.
+            sparing: the caller claims again soon, so this claim may miss a due job.
         """
         worker, consumer = self._worker, self._worker.queue._database.consumer
         worker._emit(WorkerLooping, free=free)
@@ -157,7 +158,7 @@ class Claimer:
             never_rerun=worker.queue._registry.not_repeated(),
             count_failed=partial(self._in_flight.count, Status.FAILED),
             held=self._in_flight,
-            sparing=True,
+            sparing=sparing,
         )
         with self._outages.asking():
             deliveries = self._listener.claim(free if announced else 0) or consumer.claim(request)
@@ -186,7 +187,8 @@ class Claimer:
         worker = self._worker
         if worker.max_time is not None and seconds >= worker.max_time:
             return "max time"
-        if self._jobs_left() <= 0:
+        # A job that has not started may still be returned, even during this check. Then another one is claimed in its place.
+        if self._jobs_left() <= 0 and all(held.started is not None for held in self._in_flight.running()) and self._jobs_left() <= 0:
             return MAX_JOBS
         return "max memory" if worker.max_memory is not None and memory_in_use() > worker.max_memory else None
 

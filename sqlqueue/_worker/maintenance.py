@@ -34,6 +34,9 @@ __all__ = ["Maintenance"]
 STEERING, SCHEDULES, HEARTBEAT, CLEANING = 1.0, 1.0, 10.0, 60.0  # seconds between two runs of a task
 MOST_LISTED = 100
 
+Task = tuple[str, float, Callable[[], None]]
+"""Its name in the log, the seconds between two runs, and the function."""
+
 
 class Maintenance:
     """
@@ -47,9 +50,9 @@ class Maintenance:
         self._expired_since = LONGEST_AGO
         self._logged: dict[str, float] = {}
         """When the failure of a task was logged the last time."""
-        self.tasks: list[tuple[str, float, Callable[[], None]]] = [
+        self._steering: Task = ("steering", STEERING, steering.run)
+        self._tasks: list[Task] = [
             ("heartbeat", HEARTBEAT, self._write_heartbeat),
-            ("steering", STEERING, steering.run),
             ("schedules", SCHEDULES, Scheduler(worker).run),
             ("expired keys", CLEANING, self._delete_expired_keys),
             ("dead workers", CLEANING, lambda: self._write(delete_dead_workers)),
@@ -60,21 +63,27 @@ class Maintenance:
             ("old controls", CLEANING, lambda: self._write(delete_old_controls)),
             ("old schedules", CLEANING, lambda: self._write(delete_old_schedules)),
         ]
-        """What it is called in the log, how many seconds lie between two runs, and the function."""
 
     def run(self, stop: threading.Event) -> None:
         """
         Run the tasks until `stop` is set, and deregister the worker then.
         """
-        # At random moments, so that workers that are started together do not all do the same at the same time.
-        due = [time.monotonic() + every * random.random() for _, every, _ in self.tasks]
-        while not stop.wait(max(min(due) - time.monotonic(), 0.0)):
-            number = due.index(min(due))
-            name, every, task = self.tasks[number]
-            self._attempt(name, task)
-            due[number] = time.monotonic() + every * (0.75 + random.random() / 2)
+        # Pauses and cancellations must take effect within two seconds, and the other tasks can wait longer than that for a lock.
+        steering = threading.Thread(target=self._repeat, args=([self._steering], stop), name="sqlqueue-steer", daemon=True)
+        steering.start()
+        self._repeat(self._tasks, stop)
         self._attempt("history", self._write_history)
         self._attempt("deregister", lambda: self._write(deregister_worker, self._worker.name))
+        steering.join()
+
+    def _repeat(self, tasks: list[Task], stop: threading.Event) -> None:
+        # At random moments, so that workers that are started together do not all do the same at the same time.
+        due = [time.monotonic() + every * random.random() for _, every, _ in tasks]
+        while not stop.wait(max(min(due) - time.monotonic(), 0.0)):
+            number = due.index(min(due))
+            name, every, task = tasks[number]
+            self._attempt(name, task)
+            due[number] = time.monotonic() + every * (0.75 + random.random() / 2)
 
     def register(self) -> None:
         """

@@ -8,6 +8,7 @@ import contextlib
 import queue as stdlib_queue
 import threading
 import time
+from collections import deque
 from collections.abc import Callable
 from queue import Empty
 from typing import TYPE_CHECKING, Any
@@ -29,8 +30,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Slots"]
 
-SOON = 0.1  # seconds that a job may wait in memory
-STUCK = 0.25  # seconds without a start after which the jobs that wait are better returned
+PREFETCH_SECONDS = 0.1  # how much work to prefetch, estimated from recent jobs
+MAX_WAIT = 0.5  # seconds after which a job that has not started is returned, because that estimate was wrong
+RUNS_PER_PREFETCH = 4  # from then on, how many jobs have to run for the prefetch to grow by one
 LONG = 10.0  # longer jobs count as that long
 MOST_PREFETCHED = 3000
 
@@ -60,7 +62,14 @@ class Slots:
         self._wakeup = wakeup
         self._fail = fail
         self._guard = threading.Lock()
-        self._waiting: stdlib_queue.SimpleQueue[RunningJob | None] = stdlib_queue.SimpleQueue()
+        self._waiting: stdlib_queue.SimpleQueue[tuple[RunningJob, float] | None] = stdlib_queue.SimpleQueue()
+        """Jobs, and the time by which each has to start."""
+        self._total_put = 0
+        self._claims: deque[tuple[float, int]] = deque()
+        """For each recent claim that time, and `_total_put` after it. A SimpleQueue cannot be inspected."""
+        self._runs_at_overdue: int | None = None
+        """How many jobs had run when one last waited too long."""
+        self._last_async_start = 0.0
         self.busy = 0
         """How many jobs wait for a slot or have one."""
         self.given = 0
@@ -79,28 +88,39 @@ class Slots:
         """
         How many jobs should wait for a slot, so that none is ever idle: as many as start within a tenth of a second.
         """
-        if self._average is None or (self.busy >= self._worker.concurrency and time.monotonic() - self._last_start > SOON):
+        if self._average is None or (self.busy >= self._worker.concurrency and time.monotonic() - self._last_start > PREFETCH_SECONDS):
             return 0
-        return min(int(self._worker.concurrency * SOON / max(self._average, 1e-6)), MOST_PREFETCHED)
+        estimate = min(int(self._worker.concurrency * PREFETCH_SECONDS / max(self._average, 1e-6)), MOST_PREFETCHED)
+        if self._runs_at_overdue is None:
+            return estimate
+        # Grow back slowly, or a workload that keeps fooling the estimate would be claimed and returned over and over.
+        return min(estimate, max(self.given - self.busy - self._runs_at_overdue, 0) // RUNS_PER_PREFETCH)
 
     def put(self, jobs: list[RunningJob]) -> None:
         """
         Run these jobs as soon as there is a slot for them.
         """
-        self._last_start = time.monotonic()  # from now on a slot has the time to start one, or they would be returned at once
+        self._last_start = time.monotonic()  # the slots were not slow while they had nothing to start
+        start_by = self._last_start + MAX_WAIT  # not counted from the claim: on a slow database nothing would ever start
         with self._guard:
             self.busy += len(jobs)
             self.given += len(jobs)
         for held in jobs:
-            self._waiting.put(held)
+            self._waiting.put((held, start_by))
+        self._total_put += len(jobs)
+        self._claims.append((start_by, self._total_put))
 
     def run(self) -> None:
         """
         Be a slot until `close` is called.
         """
-        while (held := self._waiting.get()) is not None:
-            if is_async(self._worker.queue, held.delivery.name):
-                self._run_async(held)
+        while (waiting := self._waiting.get()) is not None:
+            held, start_by = waiting
+            if time.monotonic() > start_by:
+                self._runs_at_overdue = self.given - self.busy
+                self._end(held, RETURNED)
+            elif is_async(self._worker.queue, held.delivery.name):
+                self._run_async(held, start_by)
             else:
                 self.run_here(held)
             with self._guard:
@@ -121,19 +141,23 @@ class Slots:
         Return the jobs that wait for a slot to the database.
         """
         with contextlib.suppress(Empty):
-            while (held := self._waiting.get_nowait()) is not None:
+            while (waiting := self._waiting.get_nowait()) is not None:
                 with self._guard:
                     self.busy -= 1
-                    self.given -= 1
-                self._end(held, RETURNED)
+                self._end(waiting[0], RETURNED)
             self._waiting.put(None)  # which asks a slot to end
 
-    def return_stuck(self) -> None:
+    def return_overdue(self) -> None:
         """
-        Return the jobs that wait if no slot has started one for a while: another worker may have a free slot.
+        Return all waiting jobs if one has waited too long. Call it often, from the thread that calls `put`.
+
+        Other workers can take them then, and the next claim applies pauses, priorities and cancelled batches afresh.
         """
-        if self.busy > self._worker.concurrency and time.monotonic() - self._last_start > STUCK:
-            self.return_waiting()
+        while self._claims and time.monotonic() > self._claims[0][0]:
+            put_later = self._total_put - self._claims.popleft()[1]
+            if self._waiting.qsize() > put_later:
+                self._runs_at_overdue = self.given - self.busy
+                self.return_waiting()
 
     def drain(self) -> None:
         """
@@ -176,6 +200,9 @@ class Slots:
             share: the part of a slot that it has needed.
         """
         worker = self._worker
+        if outcome is RETURNED:
+            with self._guard:
+                self.given -= 1
         if held.started is not None:
             held.took = time.monotonic() - held.started
             took = min(held.took * share, LONG)
@@ -192,7 +219,7 @@ class Slots:
         if held.delivery.reclaimed_from is not None:
             self._wakeup.set()  # what was not allowed to run beside it may be claimed
 
-    def _run_async(self, held: RunningJob) -> None:
+    def _run_async(self, held: RunningJob, start_by: float) -> None:
         """
         Start an async job on the event loop. Returns when the slot in whose thread this is called is free again: at once while there is
         room on the loop, otherwise when some async job has ended.
@@ -209,7 +236,11 @@ class Slots:
             held.on_connected = connected.set
 
         async def run() -> None:
-            if held.may_start:  # it may have waited for the loop
+            # It may have waited for the loop, behind handlers that block it. The first in line runs, however slow the loop is.
+            now = time.monotonic()
+            is_overdue = now > start_by and self._last_async_start > start_by - MAX_WAIT
+            if held.may_start and not is_overdue:
+                self._last_async_start = now
                 # An error that reaches the task is raised again in each coroutine around the handler, also where the job has its outcome.
                 with contextlib.suppress(GeneratorExit):
                     held.interrupt = current_task_canceller()

@@ -7,7 +7,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from .._store.controls import CANCEL, PAUSE, RESTART, list_controls
+from .._store.controls import CANCEL, RESTART, list_controls, paused_queues
+from .._store.workflows import stopped_batches
 from .in_flight import InFlight
 
 if TYPE_CHECKING:
@@ -31,6 +32,7 @@ class Steering:
         self._restart = restart
         self._wake = wake
         self._asked: str | None = None
+        self._paused: frozenset[str] = frozenset()
         self._has_looked = False
 
     def run(self) -> None:
@@ -39,15 +41,19 @@ class Steering:
         """
         consumer, tables = self._worker.queue._database.consumer, self._worker.queue._database.tables
         controls = consumer.read(lambda connection: list_controls(connection, tables))
-        paused = frozenset(name.removeprefix(PAUSE) for name in controls if name.startswith(PAUSE))
-        if consumer.paused != paused:
-            is_resumed = bool(consumer.paused - paused)
-            consumer.paused = paused
-            if is_resumed:
-                self._wake()
+        consumer.paused = paused = paused_queues(controls)
+        if self._paused - paused:  # not the consumer's set, which all workers of this process share
+            self._wake()
+        self._paused = paused
         for name, token in controls.items():
             if name.startswith(CANCEL) and (held := self._in_flight.get(int(name.removeprefix(CANCEL)))) and held.delivery.token == token:
                 held.cancel()
         if self._has_looked and controls.get(RESTART) != self._asked:
             self._restart()
         self._asked, self._has_looked = controls.get(RESTART), True
+        # A job can wait for long even after it has got a slot: for a pooled connection, or for the lifespan.
+        jobs = self._in_flight.running()
+        batches = {held.delivery.batch for held in jobs if held.delivery.batch is not None}
+        stopped = consumer.read(lambda connection: stopped_batches(connection, tables, batches)) if batches else ()
+        for held in jobs:
+            held.is_withdrawn = held.delivery.queue in paused or held.delivery.batch in stopped

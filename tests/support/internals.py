@@ -69,7 +69,7 @@ from sqlqueue._store.rates import Permit, Rate, closed_for, note_exception, take
 from sqlqueue._store.settlements import GROUP, Results, Settlement, complete_own, lock_delivery
 from sqlqueue._store.unique_keys import LONGEST_AGO, UNTIL_STARTED, start
 from sqlqueue._store.workers import register_worker
-from sqlqueue._worker import Summary, maintenance, outages, wakeups
+from sqlqueue._worker import Summary, maintenance, outages, steering, wakeups
 from sqlqueue._worker import claimer as claiming
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.claimer import Claimer, memory_in_use
@@ -191,6 +191,7 @@ __all__ = [
     "seconds",
     "shorten_lock_waits",
     "start",
+    "steering",
     "store_jobs",
     "supervisor_for",
     "tables_of",
