@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from functools import wraps
+from functools import cache, wraps
 from typing import Any
 from weakref import WeakSet
 
@@ -20,11 +20,8 @@ from .greenlets import greenlet_spawn
 
 __all__ = ["LoopPools"]
 
-REDIRECTED = ("connect", "dispose", "_invalidate")  # an engine calls the last one to drop all connections after a disconnect
-
 _current = threading.local()
 _wrapping = threading.Lock()
-_wrapped: set[str] = set()
 
 
 class LoopPools:
@@ -40,10 +37,7 @@ class LoopPools:
         Use the copies for the rest of this thread's life.
         """
         with _wrapping:
-            for name in REDIRECTED:
-                if name not in _wrapped and hasattr(AsyncAdaptedQueuePool, name):
-                    setattr(AsyncAdaptedQueuePool, name, _redirected(getattr(AsyncAdaptedQueuePool, name)))
-                    _wrapped.add(name)
+            _wrap_pool_class()
         _current.pools = self
 
     def copy_of(self, pool: Pool) -> Pool:
@@ -66,6 +60,15 @@ def _copies(pool: Pool) -> dict[LoopPools, Pool]:
     # Stored on the pool: a copy refers back to its engine, so a weak dictionary would never free either.
     copies: dict[LoopPools, Pool] = vars(pool).setdefault("sqlqueue_copies", {})
     return copies
+
+
+@cache
+def _wrap_pool_class() -> None:
+    pool: Any = AsyncAdaptedQueuePool
+    pool.connect = _redirected(pool.connect)
+    pool.dispose = _redirected(pool.dispose)
+    if (invalidate := getattr(pool, "_invalidate", None)) is not None:  # drops all connections after a disconnect
+        pool._invalidate = _redirected(invalidate)
 
 
 def _redirected(method: Callable[..., Any]) -> Callable[..., Any]:
