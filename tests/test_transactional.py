@@ -929,7 +929,7 @@ def test_nothing_piles_up_on_the_application_s_engine(queue: Queue, engine: Engi
         push(queue, "transactional", 5)
         assert work_off(queue).counts == {"done": 5}
         listeners.append(len(list(dispatch.handle_error)))
-    assert listeners in ([0, 0], [1, 1])  # none where the server itself takes nothing more
+    assert listeners == [{"sqlite": 0, "postgresql": 1, "mysql": 2}[engine.dialect.name]] * 2  # for failovers, and for deadlocks
     make = next(iter(conflicts(engine).values()))
     with engine.connect() as connection, at_statement(engine, Trap(raising(make)), "SELECT"):
         with pytest.raises(DBAPIError):
