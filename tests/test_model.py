@@ -15,8 +15,10 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule, run_state_machine_as_test
 from sqlalchemy import Engine
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session
 
-from sqlqueue import Delivery, Pushed, Queue, StaleDelivery
+from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, Pushed, Queue, Release, StaleDelivery
 from tests.support.internals import LaneCache, after, consumer_of, now, tables_of
 
 HOUR = 3600
@@ -28,6 +30,8 @@ HOLDS: tuple[dict[str, Any], ...] = (
     {"on_conflict": "replace"},
     {"unique_until": "started", "on_conflict": "replace"},
 )
+ENDINGS = {"complete": None, "discard": Discard, "release": ValueError, "hand back": lambda: Release(HOUR), "fail": Fail}
+"""What a handler raises, by the settlement that follows."""
 SOME = 3 + len(KEYS)
 SETTINGS = settings(
     max_examples=25,
@@ -122,12 +126,34 @@ class Model:
         self.hold(Job(id, old.queue, old.priority, old.max_attempts, key, due=True))
 
 
+class Handlers:
+    """The job as a plain and as an async transactional handler, each on a queue of its own over the same tables."""
+
+    def __init__(self, url: str) -> None:
+        self.queues = {"plain": Queue(url), "async": Queue(url)}
+        self.ending = "complete"
+        self.ran: list[tuple[int, int, int]] = []
+        """Id and attempt of each run, and the id of the job that it pushed."""
+        self.queues["plain"].job(name="model.job", backoff=Fixed(HOUR))(self.run)
+        self.queues["async"].job(name="model.job", backoff=Fixed(HOUR))(self.run_async)
+
+    def run(self, context: JobContext, session: Session) -> None:
+        pushed = self.queues["plain"].push_named(session, "model.job", {}, queue="low", max_attempts=2)
+        self.ran.append((context.id, context.attempt, pushed.id))
+        if error := ENDINGS[self.ending]:
+            raise error()
+
+    async def run_async(self, context: JobContext, session: AsyncSession) -> None:
+        await session.run_sync(lambda sync: self.run(context, sync))
+
+
 class QueueMachine(RuleBasedStateMachine):
     """Does the same to the queue and to the model. Time passes only where a rule says so: everything else lasts for an hour."""
 
-    def __init__(self, queue: Queue, engine: Engine) -> None:
+    def __init__(self, queue: Queue, engine: Engine, handlers: Handlers) -> None:
         super().__init__()
         self.queue = queue
+        self.handlers = handlers
         self.model = Model()
         self.deliveries: list[Delivery] = []
         self.connection = engine.connect()
@@ -224,6 +250,29 @@ class QueueMachine(RuleBasedStateMachine):
             if (everything and not (quarantine and job.held)) or job.id in moved:
                 self.model.fail(job.id, "worker_lost" if job.held else "max_attempts_exceeded")
 
+    # --- transactional handlers
+
+    @rule(kind=st.sampled_from(("plain", "async")), ending=st.sampled_from(list(ENDINGS)) | st.just("complete"))
+    def run_handler(self, kind: str, ending: str) -> None:
+        """What the handler writes, a push, exists exactly if its job is completed."""
+        order = self._order(list(QUEUES))
+        job = next((job for job in order if not job.exhausted), None)
+        self.handlers.ending, self.handlers.ran = ending, []
+        self.handlers.queues[kind].drain(queues=QUEUES, limit=1)
+        self._expect_exhausted_to_fail(order, everything=job is None)
+        if job is None:
+            assert self.handlers.ran == []
+            return
+        self.model.start(job, "of the handler")
+        ((id, attempt, pushed),) = self.handlers.ran
+        assert (id, attempt) == (job.id, job.attempts)
+        if ending == "release" and job.exhausted:
+            self.model.fail(job.id, "exception")
+        else:
+            self._expect_settled(ending, job, HOUR)
+        if ending == "complete":
+            self.model.hold(Job(pushed, "low", 0, 2, None, due=True))
+
     # --- settlements, of deliveries that may have become stale long ago
 
     @precondition(lambda self: self.deliveries)
@@ -263,7 +312,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     def _expect_settled(self, operation: str, job: Job, delay: int) -> None:
         match operation:
-            case "complete":
+            case "complete" | "discard":
                 self.model.leave(job.id)
             case "release" | "hand back":
                 job.held, job.ended, job.due = False, False, not delay
@@ -359,7 +408,7 @@ class QueueMachine(RuleBasedStateMachine):
 
 
 def work() -> None:
-    """Never runs: the machine claims and settles by hand."""
+    """Never runs: this queue claims and settles by hand."""
 
 
 def _selector(ids: list[int], everything: bool) -> dict[str, Any]:
@@ -380,7 +429,9 @@ def _counts(queue: str, jobs: Iterable[Job]) -> tuple[str, int, int, int, int]:
 @pytest.mark.slow
 def test_any_order_of_operations_leaves_what_the_model_says(queue: Queue, engine: Engine) -> None:
     looking = engine.execution_options(isolation_level="AUTOCOMMIT")
+    handlers = Handlers(engine.url.render_as_string(hide_password=False))
     try:
-        run_state_machine_as_test(lambda: QueueMachine(queue, looking), settings=SETTINGS)  # type: ignore[arg-type]  # any function that makes one
+        run_state_machine_as_test(lambda: QueueMachine(queue, looking, handlers), settings=SETTINGS)  # type: ignore[arg-type]  # any function that makes one
     finally:
-        consumer_of(queue).close()
+        for one in (queue, *handlers.queues.values()):
+            one.close()
