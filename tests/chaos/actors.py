@@ -21,25 +21,29 @@ import traceback
 import uuid
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import pairwise
 from typing import Any, ClassVar
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import BoundJob, Chain, Discard, Fail, FailedJob, Fixed, Job, JobContext, LockTimeout, Queue, Release, Worker, batch, chain
-from tests.support.internals import ErrorKind, kind_of, maintenance, running_job, tables_of
+from tests.support.internals import ErrorKind, is_failover, kind_of, maintenance, running_job, tables_of
 
-for driver in ("psycopg", "pymysql"):
+for driver in ("psycopg", "pymysql", "asyncpg", "asyncmy", "aiomysql", "aiosqlite"):
     with contextlib.suppress(ImportError):
         __import__(driver)  # once here, in the process that all actors are forked from
 
+ASYNC_DRIVERS = {"postgresql": ("asyncpg", "psycopg"), "mysql": ("asyncmy", "aiomysql"), "sqlite": ("aiosqlite",)}
 PREFIX = "chaos_"
 QUEUES = ("urgent", "default", "mail")
 LEASE = 2.0
+LONG_LEASE = 60.0  # where only servers are disrupted: the default, which outlasts a failover
 CONCURRENCY = 4
 KEYS = 2  # of each job
 MOST_WAITING = 120
@@ -48,6 +52,8 @@ LONGEST_WITH_THE_LOCK = 0.1
 
 COMMITTING = ("claim", "settle", "renew", "run_in_session")
 """Functions in which workers commit."""
+
+current_run: ContextVar[str | None] = ContextVar("current_run", default=None)
 
 POISONED = 66
 DIED_BEFORE_COMMIT = 77
@@ -92,6 +98,7 @@ class Role:
     url: str
     seed: str
     folder: str
+    may_die: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +113,7 @@ class Kind:
 
 
 KINDS = {
+    "instant": Kind(0, (0.0, 0.0), {"return": 1}),  # only in bursts
     "steady": Kind(40, (0.0, 0.2), {"return": 12, "raise": 1}),
     "flaky": Kind(15, (0.0, 0.2), {"return": 1, "raise": 1}),
     "stubborn": Kind(4, (0.0, 0.1), {"raise": 1}),
@@ -117,11 +125,14 @@ KINDS = {
 }
 
 
-JOBS = {"plain": 55, "transactional": 20, "async": 15, "once": 10}
+JOBS = {"plain": 45, "transactional": 15, "async-transactional": 15, "async": 15, "once": 10}
 """How frequent each job is; `once` is not to be repeated after its worker has died."""
 
 SHAPES = {"plain": 74, "chain": 14, "batch": 12}
 """How the jobs of a transaction belong together."""
+BURST = ("instant",) * 120 + ("slow",) * 6 + ("steady",) * 20
+"""No-op jobs make workers prefetch. The slow ones then block their slots, so that they have to return the rest."""
+BURST_EVERY = 60  # transactions of a producer, on average
 LINES = 3  # keys of jobs that run in order
 
 
@@ -160,11 +171,11 @@ class Journal:
         os.write(self._file, json.dumps({"what": what, **facts}).encode() + b"\n")
 
 
-def build_queue(url: str) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
+def build_queue(source: Any) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
     """
     The queue that the storm is about, and its jobs: they all do the same, each in its way.
     """
-    queue = Queue(url, prefix=PREFIX)
+    queue = Queue(source, prefix=PREFIX)
     backoff = Fixed(0.1)
 
     @queue.job(name="plain", backoff=backoff)
@@ -183,7 +194,11 @@ def build_queue(url: str) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
     async def run_async(context: JobContext, push: str, kind: str) -> None:
         await Handler.here().run_async(context, push, kind)
 
-    jobs: list[Job[[str, str], Any]] = [run, run_once, run_in_session, run_async]
+    @queue.job(name="async-transactional", backoff=backoff)
+    async def run_in_async_session(context: JobContext, session: AsyncSession, push: str, kind: str) -> None:
+        await Handler.here().run_async(context, push, kind, session)
+
+    jobs: list[Job[[str, str], Any]] = [run, run_once, run_in_session, run_async, run_in_async_session]
     return queue, {job.name: job for job in jobs}
 
 
@@ -195,6 +210,16 @@ def build_engine(url: str) -> sa.Engine:
     return sa.create_engine(url, **options)
 
 
+def worker_source(role: Role) -> Any:
+    """
+    What a worker's queue is configured with. Workers take turns: the URL, or an AsyncEngine on each driver.
+    """
+    url = sa.make_url(role.url)
+    drivers = (None, *ASYNC_DRIVERS[url.get_backend_name()])
+    driver = drivers[int(role.name.rpartition("-")[2]) % len(drivers)]
+    return url if driver is None else create_async_engine(url.set(drivername=f"{url.get_backend_name()}+{driver}"))
+
+
 # --- workers ----------------------------------------------------------------------------------------------------------
 
 
@@ -203,15 +228,17 @@ def work(role: Role) -> int:
     Run a worker; its exit code.
     """
     logging.basicConfig(level=logging.INFO, format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%H:%M:%S", stream=sys.stderr)
-    queue, _ = build_queue(role.url)
+    queue, _ = build_queue(worker_source(role))
     journal = Journal(role)
     Handler.current = Handler(role, journal)
 
     sa.event.listen(sa.Engine, "handle_error", partial(note_conflict, journal))
+    sa.event.listen(sa.Engine, "handle_error", partial(note_refusal, journal))
 
     logging.getLogger("sqlqueue").addFilter(partial(note_loss, journal))
+    logging.getLogger("sqlqueue.jobs").addFilter(partial(note_return, journal))
     maintenance.CLEANING = 3.0  # workers find what dead ones have left, many times in a storm
-    worker = Worker(queue, QUEUES, concurrency=CONCURRENCY, lease=LEASE)
+    worker = Worker(queue, QUEUES, concurrency=CONCURRENCY, lease=LEASE if role.may_die else LONG_LEASE)
     worker.name = role.name  # so that rows tell who had them
     return worker.run()
 
@@ -226,15 +253,32 @@ def note_loss(journal: Journal, record: logging.LogRecord) -> bool:
     return True
 
 
+def note_return(journal: Journal, record: logging.LogRecord) -> bool:
+    if record.getMessage().startswith("returned "):
+        journal.note("returned unstarted")
+    return True
+
+
+def note_refusal(journal: Journal, context: sa.engine.ExceptionContext) -> None:
+    """
+    Note a run whose transaction was refused by a former primary.
+    """
+    if (run := current_run.get()) is not None and is_failover(context.sqlalchemy_exception):
+        journal.note("refused", run=run)
+
+
 def note_conflict(journal: Journal, context: sa.engine.ExceptionContext) -> None:
     """
-    Count what fails at its COMMIT because of another transaction: on a cluster, mostly one of another node.
+    Count what fails at its COMMIT because of another transaction: on a cluster, mostly one of another node. Also count MySQL's
+    error codes, and how the queue classifies them.
     """
     error = context.sqlalchemy_exception
     if context.statement is None and isinstance(error, DBAPIError) and kind_of(error) is ErrorKind.CONFLICT:
         callers = (frame.name for frame in reversed(traceback.extract_stack()))
         operation = next((name for name in callers if name in COMMITTING), "another")
         journal.note(f"conflicts at COMMIT: {operation}")
+    elif isinstance(error, DBAPIError) and error.orig.args and isinstance(code := error.orig.args[0], int):
+        journal.note(f"error {code} ({kind_of(error).name})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -268,28 +312,30 @@ class Handler:
 
     def run(self, context: JobContext, push: str, kind: str, session: Session | None = None) -> None:
         fate = self._enter(context, push, kind)
-        pause = fate.pause
         if session is not None:
             self._take_effect(fate, context, push, session)
-            if self._role.url.startswith("sqlite"):
-                pause = min(pause, LONGEST_WITH_THE_LOCK)
-        time.sleep(pause)
+        time.sleep(self._pause(fate, session))
         self._leave(fate, kind)
 
-    async def run_async(self, context: JobContext, push: str, kind: str) -> None:
+    async def run_async(self, context: JobContext, push: str, kind: str, session: AsyncSession | None = None) -> None:
         fate = self._enter(context, push, kind)
-        await asyncio.sleep(fate.pause)
+        if session is not None:
+            await session.run_sync(partial(self._take_effect, fate, context, push))
+        await asyncio.sleep(self._pause(fate, session))
         self._leave(fate, kind)
+
+    def _pause(self, fate: Fate, session: Session | AsyncSession | None) -> float:
+        return min(fate.pause, LONGEST_WITH_THE_LOCK) if session is not None and self._role.url.startswith("sqlite") else fate.pause
 
     def _enter(self, context: JobContext, push: str, kind: str) -> Fate:
-        run = uuid.uuid4().hex
+        current_run.set(run := uuid.uuid4().hex)
         about = {"push": push, "job_id": context.id, "attempt": context.attempt, "worker": self._role.name}
         job = running_job(context)
         assert job is not None
         self._journal.note("entered", run=run, **about, entered=time.time(), lease_left=job.lease_left)
         self._seen[push, context.attempt] += 1  # an attempt that was given back must be able to end differently
         dice = random.Random(f"{self._role.seed}/{push}/{context.attempt}/{self._role.name}/{self._seen[push, context.attempt]}")
-        ends = KINDS[kind].ends
+        ends = {end: weight for end, weight in KINDS[kind].ends.items() if end != "die" or self._role.may_die}
         (end,) = dice.choices(list(ends), list(ends.values()))
         return Fate(run, end, dice.uniform(*KINDS[kind].pause), dice.uniform(0, 0.3))
 
@@ -357,7 +403,7 @@ class Producer:
         self._transactions = 0
         self._dice = random.Random()
         self._engine = build_engine(role.url)
-        self._queue, self._jobs = build_queue(role.url)
+        self._queue, self._jobs = build_queue(self._engine)
         self._journal = Journal(role)
 
     def do_business(self) -> None:
@@ -367,7 +413,7 @@ class Producer:
         self._transactions += 1
         self._dice = dice = random.Random(f"{self._role.seed}/{self._role.name}/{self._transactions}")
         time.sleep(dice.uniform(0, 0.15))
-        (fate,) = dice.choices(("commit", "roll back", "die"), (80, 16, 2))
+        (fate,) = dice.choices(("commit", "roll back", "die"), (80, 16, 2 if self._role.may_die else 0))
         wishes = self._wishes()
         try:
             if self._is_behind():
@@ -381,6 +427,9 @@ class Producer:
             self._journal.note("rolled back", pushes=[wish.push for wish in wishes])
 
     def _wishes(self) -> list[Wish]:
+        if self._dice.randrange(BURST_EVERY) == 0:
+            options = {"queue": QUEUES[0], "priority": 5, "max_attempts": 5}
+            return [replace(self._wish(), kind=kind, max_attempts=5, delay=0.0, options=options) for kind in BURST]
         return [self._wish() for _ in range(self._dice.choice((1, 1, 1, 2, 3)))]
 
     def _wish(self) -> Wish:
@@ -409,7 +458,8 @@ class Producer:
             order = _new_id(self._dice)
             session.execute(sa.insert(orders).values(id=order, producer=self._role.name))
             (shape,) = self._dice.choices(list(SHAPES), list(SHAPES.values()))
-            rows = self._push(session, wishes) if shape == "plain" else self._push_workflow(session, wishes, shape)
+            is_plain = shape == "plain" or len(wishes) == len(BURST)
+            rows = self._push(session, wishes) if is_plain else self._push_workflow(session, wishes, shape)
             session.execute(sa.insert(pushes), [row | {"order_id": order} for row in rows])
             time.sleep(self._dice.choice((0, 0, 0, self._dice.uniform(0, 0.3))))
             if fate == "die":

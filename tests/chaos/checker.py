@@ -22,6 +22,7 @@ from tests.chaos.actors import LEASE, effects, metadata, push_of, pushes
 from tests.support.internals import Tables
 
 DONE = ("return", "discard")
+TRANSACTIONAL = ("transactional", "async-transactional")
 RELEASED = "release"
 REPEATED = (RELEASED, "raise")
 CLOCK_SLACK = 0.01
@@ -57,6 +58,8 @@ class Run:
     ended: float | None = None
     lease_left: float = LEASE
     """When the handler was entered."""
+    refused: bool = False
+    """A former primary refused its transaction."""
 
     def had_ended(self, moment: float) -> bool:
         return self.ended is not None and self.ended <= moment + CLOCK_SLACK
@@ -94,6 +97,8 @@ class Incidents:
     """The database and the actors share a host."""
     steady_commits: bool = True
     """A commit takes no longer than a part of the lease. A cluster that has lost a node stands still for longer."""
+    servers_only: bool = False
+    """No worker was disturbed, and leases outlast every outage."""
 
     def lost(self, worker: str) -> bool:
         """
@@ -177,6 +182,13 @@ class Evidence:
         """
         return self.lives.keys() | self.failed_of.keys() | self.jobs_of.keys()
 
+    @property
+    def longest_gap(self) -> float:
+        """
+        The longest time between two starts of handlers, in seconds.
+        """
+        return max((after - before for before, after in pairwise(sorted(run.entered for run in self.journals.runs))), default=0.0)
+
     @cached_property
     def counts(self) -> Counter[str]:
         runs = self.journals.runs
@@ -190,6 +202,7 @@ class Evidence:
                 "rollbacks": len(self.journals.undone),
                 "runs": len(runs),
                 "runs again": len(runs) - len(self.ran),
+                "runs refused by a former primary": sum(run.refused for run in runs),
                 **{f"runs: {outcome}": number for outcome, number in sorted(outcomes.items())},
                 "retried by the operator": sum(map(len, self.journals.retries.values())),
                 "effects": len(self.effects),
@@ -233,6 +246,8 @@ def read_journals(folder: Path) -> Journals:
                 runs[note.pop("run")] = note
             case "left":
                 runs[note.pop("run")] |= note
+            case "refused":
+                runs[note["run"]]["refused"] = True
             case "retried":
                 journals.retries.setdefault(note["push"], []).append(note["began"])
             case "lost":
@@ -423,7 +438,7 @@ def each_life(evidence: Evidence) -> Iterator[tuple[str, list[Run]]]:
 
 def check_attempts(evidence: Evidence) -> Iterator[Violation]:
     """
-    An attempt starts once, unless it was given back: by Release, or by a worker that a second signal cut short.
+    An attempt starts once, unless it was given back: by Release, after a failover, or by a worker that a second signal cut short.
     """
     for push, life in each_life(evidence):
         most = evidence.pushes[push]["max_attempts"] if push in evidence.pushes else 0
@@ -438,7 +453,25 @@ def check_attempts(evidence: Evidence) -> Iterator[Violation]:
 
 
 def _gave_back(before: Run, after: Run, incidents: Incidents) -> bool:
-    return before.worker in incidents.cut_short or (before.outcome == RELEASED and before.had_ended(after.entered))
+    return before.refused or before.worker in incidents.cut_short or (before.outcome == RELEASED and before.had_ended(after.entered))
+
+
+def check_outages(evidence: Evidence) -> Iterator[Violation]:
+    """
+    An outage that is shorter than the lease repeats no finished work and abandons no job. A refused transaction uses no attempt.
+    """
+    if not evidence.incidents.servers_only:
+        return
+    for push, life in each_life(evidence):
+        for before, after in pairwise(life):
+            if before.outcome == "return" and evidence.name(push) not in TRANSACTIONAL:
+                yield Violation("outages", f"it ran again although attempt {before.attempt} had succeeded", push)
+            if before.refused and after.attempt != before.attempt:
+                yield Violation("outages", f"a former primary has cost it attempt {before.attempt}", push)
+    for push, row in evidence.failed_of.items():
+        last = evidence.last_run(push)
+        if row["reason"] == "worker_lost" or (last is not None and last.refused):
+            yield Violation("outages", f"an outage made it fail with {row['reason']}", push)
 
 
 def check_not_repeated(evidence: Evidence) -> Iterator[Violation]:
@@ -489,7 +522,7 @@ def check_effects(evidence: Evidence) -> Iterator[Violation]:
     written = Counter(row["push"] for row in evidence.effects)
     for push in evidence.created:
         last = evidence.gone.get(push)
-        wanted = int(evidence.name(push) == "transactional" and last is not None and last.outcome == "return")
+        wanted = int(evidence.name(push) in TRANSACTIONAL and last is not None and last.outcome == "return")
         if written[push] != wanted:
             yield Violation("effects", f"its handler's row is there {written[push]} times, not {wanted}", push)
 
@@ -518,7 +551,7 @@ def _fits(reason: str, row: Row, run: Run | None, evidence: Evidence) -> bool:
     match reason:
         case "exception":
             # A transactional handler may return, and its COMMIT fail.
-            return used and run is not None and run.outcome in ("raise", *(["return"] if row["name"] == "transactional" else []))
+            return used and run is not None and run.outcome in ("raise", *(["return"] if row["name"] in TRANSACTIONAL else []))
         case "failed_by_job":
             return run is not None and run.outcome == "fail"
         case "worker_lost":
@@ -561,6 +594,7 @@ CHECKS: Sequence[Callable[[Evidence], Iterator[Violation]]] = (
     check_ids,
     check_one_place,
     check_attempts,
+    check_outages,
     check_not_repeated,
     check_leases,
     check_completed,

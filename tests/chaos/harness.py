@@ -36,10 +36,12 @@ from tests.chaos import actors, checker
 from tests.chaos.actors import DIED_BEFORE_COMMIT, LEASE, POISONED, Role, build_queue
 from tests.chaos.checker import Evidence, Incidents, Violation
 from tests.chaos.cluster import Arena, galera, restarts_of
+from tests.chaos.failover import group_replication, postgresql_failover
 from tests.servers import NAMES, SCHEMES, Servers
 from tests.support.internals import consumer_of, tables_of
 
-PLACES = (*NAMES, "galera")
+CLUSTERS = {"galera": galera, "postgresql-failover": postgresql_failover, "group-replication": group_replication}
+PLACES = (*NAMES, *CLUSTERS)
 WORKERS = 4
 PRODUCERS = 3
 TICK = 0.05
@@ -98,6 +100,7 @@ class Report:
     def __str__(self) -> str:
         counts = ", ".join(f"{name} {number}" for counter in (self.evidence.counts, self.blows) for name, number in counter.items())
         lines = [f"chaos: {self.arena}, seed {self.seed}: {counts}"]
+        lines.append(f"chaos: {self.arena}, seed {self.seed}: at most {self.evidence.longest_gap:.1f} s without the start of a job")
         for violation in self.violations:
             lines.append(f"VIOLATION [{violation.check}] {violation.push or ''} {violation.text}")
             lines += [f"    {line}" for line in (self.evidence.history(violation.push) if violation.push else ())]
@@ -114,6 +117,8 @@ class Storm:
     arena: Arena
     seed: int
     folder: Path
+    servers_only: bool = False
+    """No process is killed. A replacement would hide that a process has not recovered from the loss of a server."""
     actors: list[Actor] = field(default_factory=list)
     blows: Counter[str] = field(default_factory=Counter)
     violations: list[Violation] = field(default_factory=list)
@@ -128,6 +133,7 @@ class Storm:
         self.calm = threading.Event()
         self.incidents.one_clock = self.arena.one_clock
         self.incidents.steady_commits = self.arena.steady_commits
+        self.incidents.servers_only = self.servers_only
         self._started: Counter[str] = Counter()
 
     def run(self, seconds: float) -> Report:
@@ -165,7 +171,7 @@ class Storm:
         next_blow = time.monotonic() + 1.0
         while time.monotonic() < until:
             self._keep_up()
-            if time.monotonic() >= next_blow:
+            if time.monotonic() >= next_blow and not self.servers_only:
                 self._hit_somebody()
                 next_blow = time.monotonic() + self.dice.uniform(*BLOWS_AFTER)
             time.sleep(TICK)
@@ -174,7 +180,7 @@ class Storm:
         self._started[kind] += 1
         number = self._started[kind]
         url = self.arena.urls[number % len(self.arena.urls)]
-        role = Role(f"{kind}-{number}", kind, url, str(self.seed), str(self.folder))
+        role = Role(f"{kind}-{number}", kind, url, str(self.seed), str(self.folder), may_die=not self.servers_only)
         process = self.context.Process(target=actors.perform, args=(role,), daemon=True)
         process.start()
         self.actors.append(Actor(role, process, {POISONED} if kind == "worker" else {DIED_BEFORE_COMMIT}))
@@ -359,8 +365,8 @@ def arena_of(database: str, url: str | None, folder: Path) -> Iterator[Arena]:
     """
     A place for a storm: the database at the URL, or a private server.
     """
-    if database == "galera":
-        with galera() as arena:
+    if database in CLUSTERS:
+        with CLUSTERS[database]() as arena:
             yield arena
     elif database == "sqlite":
         yield Arena("sqlite", [url or f"sqlite:///{folder}/queue.db"])
@@ -387,35 +393,37 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=1.0)
     parser.add_argument("--seed", type=int, default=None, help="a random one if not given")
     parser.add_argument("--url", help="a database to use instead of a private server")
+    parser.add_argument("--servers-only", action="store_true", help="disrupt only the servers, and let all other processes live")
     options = parser.parse_args()
     databases = options.database.split(",")
     if unknown := set(databases) - set(PLACES):
         parser.error(f"--database: there is no {', '.join(sorted(unknown))}; known are {', '.join(PLACES)}")
-    if options.url and ("galera" in databases or len(databases) > 1):
+    if options.url and (databases[0] in CLUSTERS or len(databases) > 1):
         parser.error("--url: for one database, and the cluster is always our own")
     seed = secrets.randbelow(2**31) if options.seed is None else options.seed
     if len(databases) > 1:
-        return rage_together(databases, options.minutes, seed)
-    return rage(options.database, options.minutes, seed, options.url)
+        return rage_together(databases, options.minutes, seed, servers_only=options.servers_only)
+    return rage(options.database, options.minutes, seed, options.url, servers_only=options.servers_only)
 
 
-def rage_together(databases: Sequence[str], minutes: float, seed: int) -> int:
+def rage_together(databases: Sequence[str], minutes: float, seed: int, *, servers_only: bool) -> int:
     """
     A storm over each of the databases, each in a process of its own.
     """
     command = [sys.executable, "-m", "tests.chaos.harness", "--minutes", str(minutes), "--seed", str(seed)]
+    command += ["--servers-only"] if servers_only else []
     storms = [subprocess.Popen([*command, "--database", database]) for database in databases]
     return max(storm.wait() for storm in storms)
 
 
-def rage(database: str, minutes: float, seed: int, url: str | None) -> int:
+def rage(database: str, minutes: float, seed: int, url: str | None, *, servers_only: bool) -> int:
     """
     A storm over one database.
     """
     folder = Path(tempfile.mkdtemp(prefix="sqlqueue-chaos-"))
     print(f"chaos: {database}, seed {seed}: {minutes:g} minutes begin, logs are in {folder}", flush=True)
     with arena_of(database, url, folder) as arena:
-        report = Storm(arena, seed, folder).run(minutes * 60)
+        report = Storm(arena, seed, folder, servers_only).run(minutes * 60)
     print(report, flush=True)
     if not report.violations:
         shutil.rmtree(folder)

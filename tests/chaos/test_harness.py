@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -78,6 +79,16 @@ def test_the_checker_accepts_what_each_kind_of_job_may_do() -> None:
     assert not found(run(1, 100, "raise"), run(2, 101, "return"), push=TRANSACTIONAL, effects=[EFFECT])
     assert not found(run(1, 100, "discard"), push=TRANSACTIONAL)
     assert not found(run(1, 100, "return"), run(2, 101, "return"), push=TRANSACTIONAL, failed=[ROW | {"name": "transactional"}])
+
+
+def test_the_checker_knows_what_an_outage_may_cost() -> None:
+    steady, refused = Incidents(servers_only=True), replace(run(1, 100, "raise"), refused=True)
+    done = {"push": PUSH | {"job": "async-transactional"}, "effects": [EFFECT], "incidents": steady}
+    assert not found(refused, run(1, 102, "return"), **done)
+    assert found(refused, run(2, 102, "return"), **done) == {"outages"}
+    assert found(replace(refused, attempt=2), failed=[ROW], incidents=steady) == {"outages"}
+    assert found(run(1, 100, "return"), run(2, 103, "return"), incidents=steady) == {"outages"}
+    assert found(run(2, 100, "return"), failed=[LOST], incidents=steady) == {"outages"}
 
 
 def test_the_checker_accepts_a_job_that_starts_over_after_it_was_retried() -> None:
