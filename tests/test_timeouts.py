@@ -503,7 +503,7 @@ def test_a_route_sets_the_timeout_of_jobs_that_wait(queue: Queue, observer: Engi
 
 
 def test_many_timeouts_beside_each_other_hit_the_right_jobs(queue: Queue, observer: Engine) -> None:
-    @queue.job(name="sometimes", max_attempts=1, timeout=0.1)
+    @queue.job(name="sometimes", max_attempts=1, timeout=0.5)
     def sometimes(is_slow: bool) -> None:
         if is_slow:
             wait_for_ever()
@@ -531,11 +531,12 @@ def test_a_transactional_handler_that_was_told_commits_nothing(queue: Queue, eng
     make_orders(observer)
     drivers: list[Any] = []
 
-    @queue.job(name="write", timeout=0.1, max_attempts=2, backoff=Fixed(0))
+    @queue.job(name="write", timeout=1, max_attempts=2, backoff=Fixed(0))
     def write(context: JobContext, session: Session) -> None:
         session.execute(ORDERS.insert().values(id=context.attempt, note=""))
         drivers.append(session.connection().connection.driver_connection)
         if context.attempt == 1:
+            queue.route("write", timeout=PATIENCE)  # for the second attempt
             with contextlib.suppress(JobTimeout) if swallowed else contextlib.nullcontext():
                 wait_for_ever()
 
@@ -544,6 +545,39 @@ def test_a_transactional_handler_that_was_told_commits_nothing(queue: Queue, eng
     assert drivers[0] is not drivers[1]
     with observer.connect() as connection:
         assert list(connection.scalars(sa.select(ORDERS.c.id))) == [2]
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("inside_execute", [False, True])
+def test_a_timeout_unlocks_sqlite_although_a_statement_outlives_the_connection(queue, observer, inside_execute):
+    make_orders(observer)
+    with observer.connect() as connection:
+        connection.exec_driver_sql("PRAGMA journal_mode = WAL")  # so that the open cursor itself blocks no writer
+    cursors, unlocked = [], []
+
+    def write_afterwards(context):
+        try:
+            yield
+        finally:
+            try:
+                with observer.connect() as connection:
+                    unlocked.append(connection.execute(ORDERS.insert().values(id=1, note="")).rowcount)
+            finally:
+                cursors.clear()
+
+    @queue.job(name="write", timeout=1, max_attempts=1, middleware=[write_afterwards])
+    def write(session: Session):
+        session.execute(ORDERS.insert().values(id=1, note=""))
+        cursors.append(session.connection().connection.driver_connection.execute("SELECT 1 UNION SELECT 2"))
+        if inside_execute:  # where SQLAlchemy invalidates the connection itself
+            sa.event.listen(session.get_bind(), "do_execute", lambda *arguments: wait_for_ever(), once=True)
+            session.execute(sa.select(ORDERS))
+        wait_for_ever()
+
+    push(queue, "write")
+    assert work_off(queue).counts == {"failed": 1}
+    assert unlocked == [1]
+    assert [job.reason for job in queue.failed.list()] == [Reason.TIMED_OUT]
 
 
 SLEEPS = {"postgresql": "SELECT pg_sleep(0.3)", "mysql": "SELECT SLEEP(0.3)", "mariadb": "SELECT SLEEP(0.3)"}

@@ -15,8 +15,11 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from sqlalchemy import Pool, event
+
 from .._backoff import delay_after, seconds
 from .._context import CallNext, Layer, RunningJob, make_current
+from .._database.invalidation import release_locks
 from .._event_bus import Listeners
 from .._failure import Failure, Reason, chain, forget_variables, one_line, shortened
 from .._job import Delivery, Job
@@ -39,6 +42,9 @@ from .transactional import InSession, run_in_session
 __all__ = ["emit_attempted", "is_async", "run_delivery", "run_delivery_async"]
 
 NOT_STARTED_DELAY = 1.0
+
+# A timeout invalidates the handler's connection. On all pools, because SQLAlchemy does so for any engine whose statement is interrupted.
+event.listen(Pool, "invalidate", release_locks)
 
 
 def is_async(queue: Queue, name: str) -> bool:
