@@ -83,6 +83,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "server" not in metafunc.fixturenames:
         return
     mark = metafunc.definition.get_closest_marker("databases")
+    drivers = metafunc.definition.get_closest_marker("drivers")
     own = metafunc.definition.get_closest_marker("own_server") is not None
     servers = metafunc.config.stash[SERVERS]
     names = [name for name in names_in("SQLQUEUE_TEST_DATABASES", ",".join(NAMES)) if mark is None or name in mark.args]
@@ -92,9 +93,12 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     for name in names:
         reason = servers.missing(name)
         marks = [pytest.mark.skip(reason=f"{name}: {reason}")] if reason else [] if name in regular else [pytest.mark.nightly]
-        parameters.append(pytest.param((name, own), id=name, marks=marks))
+        if drivers is None:
+            parameters.append(pytest.param((name, own), id=name, marks=marks))
+        else:
+            parameters += [pytest.param((name, own), driver, id=f"{name}-{driver}", marks=marks) for driver in drivers.args[0][name]]
     # Of session scope, so that pytest groups the tests: all of one database, then all of the next.
-    metafunc.parametrize("server", parameters, indirect=True, scope="session")
+    metafunc.parametrize("server" if drivers is None else "server,driver", parameters, indirect=["server"], scope="session")
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:

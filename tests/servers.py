@@ -36,6 +36,9 @@ from sqlalchemy.pool import NullPool
 NAMES = ("sqlite", "postgresql", "mysql", "mariadb")
 DRIVERS = {"postgresql": "psycopg", "mysql": "pymysql", "mariadb": "pymysql"}
 SCHEMES = {"postgresql": "postgresql+psycopg", "mysql": "mysql+pymysql", "mariadb": "mysql+pymysql", "pgbouncer": "postgresql+psycopg"}
+# The drivers that applications deploy, for `@pytest.mark.drivers`.
+SYNC_DRIVERS = {"sqlite": ["pysqlite"], "postgresql": ["psycopg", "psycopg2"], "mysql": ["pymysql"], "mariadb": ["pymysql"]}
+ASYNC_DRIVERS = {"sqlite": ["aiosqlite"], "postgresql": ["asyncpg", "psycopg"], "mysql": ["asyncmy"], "mariadb": ["aiomysql"]}
 USER, PASSWORD = "sqlqueue", "test-password"
 MYSQL_HOME = Path(os.environ.get("SQLQUEUE_MYSQL_HOME", "/var/cache/sqlqueue-mysql"))
 
@@ -46,6 +49,15 @@ class Database:
 
     name: str
     url: str
+
+    def url_with(self, driver: str) -> str:
+        url = make_url(self.url)
+        return url.set(drivername=f"{url.get_backend_name()}+{driver}").render_as_string(hide_password=False)
+
+    def committed(self, query: str) -> list[tuple]:
+        """The rows that a new connection sees."""
+        with create_engine(self.url, poolclass=NullPool).connect() as connection:
+            return [tuple(row) for row in connection.execute(text(query))]
 
     @property
     def mariadb_url(self) -> str:

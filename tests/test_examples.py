@@ -5,6 +5,7 @@ The examples: their applications on every database, their own tests, and their w
 from __future__ import annotations
 
 import importlib
+import os
 import re
 import shlex
 import shutil
@@ -15,12 +16,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import sqlalchemy as sa
 from fastapi.testclient import TestClient
-from sqlalchemy import make_url
 
 from sqlqueue.testing import Clock
-from tests.servers import Database
+from tests.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database
 from tests.test_cli_work import environment, program
 from tests.test_documentation import parse
 from tests.test_testing_plugin import run_pytest
@@ -30,23 +29,16 @@ pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parent.parent
 EXAMPLES = ROOT / "examples"
-ASYNC_DRIVERS = {"sqlite": "sqlite+aiosqlite", "postgresql": "postgresql+psycopg", "mysql": "mysql+aiomysql", "mariadb": "mysql+aiomysql"}
-PACKAGES = {"fastapi_orders": ASYNC_DRIVERS, "flask_signups": {}, "workflows": {}}
-
-
-def url_for(package: str, database: Database) -> str:
-    """The URL that its README would tell a user to give it."""
-    url = make_url(database.url)
-    return url.set(drivername=PACKAGES[package].get(database.name, url.drivername)).render_as_string(hide_password=False)
+PACKAGES = {"fastapi_orders": "ORDERS_TEST_URL", "flask_signups": "SIGNUPS_TEST_URL", "workflows": "WORKFLOWS_TEST_URL"}
 
 
 @pytest.fixture
-def load(fresh_database: Database, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], Any]]:
+def load(fresh_database: Database, driver: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], Any]]:
     """Import an example's application on an empty database, as a program that starts in its folder does."""
     loaded: list[str] = []
 
     def load(package: str) -> Any:
-        monkeypatch.setenv("DATABASE_URL", url_for(package, fresh_database))
+        monkeypatch.setenv("DATABASE_URL", fresh_database.url_with(driver))
         monkeypatch.syspath_prepend(EXAMPLES)
         loaded.append(package)
         return importlib.import_module(f"{package}.app")
@@ -64,12 +56,12 @@ def copied(tmp_path: Path) -> Path:
     return Path(shutil.copytree(EXAMPLES, tmp_path / "examples", ignore=shutil.ignore_patterns(".*", "__pycache__", "*.db")))
 
 
-def work(package: str, database: Database, *arguments: str) -> str:
-    """Let a worker process do what is there; what it says."""
+def work(package: str, *arguments: str) -> str:
+    """Let a worker process drain the queue of the loaded example. Returns its output."""
     ran = subprocess.run(
         [*program(), "work", "--app", f"{package}.jobs:queue", "--stop-when-empty", "--verbose", *arguments],
         cwd=EXAMPLES,
-        env=environment() | {"DATABASE_URL": url_for(package, database)},
+        env=environment() | {"DATABASE_URL": os.environ["DATABASE_URL"]},
         capture_output=True,
         text=True,
         timeout=60,
@@ -85,7 +77,8 @@ def order(client: TestClient, token: str = "tok_1") -> int:
     return int(response.json()["id"])
 
 
-def test_orders_are_worked_in_the_process_that_takes_them(load: Callable[[str], Any]) -> None:
+@pytest.mark.drivers(ASYNC_DRIVERS)
+def test_orders_are_worked_in_the_process_that_takes_them(load: Callable[[str], Any], fresh_database: Database) -> None:
     app = load("fastapi_orders")
     with TestClient(app.app) as client:
         paid, declined = order(client), order(client, "tok_declined")
@@ -97,15 +90,15 @@ def test_orders_are_worked_in_the_process_that_takes_them(load: Callable[[str], 
         assert client.get(f"/orders/{declined}").json()["status"] == "placed"
         assert client.get("/orders/77").status_code == 404
         assert client.post("/failed/77/retry").status_code == 404
-        eventually(lambda: shipments(app) == [paid])
+        eventually(lambda: shipments(fresh_database) == [paid])
+    assert fresh_database.committed("SELECT id, status FROM orders ORDER BY id") == [(paid, "paid"), (declined, "placed")]
 
 
-def shipments(app: Any) -> list[int]:
-    models = sys.modules["fastapi_orders.models"]
-    with app.queue.begin() as session:
-        return list(session.scalars(sa.select(models.Shipment.order_id)))
+def shipments(database: Database) -> list[int]:
+    return [order_id for (order_id,) in database.committed("SELECT order_id FROM shipments")]
 
 
+@pytest.mark.drivers(ASYNC_DRIVERS)
 def test_orders_are_worked_by_a_process_of_its_own(
     load: Callable[[str], Any], fresh_database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -113,13 +106,14 @@ def test_orders_are_worked_by_a_process_of_its_own(
     app = load("fastapi_orders")
     with TestClient(app.app) as client:
         paid = order(client)
-        said = work("fastapi_orders", fresh_database)
+        said = work("fastapi_orders")
         assert client.get(f"/orders/{paid}").json()["status"] == "paid"
-        assert shipments(app) == [paid]
+        assert shipments(fresh_database) == [paid]
         assert f"Order {paid} is paid. (request r-1)" in said  # of the request, through the event, to its subscriber
         assert "tok_1" not in said
 
 
+@pytest.mark.drivers(SYNC_DRIVERS)
 def test_people_sign_up_and_a_process_does_the_rest(load: Callable[[str], Any], fresh_database: Database) -> None:
     app = load("flask_signups")
     client = app.app.test_client()
@@ -132,15 +126,14 @@ def test_people_sign_up_and_a_process_does_the_rest(load: Callable[[str], Any], 
     assert [client.post("/passwords", data={"email": "ann@example.com"}).status_code for _ in range(2)] == [202, 429]
     with app.queue.begin() as session:
         app.give_bonus.options(max_attempts=1).push(session, "nobody@example.com")
-    said = work("flask_signups", fresh_database, "--queue", "mail")
+    said = work("flask_signups", "--queue", "mail")
     assert "3 done" in said
     assert "mail to ann@example.com in the name of north" in said
-    work("flask_signups", fresh_database)
+    work("flask_signups")
     Clock(app.queue).advance(seconds=5)  # the accounts have been left alone
-    work("flask_signups", fresh_database)
-    with app.Session(app.engine) as session:
-        accounts = session.scalars(sa.select(app.Account).order_by(app.Account.id))
-        assert [(one.credit, one.found_as) for one in accounts] == [(5, "Ann ann@example.com 5"), (0, "bob@example.com 0")]
+    work("flask_signups")
+    accounts = fresh_database.committed("SELECT credit, found_as FROM accounts ORDER BY id")
+    assert accounts == [(5, "Ann ann@example.com 5"), (0, "bob@example.com 0")]
     assert "give_bonus" in client.get("/failed").text
     [failed] = app.queue.failed.list()
     assert client.post(f"/failed/{failed.id}/retry").status_code == 302
@@ -148,24 +141,31 @@ def test_people_sign_up_and_a_process_does_the_rest(load: Callable[[str], Any], 
     assert {row.queue: row.total for row in app.queue.stats()} == {"default": 1}
 
 
-def test_an_import_and_webhooks_are_worked_by_a_process(fresh_database: Database) -> None:
-    settings: Any = {"cwd": EXAMPLES, "env": environment() | {"DATABASE_URL": url_for("workflows", fresh_database)}, "text": True}
+@pytest.mark.drivers(SYNC_DRIVERS)
+def test_an_import_and_webhooks_are_worked_by_a_process(fresh_database: Database, driver: str) -> None:
+    settings: Any = {"cwd": EXAMPLES, "env": environment() | {"DATABASE_URL": fresh_database.url_with(driver)}, "text": True}
     started = subprocess.run([sys.executable, "-m", "workflows.app"], **settings, capture_output=True, timeout=60, check=True)
     assert started.stdout == "import 1 has started\n"
     options = ["--app", "workflows.app:queue"]
     subprocess.run([*program(), "work", *options, "--stop-when-empty"], **settings, capture_output=True, timeout=60, check=True)
     shown = subprocess.run([*program(), "batches", "show", "1", *options], **settings, capture_output=True, timeout=60, check=True)
     assert "300 of 300 members ended (100 %)" in shown.stdout
+    assert fresh_database.committed("SELECT count(*) FROM items") == [(300,)]
 
 
-@pytest.mark.parametrize(
-    ("package", "variable"),
-    [("fastapi_orders", "ORDERS_TEST_URL"), ("flask_signups", "SIGNUPS_TEST_URL"), ("workflows", "WORKFLOWS_TEST_URL")],
-)
-def test_the_tests_of_the_examples_pass(
-    package: str, variable: str, fresh_database: Database, copied: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv(variable, url_for(package, fresh_database))
+@pytest.mark.drivers(SYNC_DRIVERS)
+@pytest.mark.parametrize("package", ["flask_signups", "workflows"])
+def test_the_tests_of_the_examples_pass(package, fresh_database, driver, copied, monkeypatch):
+    run_tests_of(package, fresh_database.url_with(driver), copied, monkeypatch)
+
+
+@pytest.mark.drivers(ASYNC_DRIVERS)
+def test_the_tests_of_the_async_example_pass(fresh_database, driver, copied, monkeypatch):
+    run_tests_of("fastapi_orders", fresh_database.url_with(driver), copied, monkeypatch)
+
+
+def run_tests_of(package, url, copied, monkeypatch):
+    monkeypatch.setenv(PACKAGES[package], url)
     tests = "".join(path.read_text() for path in (EXAMPLES / package).glob("test_*.py"))
     printed = run_pytest(copied, package)
     assert f"{tests.count('def test_')} passed" in printed, printed

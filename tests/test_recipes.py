@@ -17,16 +17,16 @@ import time
 import urllib.request
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
-import sqlalchemy as sa
 
 from tests.brokers import Broker, RabbitMQ, Redis
-from tests.servers import Database, free_port, needed
-from tests.workers import eventually
+from tests.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, free_port, needed
+from tests.workers import PATIENCE, eventually
 
 pytestmark = pytest.mark.slow
 
@@ -86,16 +86,17 @@ class Recipe:
 
 
 @pytest.fixture
-def follow(tmp_path: Path, fresh_database: Database) -> Iterator[Callable[[str], Recipe]]:
+def follow(tmp_path: Path, fresh_database: Database) -> Iterator[Callable[..., Recipe]]:
     with ExitStack() as processes:
-        yield lambda page: Recipe(tmp_path, page, fresh_database.url, processes)
+        yield lambda page, driver=None: Recipe(tmp_path, page, fresh_database.url_with(driver) if driver else fresh_database.url, processes)
 
 
 ORDER = "from shop import create_app; create_app().test_client().post('/orders', data={'email': 'ann@example.com'})"
 
 
-def test_a_flask_application_adopts_the_queue(follow: Callable[[str], Recipe], fresh_database: Database) -> None:
-    flask = follow("flask.md")
+@pytest.mark.drivers(SYNC_DRIVERS)
+def test_a_flask_application_adopts_the_queue(follow, fresh_database, driver):
+    flask = follow("flask.md", driver)
     [setup, running] = flask.lines()
     printed = [flask.type(line) for line in setup]
     assert "to apply it, run: flask db upgrade" in printed[2]
@@ -103,8 +104,7 @@ def test_a_flask_application_adopts_the_queue(follow: Callable[[str], Recipe], f
     assert running == ["flask --app shop run", 'sqlqueue work --app "shop:create_app()" --verbose']
     flask.run(ORDER)
     assert "1 done" in flask.type(f"{running[1]} --stop-when-empty")
-    with sa.create_engine(fresh_database.url, poolclass=sa.NullPool).connect() as connection:
-        assert connection.scalars(sa.text("SELECT receipts FROM orders")).all() == [1]
+    assert fresh_database.committed("SELECT receipts FROM orders") == [(1,)]
 
 
 @pytest.mark.databases("sqlite")  # the page says so
@@ -112,22 +112,41 @@ def test_the_tests_of_the_flask_application_pass(follow: Callable[[str], Recipe]
     assert "1 passed" in follow("flask.md").type("pytest")
 
 
-@pytest.mark.databases("sqlite")  # the page says so
-def test_an_application_with_fastapi_answers_and_runs_its_jobs(follow: Callable[[str], Recipe]) -> None:
-    fastapi = follow("fastapi.md")
-    [_, serve], [order, show] = fastapi.lines()
+@pytest.mark.drivers(SYNC_DRIVERS)
+def test_a_sqlmodel_session_pushes_and_handles_a_job(follow, fresh_database, driver):
+    page = follow("sqlmodel.md", driver)
+    [code] = re.findall(r"^```python\n(.*?)^```$", page.text, re.MULTILINE | re.DOTALL)
+    assert page.run(code.replace("sqlite:///shop.db", fresh_database.url_with(driver))) == "Good morning, ann@example.com\n"
+    assert fresh_database.committed("SELECT email, greeted FROM customer") == [("ann@example.com", True)]
+
+
+@pytest.mark.drivers(ASYNC_DRIVERS)
+def test_an_application_with_fastapi_answers_and_runs_its_jobs(follow, fresh_database, driver):
+    fastapi = follow("fastapi.md", driver)
+    [_, serve], [order, show], [work] = fastapi.lines()
     port = free_port()
     fastapi.start(f"{serve} --port {port}")
 
     def curl(line: str) -> Any:
         *options, address = shlex.split(line)[1:]
         request = urllib.request.Request(f"http://{address.replace('8000', str(port))}", method="POST" if "POST" in options else "GET")
-        with urllib.request.urlopen(request) as answer:
+        with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
             return json.load(answer)
 
     eventually(lambda: answers(lambda: curl("curl localhost:8000/openapi.json")))
     assert curl(order) == {"id": 1}
     eventually(lambda: curl(show) == {"receipts": 1})
+
+    def place_orders():
+        with ThreadPoolExecutor(4) as customers:
+            return [answer["id"] for answer in customers.map(curl, [order] * 30)]
+
+    acknowledged = [1, *place_orders()]
+    fastapi.start(work)
+    eventually(lambda: fresh_database.committed("SELECT count(*) FROM sqlqueue_workers") == [(2,)])
+    acknowledged += place_orders()
+    eventually(lambda: not fresh_database.committed("SELECT id FROM sqlqueue_jobs"))
+    assert fresh_database.committed("SELECT id, receipts FROM orders ORDER BY id") == [(id, 1) for id in sorted(acknowledged)]
 
 
 def answers(ask: Callable[[], object]) -> bool:
@@ -147,8 +166,10 @@ class Order(models.Model):
 """,
     "settings.py": """
 import os
+import pymysql
 from sqlalchemy import make_url
 
+pymysql.install_as_MySQLdb()
 url = make_url(os.environ["DATABASE_URL"])
 backend = {"sqlite": "sqlite3"}.get(url.get_backend_name(), url.get_backend_name())
 access = {"NAME": url.database, "USER": url.username, "PASSWORD": url.password, "HOST": url.host, "PORT": url.port}
@@ -183,7 +204,6 @@ except NotTransactional:
 }
 
 
-@pytest.mark.databases("sqlite", "postgresql")  # the page says so
 def test_django_and_the_queue_share_a_transaction(follow: Callable[[str], Recipe], fresh_database: Database) -> None:
     django = follow("django.md")
     for name, code in DJANGO.items():
@@ -192,8 +212,7 @@ def test_django_and_the_queue_share_a_transaction(follow: Callable[[str], Recipe
     django.type(migrate)
     assert django.type("python orders.py") == "1 order and 1 job\nrefused\n"
     assert "1 done" in django.type(f"{work} --stop-when-empty")
-    with sa.create_engine(fresh_database.url, poolclass=sa.NullPool).connect() as connection:
-        assert connection.scalars(sa.text("SELECT receipts FROM shop_order")).all() == [1]
+    assert fresh_database.committed("SELECT receipts FROM shop_order") == [(1,)]
 
 
 @pytest.mark.databases("sqlite")

@@ -25,7 +25,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     if os.environ.get("WORKER") == "no":
         yield  # other processes run the jobs: sqlqueue work --app fastapi_orders.jobs:queue
     else:
-        async with Worker(queue, concurrency=4):  # in threads of this process. At the end it waits for running jobs
+        async with Worker(queue, concurrency=4, async_concurrency=10):  # async handlers run on this loop and share the engine's pool
             yield
     await engine.dispose()
 

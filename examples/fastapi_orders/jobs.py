@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Annotated
 
-from sqlalchemy.orm import Session
+from sqlalchemy.ext.asyncio import AsyncSession
 
 from sqlqueue import Discard, Exponential, Fail, JobContext, Queue, Release, Sensitive
 from sqlqueue.events import JobFailed
 from sqlqueue.middleware import ThrottlesExceptions
 
-from .models import Base, Order, Shipment, engine, handler_sessions
+from .models import Base, Order, Shipment, engine, sessions
 
 log = logging.getLogger("orders")
 request_id = ContextVar("request_id", default="")
@@ -58,7 +58,7 @@ async def charge(context: JobContext, order_id: int, token: Annotated[str, Sensi
         raise Release(delay=30) from None  # try again in 30 s. This was no attempt
     except CardDeclined:
         raise Fail("the card was declined") from None  # another attempt would not help
-    async with handler_sessions.begin() as session:
+    async with sessions.begin() as session:
         if await queue.once_async(session, f"paid:{order_id}"):  # True for the first run that commits, in case the job runs twice
             order = await session.get_one(Order, order_id)
             order.status = "paid"
@@ -87,7 +87,7 @@ def send_receipt(event: OrderPaid) -> None:
 
 
 @queue.subscribe(OrderPaid, name="prepare_shipment")
-def prepare_shipment(session: Session, event: OrderPaid) -> None:
+async def prepare_shipment(session: AsyncSession, event: OrderPaid) -> None:
     """Transactional, because it takes a session: the shipment and the end of the job are committed together, exactly once."""
     session.add(Shipment(order_id=event.order_id))
 

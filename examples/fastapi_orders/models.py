@@ -7,16 +7,11 @@ import os
 from sqlalchemy import ForeignKey, String
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
-from sqlalchemy.pool import NullPool
 
 URL = os.environ.get("DATABASE_URL", "sqlite+aiosqlite:///orders.db")
 
 engine = create_async_engine(URL)
 sessions = async_sessionmaker(engine)
-
-# Async handlers run on an event loop of the worker, and a pooled connection belongs to the loop that has opened it. So they
-# have an engine without a pool.
-handler_sessions = async_sessionmaker(create_async_engine(URL, poolclass=NullPool))
 
 
 class Base(DeclarativeBase):
