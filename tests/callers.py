@@ -16,6 +16,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlqueue import Job, Key, Pushed, Queue
 from tests.producers import ORDERS, is_conflict, wait_at_most
 from tests.support.internals import database_of, tables_of
+from tests.workers import PATIENCE
 
 T = TypeVar("T")
 
@@ -71,7 +72,7 @@ def complete_everything(queue: Queue) -> None:
 
 
 def push_until_it_commits(job: JobOfNumber, caller: Connection, start: Barrier, key: str | Key = "one") -> tuple[Pushed, int]:
-    start.wait(10)
+    start.wait(PATIENCE)
     return until_it_commits(caller, lambda: job.options(unique=key).push(caller, 1))
 
 

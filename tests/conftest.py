@@ -117,10 +117,17 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     if session.config.option.collectonly:
         return
     gc.freeze()  # what pytest knows of thousands of tests would be looked through again and again
+    gc.set_threshold(*gc.get_threshold()[:2], 10**9)  # see pytest_runtest_setup
     servers = session.config.stash[SERVERS]
     starting = [servers.begin(name) for name in session.config.stash[WANTED] if not servers.missing(name)]
     for future in starting:
         future.exception()  # raised where a test asks for the server
+
+
+def pytest_runtest_setup() -> None:
+    """Run full garbage collections between tests: on a busy machine they stop all threads for longer than a short lease or timeout."""
+    if gc.get_count()[2] >= 100:
+        gc.collect()
 
 
 @pytest.hookimpl(wrapper=True)

@@ -30,7 +30,7 @@ from sqlqueue.cli.output import cut, first_line_of, format_age, printable, table
 from sqlqueue.install import render_sql
 from tests.servers import Database
 from tests.support.internals import OFFLINE_URLS, consumer_of, database_engines, maintenance, tables_of
-from tests.workers import Gate, eventually, push, working
+from tests.workers import PATIENCE, Gate, eventually, push, working
 
 SHOP = """
     from sqlqueue import Queue
@@ -780,7 +780,7 @@ def test_work_runs_outside_the_main_thread(shop: Path) -> None:
     results: list[Result] = []
     thread = threading.Thread(target=lambda: results.append(run("work", "--app", "shop:queue", "--once")))
     thread.start()
-    thread.join(20)
+    thread.join(PATIENCE)
     assert results[0].exit_code == 0
 
 

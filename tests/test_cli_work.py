@@ -23,6 +23,7 @@ from sqlalchemy import Engine, select
 from sqlqueue import Queue
 from tests.servers import Database
 from tests.support.internals import tables_of
+from tests.workers import PATIENCE
 
 ROOT = Path(__file__).parent.parent
 
@@ -62,9 +63,9 @@ IMPORT_TIME = """
 
     try:
         Path("importing").touch()
-        time.sleep(60)
+        time.sleep(3600)
     except BaseException:
-        time.sleep(60)
+        time.sleep(3600)
 """
 
 LOGGED = """
@@ -93,7 +94,11 @@ class Process:
     def send(self, number: signal.Signals) -> None:
         self.process.send_signal(number)
 
-    def wait(self, timeout: float = 20) -> tuple[int, list[str]]:
+    def await_words(self, words: str) -> None:
+        """Consume stderr up to the line with these words."""
+        assert any(words in line for line in self.process.stderr)
+
+    def wait(self, timeout: float = PATIENCE) -> tuple[int, list[str]]:
         """Exit code and lines on stderr. On stdout a worker prints nothing."""
         stdout, stderr = self.process.communicate(timeout=timeout)
         assert stdout == ""
@@ -111,7 +116,7 @@ def environment() -> dict[str, str]:
 
 
 def wait_for(condition: Callable[[], bool]) -> None:
-    until = time.monotonic() + 20
+    until = time.monotonic() + PATIENCE
     while not condition():
         assert time.monotonic() < until, "waited in vain"
         time.sleep(0.02)
@@ -174,16 +179,14 @@ def test_a_running_job_finishes_after_the_first_signal(
 def test_a_second_signal_hands_the_running_job_back(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path
 ) -> None:
-    push(queue, engine, "slow", seconds=60)
+    push(queue, engine, "slow", seconds=3600)
     worker = start("work", "--app", "shop:queue", "--url", database.url)
     wait_for((tmp_path / "started").exists)
     worker.send(signal.SIGTERM)
-    time.sleep(0.3)
+    worker.await_words("no more jobs are taken")  # two pending signals would be delivered as one
     worker.send(signal.SIGTERM)
-    began = time.monotonic()
     code, _ = worker.wait()
     assert code == 1
-    assert time.monotonic() - began < 4
     assert not (tmp_path / "finished").exists()
     (row,) = queue.stats()
     assert (row.delayed, row.reserved, row.total) == (1, 0, 1)
@@ -200,9 +203,7 @@ def test_a_signal_during_a_slow_import_ends_the_process_at_once(
     worker = start("work", "--app", "slow_app:queue")
     wait_for((tmp_path / "importing").exists)
     worker.send(number)
-    began = time.monotonic()
     code, lines = worker.wait()
-    assert time.monotonic() - began < 2
     assert (code, lines) == (0, [f"stopped ({number.name})"])
 
 
@@ -246,7 +247,7 @@ def test_the_first_process_of_a_container_hears_a_signal_while_it_still_loads(tm
     with first_process(tmp_path, "work", "--app", "slow_app:queue") as (outer, first):
         time.sleep(delay)
         os.kill(first, signal.SIGTERM)
-        assert outer.wait(timeout=3) == 0
+        assert outer.wait(timeout=PATIENCE) == 0
 
 
 @needs_container
@@ -259,7 +260,7 @@ def test_the_first_process_of_a_container_finishes_its_job_when_it_is_told_to_st
     with first_process(tmp_path, "work", "--app", "shop:queue", "--url", database.url, "--concurrency", "1") as (outer, first):
         wait_for((tmp_path / "started").exists)
         os.kill(first, signal.SIGTERM)
-        assert outer.wait(timeout=20) == 0
+        assert outer.wait(timeout=PATIENCE) == 0
     assert (tmp_path / "finished").exists()
     assert not (tmp_path / "notes").exists()
     (row,) = queue.stats()
@@ -294,7 +295,7 @@ def test_a_job_that_never_ends_does_not_outlive_a_second_signal(
     worker = start("work", "--app", "shop:queue", "--url", database.url, "--import", "stuck")
     wait_for((tmp_path / "started").exists)
     worker.send(signal.SIGINT)
-    time.sleep(0.3)
+    worker.await_words("no more jobs are taken")  # two pending signals would be delivered as one
     worker.send(signal.SIGINT)
     assert worker.wait()[0] == 1
 

@@ -5,6 +5,7 @@ What the library believes about servers, errors, clocks and its own connections.
 from __future__ import annotations
 
 import sqlite3
+import time
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -33,6 +34,7 @@ from tests.support.internals import (
     now,
     tables_of,
 )
+from tests.workers import eventually
 
 # --- capabilities -----------------------------------------------------------------------------------------------------
 
@@ -228,6 +230,7 @@ def open_transactions(observer: Engine) -> int:
             connection.exec_driver_sql("ROLLBACK")
             return 0
         else:
+            time.sleep(0.11)  # InnoDB refreshes this table only when nobody has read it for 0.1 s
             query = (
                 "SELECT count(*) FROM information_schema.innodb_trx JOIN information_schema.processlist ON id = trx_mysql_thread_id"
                 " WHERE id <> connection_id() AND db = DATABASE() AND trx_state = 'RUNNING'"
@@ -238,7 +241,6 @@ def open_transactions(observer: Engine) -> int:
 def test_no_transaction_stays_open_between_operations(queue: Queue, observer: Engine) -> None:
     put(observer, queue, 4, payload="{}")
     put(observer, queue, payload="[]")
-    before = open_transactions(observer)
     done, failed, released, kept = queue.claim(limit=5)
     operations = [
         lambda: queue.claim(),
@@ -254,7 +256,7 @@ def test_no_transaction_stays_open_between_operations(queue: Queue, observer: En
     ]
     for operation in operations:
         operation()
-        assert open_transactions(observer) == before
+        eventually(lambda: open_transactions(observer) == 0)
 
 
 def test_every_poll_sees_what_others_have_committed_meanwhile(queue: Queue, observer: Engine) -> None:

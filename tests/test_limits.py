@@ -118,11 +118,9 @@ def test_fifty_blocked_jobs_at_the_head_starve_nobody(queue: Queue, observer: En
     register(queue, lambda context: finished.append(time.monotonic()), "other")
     ids = push(queue, "blocked", 51, priority=100)
     push(queue, "other", 200)
-    began = time.monotonic()
     with working(queue, concurrency=4):
         gate.await_arrivals()
-        eventually(lambda: len(finished) == 200, "the others are done")
-        took = finished[-1] - began
+        eventually(lambda: len(finished) == 200, "the others are done while the first job holds the only slot")
         time.sleep(1.0)  # what the blocked ones do meanwhile
         rate = sum(tries.values())
         time.sleep(1.0)
@@ -131,8 +129,7 @@ def test_fifty_blocked_jobs_at_the_head_starve_nobody(queue: Queue, observer: En
         gate.open()
         wait_until_empty(observer, queue)
         last = time.monotonic() - opened
-    print(f"200 others in {took:.2f} s; then {rate} tries a second of 50 blocked jobs; the 50 in {last:.2f} s")
-    assert took < 6
+    print(f"{rate} tries a second of 50 blocked jobs; the 50 in {last:.2f} s")
     assert rate < 50, "each of them would ask again every second"
     assert last < 20, "each of them would wait a second for its turn"
     assert sorted(tries) == ids

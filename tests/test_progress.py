@@ -37,7 +37,7 @@ def test_a_handler_says_how_far_it_is(queue: Queue, database: Database) -> None:
     assert (waiting.name, waiting.state, waiting.attempts, waiting.progress) == ("read", "waiting", 0, None)
     with working(queue, lease=1.5), statements_of(consumer_of(queue).engine) as sent:
         gate.await_arrivals()
-        running = eventually(lambda: (job := queue.get(id)) and job.progress and job)
+        running = eventually(lambda: (job := queue.get(id)) and job.progress and job.progress.done == 1000 and job)
         assert (running.state, running.progress) == ("running", Progress(1000, 1000, "rows read"))
         assert re.search(r"progress +1000 of 1000 \(100 %\), rows read\n", done("jobs", "show", str(id), "--url", database.url))
         assert json.loads(done("jobs", "show", str(id), "--json", "--url", database.url))["progress"]["total"] == 1000

@@ -36,6 +36,7 @@ from tests.producers import (
 )
 from tests.servers import Database
 from tests.support.internals import consumer_of, database_of, tables_of
+from tests.workers import PATIENCE
 
 SECRET = "hunter2"
 
@@ -291,7 +292,7 @@ def test_a_deadlock_reaches_the_caller_as_the_databases_own(
             session.add(Order(id=order))
             session.flush()
             send_invoice.options(unique=first).push(session, 1)
-            both_hold_one.wait(5)
+            both_hold_one.wait(PATIENCE)
             try:
                 send_invoice.options(unique=second).push(session, 1)
             except OperationalError as error:
@@ -325,7 +326,7 @@ def test_a_transaction_that_a_deadlock_has_undone_cannot_be_gone_on_with(
             session.add(Order(id=order))
             session.flush()
             send_invoice.options(unique=first).push(session, 1)
-            both_hold_one.wait(5)
+            both_hold_one.wait(PATIENCE)
             try:
                 with session.begin_nested() if nested else nullcontext():
                     send_invoice.options(unique=second).push(session, 1)

@@ -20,6 +20,7 @@ from sqlqueue import Queue
 from tests.producers import job_ids
 from tests.servers import Database
 from tests.support.internals import consumer_of
+from tests.workers import eventually
 
 
 @pytest.fixture
@@ -154,5 +155,7 @@ def close_idle_connections(queue: Queue, observer: Engine) -> None:
         idle = [session.scalar(ask) for session in (first, second)]
     with observer.connect() as connection:
         for number in idle:
-            connection.exec_driver_sql(f"SELECT pg_terminate_backend({number}, 5000)" if is_postgresql else f"KILL CONNECTION {number}")
+            connection.exec_driver_sql(f"SELECT pg_terminate_backend({number})" if is_postgresql else f"KILL CONNECTION {number}")
+        alive = sa.text("SELECT pid FROM pg_stat_activity" if is_postgresql else "SELECT id FROM information_schema.processlist")
+        eventually(lambda: set(connection.scalars(alive)).isdisjoint(idle))
     time.sleep(0.1)  # no server is back sooner

@@ -63,7 +63,7 @@ def test_a_job_that_has_ended_does_not_stay_because_a_duplicate_is_being_pushed(
     gate = Gate()
     pay = queue.job(name="pay", unique="invoice")(gate.pass_through)
     push(queue, "pay")
-    with working(queue, shutdown_timeout=0.5) as worker:
+    with working(queue, shutdown_timeout=5) as worker:
         gate.await_arrivals()
         with engine.connect() as connection, connection.begin():
             assert not pay.push(connection).created

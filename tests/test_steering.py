@@ -8,6 +8,7 @@ import asyncio
 import re
 import signal
 import subprocess
+import threading
 import time
 from typing import Any
 
@@ -86,7 +87,7 @@ def test_workers_end_for_a_restart_and_those_in_other_programs_go_on(
 
 def test_a_running_job_learns_that_it_is_cancelled(queue: Queue, database: Database) -> None:
     seen: list[str | None] = []
-    gate = Gate()
+    gate, sleeping = Gate(), threading.Event()
 
     @queue.job(name="plain")
     def plain(context: JobContext) -> None:
@@ -97,6 +98,7 @@ def test_a_running_job_learns_that_it_is_cancelled(queue: Queue, database: Datab
     @queue.job(name="async")
     async def waits(context: JobContext) -> None:
         try:
+            sleeping.set()
             await asyncio.sleep(60)
         except asyncio.CancelledError:
             seen.append("stopped")
@@ -105,9 +107,10 @@ def test_a_running_job_learns_that_it_is_cancelled(queue: Queue, database: Datab
     ids = [*push(queue, "plain"), *push(queue, "async")]
     with working(queue):
         gate.await_arrivals()
+        eventually(sleeping.is_set)
         eventually(lambda: all((job := queue.get(id)) and job.state == "running" for id in ids))
-        began = time.monotonic()
         assert done("jobs", "cancel", *map(str, ids), "--url", database.url) == "2 jobs cancelled\n"
+        began = time.monotonic()
         gate.open()
         eventually(lambda: len(seen) == 2)
         assert time.monotonic() - began < SOON + 1

@@ -520,18 +520,20 @@ def test_a_handler_that_outlasts_its_lease_is_done_once_at_any_level(
         sa.event.listen(engine, "connect", set_strict_snapshots)
         engine.dispose()
     queue.configure(engine, session_factory=at(engine, level))
-    seen: list[tuple[bool, bool, int]] = []
+    stolen = []
 
     def handler(context: JobContext, session: Session) -> None:
         session.scalars(sa.select(EFFECTS.c.note)).all()  # takes the snapshot, if there is one
         write(session)
         outlast_the_lease(observer)
-        seen.append((context.lost, context.renew(), len(queue.claim(lease=600))))
+        # renew() gives up after a sixth of the lease while the worker's own renewal has the row, and a late renewal sets `lost` for a time.
+        eventually(lambda: context.renew() and not context.lost, "the job is still ours")
+        stolen.extend(queue.claim(lease=600))
 
     queue.job(name="tested", max_attempts=1)(taking(kind, handler))
     push(queue, "tested")
     assert work_off(queue, lease=LEASE).counts == {"done": 1}
-    assert seen == [(False, True, 0)]
+    assert stolen == []
     assert effects() == ["written"]
 
 

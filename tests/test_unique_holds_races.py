@@ -275,7 +275,7 @@ def test_the_second_replacing_push_waits_for_the_first_and_has_the_last_word(
                 first.commit()
             else:
                 first.rollback()
-            pushed, tries = pushing.result(10)
+            pushed, tries = pushing.result(PATIENCE)
         assert pushed == Pushed(held.id, created=False)
         assert tries == 0 or (first_commits and callers.level not in (None, "READ COMMITTED"))
         assert claimed(queue) == {held.id: 3}
@@ -295,7 +295,7 @@ def test_replacing_pushes_at_the_same_moment_leave_one_job_that_waits(
         connections = [callers.new(patience=10) for _ in range(producers)]
 
         def push(number: int, caller: Connection, start: threading.Barrier = start) -> tuple[Pushed, int]:
-            start.wait(10)
+            start.wait(PATIENCE)
             return until_it_commits(caller, lambda: replacing.push(caller, number))
 
         with ThreadPoolExecutor(producers) as pool:

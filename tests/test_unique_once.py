@@ -22,7 +22,7 @@ from tests.producers import Order, is_conflict, key_names, make_orders, order_id
 from tests.servers import Database
 from tests.support.internals import after, database_of, tables_of
 from tests.test_push_async import ASYNC_DRIVERS
-from tests.workers import work_off
+from tests.workers import PATIENCE, work_off
 
 
 @pytest.fixture
@@ -164,15 +164,15 @@ def test_who_asks_meanwhile_waits_for_the_first_ones_end(commits: bool, at_each_
                 asking.result(A_MOMENT)
             if not commits:
                 first.rollback()
-                assert asking.result(10)
+                assert asking.result(PATIENCE)
                 continue
             first.commit()
             if _conflicts_with_what_is_newer(engine, callers.level):
                 with pytest.raises(DBAPIError) as caught:
-                    asking.result(10)
+                    asking.result(PATIENCE)
                 assert is_conflict(caught.value)
             else:
-                assert not asking.result(10)
+                assert not asking.result(PATIENCE)
 
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
@@ -204,7 +204,7 @@ def test_of_many_at_the_same_moment_one_is_the_first(found: str, at_each_level: 
         start = Barrier(callers_at_once)
 
         def ask(caller: Connection, start: Barrier = start) -> bool:
-            start.wait(10)
+            start.wait(PATIENCE)
             first, _ = until_it_commits(caller, lambda: queue.once(caller, "a"))
             return first
 

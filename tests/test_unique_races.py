@@ -17,6 +17,7 @@ from sqlqueue import Job, Key, Pushed, Queue
 from tests.callers import A_MOMENT, EachLevel, complete_everything, each_level, push_until_it_commits, take_a_snapshot
 from tests.producers import ORDERS, is_conflict, job_ids, key_names, make_orders, order_ids, wait_at_most
 from tests.support.internals import DONE, Settlement, consumer_of, database_of, tables_of
+from tests.workers import PATIENCE
 
 JobOfNumber = Job[[int], None]
 
@@ -224,7 +225,7 @@ def test_the_second_producer_of_a_key_writes_the_job_when_the_first_rolls_back(
         with ThreadPoolExecutor(1) as pool:
             pushing = push_that_waits(pool, send_invoice, second)
             first.rollback()
-            pushed = pushing.result(10)
+            pushed = pushing.result(PATIENCE)
         assert pushed.created
         second.commit()
         assert job_ids(observer, queue) == [pushed.id]
@@ -244,11 +245,11 @@ def test_the_second_producer_of_a_key_is_told_the_first_ones_job_when_that_commi
             first.commit()
             if level in ("REPEATABLE READ", "SERIALIZABLE") and database_of(engine.dialect).writes_with_key:
                 with pytest.raises(DBAPIError) as caught:
-                    pushing.result(10)
+                    pushing.result(PATIENCE)
                 assert is_conflict(caught.value)
                 second.rollback()
             else:
-                assert pushing.result(10) == Pushed(held.id, created=False)
+                assert pushing.result(PATIENCE) == Pushed(held.id, created=False)
                 second.execute(ORDERS.insert().values(id=1))
                 second.commit()
                 assert order_ids(observer) == [1]
@@ -267,7 +268,7 @@ def test_strict_snapshots_do_no_harm_to_a_caller_whose_first_statement_is_the_pu
         with ThreadPoolExecutor(1) as pool:
             pushing = push_that_waits(pool, send_invoice, second)
             first.commit()
-            assert pushing.result(10) == Pushed(held.id, created=False)
+            assert pushing.result(PATIENCE) == Pushed(held.id, created=False)
         second.commit()
         second.exec_driver_sql("SET innodb_snapshot_isolation = DEFAULT")
         second.commit()
@@ -308,9 +309,9 @@ def test_a_push_right_beside_the_end_of_its_holder_loses_no_job(
             start = Barrier(2)
             with ThreadPoolExecutor(1) as pool:
                 pushing = pool.submit(push_until_it_commits, send_invoice, caller, start)
-                start.wait(10)
+                start.wait(PATIENCE)
                 queue.complete(delivery)
-                pushed, _ = pushing.result(10)
+                pushed, _ = pushing.result(PATIENCE)
             assert job_ids(observer, queue) == ([pushed.id] if pushed.created else [])
             assert pushed.created or pushed.id == held.id
             complete_everything(queue)
@@ -322,7 +323,7 @@ def test_many_keys_pushed_in_any_order_by_push_many_lock_nobody_out(
     names = [f"key {number}" for number in range(20)]
 
     def push_all(caller: Connection, order: list[str]) -> int:
-        start.wait(10)
+        start.wait(PATIENCE)
         written = queue.push_many(caller, [send_invoice.options(unique=name).bind(1) for name in order])
         caller.commit()
         return written

@@ -90,7 +90,7 @@ def test_a_signal_ends_a_slow_import(tmp_path: Path) -> None:
     process = subprocess.Popen([sys.executable, "-c", program], cwd=tmp_path, env=environment)
     eventually((tmp_path / "importing").exists)
     process.send_signal(signal.SIGTERM)
-    assert process.wait(timeout=20) == -signal.SIGTERM
+    assert process.wait(timeout=PATIENCE) == -signal.SIGTERM
 
 
 GREEN = """

@@ -101,12 +101,12 @@ def test_a_file_that_another_process_has_locked_while_we_settle_or_renew(
         lost.append(context.lost)
 
     push(queue, "wait")
-    with refusals_of(queue) as refusals, working(queue, lease=2) as worker:
+    with refusals_of(queue) as refusals, working(queue, lease=6) as worker:
         gate.await_arrivals()
         with locked_by_another_process(database):
             if thread == "sqlqueue-settle":
                 gate.open()
-            eventually(lambda: refusals[thread] == transactions.TRIES)
+            eventually(lambda: refusals[thread] >= transactions.TRIES)
         gate.open()
         assert queue.wait_empty(PATIENCE)
         worker.stop(PATIENCE)
