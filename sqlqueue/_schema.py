@@ -226,9 +226,8 @@ def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: st
         [(ready, READY_COLUMNS), (ordered, ("ordered_by", "id"))],
         sqlite_autoincrement=True,
     )
-    if not sa.event.contains(jobs, "after_create", _STORAGE):
-        sa.event.listen(jobs, "after_create", _STORAGE)
-        sa.event.listen(jobs, "after_create", _key_storage(jobs))
+    if not sa.event.contains(jobs, "after_create", _set_storage):
+        sa.event.listen(jobs, "after_create", _set_storage)
     controls = _table(metadata, f"{prefix}controls", schema, _control_columns(), [])
     if not sa.event.contains(controls, "after_create", _record_version):
         sa.event.listen(controls, "after_create", _record_version)
@@ -293,25 +292,27 @@ def _table(
     return table
 
 
-# CREATE TABLE cannot carry these options on every supported SQLAlchemy.
-_STORAGE = sa.DDL(f"ALTER TABLE %(fullname)s SET ({POSTGRESQL_STORAGE})").execute_if(dialect="postgresql")  # type: ignore[no-untyped-call,unused-ignore]  # SQLAlchemy's
-
-
 def _record_version(controls: sa.Table, connection: sa.Connection, **_: Any) -> None:
     """
     Say which version `create_all` has made.
     """
     prefix = controls.name.removesuffix("controls")
-    migrations.record_version(connection.execute, connection.dialect.name, migrations.VERSION, prefix, controls.schema)
+    migrations.record_version(
+        connection.execute, connection.dialect.name, migrations.VERSION, prefix, connection.schema_for_object(controls)
+    )
 
 
-def _key_storage(jobs: sa.Table) -> sa.DDL:
+def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:
     """
-    Room for a second entry of each job beside the first. Only where PostgreSQL has named the key's index: it may be called by an
-    application's own naming convention.
+    Leave room for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every supported SQLAlchemy.
     """
-    index = ".".join(f'"{name}"' for name in (jobs.schema, f"{jobs.name}_pkey") if name)
-    return sa.DDL(f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)").execute_if(dialect="postgresql")  # type: ignore[no-untyped-call,unused-ignore]  # SQLAlchemy's
+    if connection.dialect.name != "postgresql":
+        return
+    quote, schema = connection.dialect.identifier_preparer.quote, connection.schema_for_object(jobs)
+    table, index = (".".join(quote(part) for part in (schema, name) if part) for name in (jobs.name, f"{jobs.name}_pkey"))
+    # IF EXISTS: the application's naming convention may have given the index another name.
+    for statement in (f"ALTER TABLE {table} SET ({POSTGRESQL_STORAGE})", f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)"):
+        connection.execute(sa.DDL(statement))  # type: ignore[no-untyped-call,unused-ignore]  # SQLAlchemy's
 
 
 def _ascii(length: int) -> sa.String:

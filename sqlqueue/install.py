@@ -19,7 +19,7 @@ from alembic.script import Script, ScriptDirectory
 from alembic.util import rev_id
 
 from . import migrations
-from ._database import OFFLINE_URLS
+from ._database import OFFLINE_URLS, schema_of
 from ._schema import Tables
 from .errors import SqlQueueError
 
@@ -44,10 +44,11 @@ def migrate(engine: sa.Engine, tables: Tables) -> int:
     """
     with engine.begin() as connection:
         context = MigrationContext.configure(connection, opts={"target_metadata": tables.metadata})
-        before = migrations.recorded_version(connection, *_names(tables)) or 0
-        if not before and sa.inspect(connection).has_table(tables.jobs.name, schema=tables.jobs.schema):
+        prefix, schema = _names(tables)[0], schema_of(engine, tables.jobs)
+        before = migrations.recorded_version(connection, prefix, schema) or 0
+        if not before and sa.inspect(connection).has_table(tables.jobs.name, schema=schema):
             raise InstallError(f"{tables.jobs.fullname} was created by a migration of your own; upgrade it the same way")
-        _upgrade(context, tables, before)
+        migrations.upgrade(Operations(context), migrations.VERSION, after=before, prefix=prefix, schema=schema)
     return before
 
 

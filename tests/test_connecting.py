@@ -124,7 +124,7 @@ def silent_port():
 
 
 def set_default_timeout(monkeypatch, seconds):
-    for module in ("postgresql", "mysql"):
+    for module in ("postgresql", "mysql", "async_engines"):
         monkeypatch.setattr(f"sqlqueue._database.{module}.CONNECT_TIMEOUT", seconds)
 
 
@@ -168,3 +168,11 @@ def test_a_default_socket_timeout_does_no_harm(queue, engine, request):
         own.job(name="note")(lambda: None)
         push(own, "note", 20)
         assert work_off(own).counts == {"done": 20}
+
+
+async def test_async_sessions_of_a_url_give_up_on_a_silent_server(engine, silent_port, monkeypatch):
+    set_default_timeout(monkeypatch, 2)
+    for url in (engine.url, async_url(engine.url)):
+        async with asyncio.timeout(PATIENCE / 2), Queue(url.set(host="127.0.0.1", port=silent_port)).begin_async() as session:
+            with pytest.raises((DBAPIError, TimeoutError)):
+                await session.connection()

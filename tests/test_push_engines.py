@@ -14,10 +14,12 @@ import sqlalchemy as sa
 from sqlalchemy import Engine, event
 from sqlalchemy.orm import Session
 
-from sqlqueue import Queue
+from sqlqueue import Queue, batch, chain, migrations
+from sqlqueue.install import migrate
 from tests.producers import job_ids
 from tests.servers import Database
 from tests.support.internals import tables_of
+from tests.workers import work_off
 
 
 def push_in_every_way(queue: Queue, session: Session) -> int:
@@ -82,3 +84,47 @@ def test_an_engine_with_options(set_up: Callable[[str], Engine], database: Datab
         assert session.connection().get_execution_options() == options
     engine.dispose()
     assert len(job_ids(observer, queue)) == written
+
+
+def run_transactional_jobs(engine):
+    """Alone, with a unique key, in order, in a chain and in a batch, beside a job that fails."""
+    with Queue(engine) as queue:
+
+        @queue.job(name="note", max_attempts=1)
+        def note(session: Session):
+            queue.push_named(session, "receipt", {}, queue="receipts")
+
+        failing = queue.job(name="failing", max_attempts=1)(lambda: 1 / 0)
+        with queue.begin() as session:
+            failing.push(session)
+            note.push(session)
+            note.options(unique="key").push(session)
+            note.options(ordered_by="key").push(session)
+            chain(note.bind(), note.bind()).push(session)
+            batch([note.bind()], on_success=note.bind()).push(session)
+        assert work_off(queue, queues="default").counts == {"done": 7, "failed": 1}
+        assert (queue.size("receipts"), queue.failed.count()) == (7, 1)
+
+
+@pytest.mark.parametrize("options", [{"stream_results": True}, {"yield_per": 100}], ids=["stream_results", "yield_per"])
+def test_transactional_jobs_run_on_an_engine_that_streams(queue, engine, options):
+    run_transactional_jobs(engine.execution_options(**options))
+
+
+@pytest.mark.parametrize("way", ["create_all", "migrate"])
+def test_a_queue_lives_in_the_translated_schema(queue, tenant, observer, way):
+    schema = tenant.get_execution_options()["schema_translate_map"][None]
+    tenant.dispose()  # SQLite attaches the schema to new connections
+    if way == "migrate":
+        migrate(tenant, tables_of(queue))
+    else:
+        queue.metadata.create_all(tenant)
+    with tenant.connect() as connection, observer.connect() as plain:
+        assert migrations.recorded_version(connection, "sqlqueue_", schema) == migrations.VERSION
+        assert migrations.recorded_version(plain, "sqlqueue_", None) is None
+        if plain.dialect.name == "postgresql":
+            for name in ("sqlqueue_jobs", "sqlqueue_jobs_pkey"):
+                options = sa.text("SELECT reloptions FROM pg_class WHERE oid = to_regclass(:name)")
+                assert "fillfactor=50" in plain.scalar(options, {"name": f'"{schema}".{name}'})
+    run_transactional_jobs(tenant)
+    assert job_ids(observer, queue) == []

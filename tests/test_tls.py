@@ -251,3 +251,16 @@ def test_a_context_that_libpq_cannot_imitate_is_refused(url):
     for context in (trusting("ca.pem", verify_flags=ssl.VERIFY_CRL_CHECK_CHAIN), Opaque(ssl.PROTOCOL_TLS_CLIENT)):
         with pytest.raises(NotConfigured, match=r"SSLContext.*sslmode=verify-full"):
             assert_connects(application(url, "asyncpg", ssl=context))
+
+
+@SERVERS
+async def test_async_sessions_of_a_url_are_verified(url, server):
+    async def connect(ca):
+        driver, query = ("postgresql+asyncpg", libpq(ca)) if server.name == "postgresql" else ("mysql+asyncmy", {"ssl_ca": ca})
+        async with Queue(url.set(drivername=driver, query=query)).begin_async() as session:
+            await session.connection()
+        await session.bind.dispose()
+
+    await connect("ca.pem")
+    with pytest.raises((DBAPIError, ssl.SSLError), match="certificate"):
+        await connect("other.pem")

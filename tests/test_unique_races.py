@@ -15,7 +15,7 @@ from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import Job, Key, Pushed, Queue
 from tests.callers import A_MOMENT, EachLevel, complete_everything, each_level, push_until_it_commits, take_a_snapshot
-from tests.producers import ORDERS, is_conflict, job_ids, key_names, make_orders, order_ids, wait_at_most
+from tests.producers import ORDERS, is_conflict, job_ids, key_names, make_orders, order_ids
 from tests.support.internals import DONE, Settlement, consumer_of, database_of, tables_of
 from tests.workers import PATIENCE
 
@@ -185,24 +185,6 @@ def assert_held_or_conflict(caller: Connection, job: JobOfNumber, held: Pushed) 
     assert job.options(unique="one").push(caller, 2) == Pushed(held.id, created=False)
     caller.execute(ORDERS.insert().values(id=1))
     caller.commit()
-
-
-@pytest.mark.databases("mariadb")
-def test_mariadbs_strict_snapshots_make_it_the_databases_error(engine: Engine, queue: Queue, send_invoice: JobOfNumber) -> None:
-    with engine.connect() as caller:
-        wait_at_most(caller, 1)
-        caller.exec_driver_sql("SET innodb_snapshot_isolation = ON")
-        caller.commit()
-        take_a_snapshot(caller)
-        held = holder_of(engine, send_invoice)
-        with pytest.raises(DBAPIError) as caught:
-            send_invoice.options(unique="one").push(caller, 2)
-        assert is_conflict(caught.value)
-        caller.rollback()
-        assert send_invoice.options(unique="one").push(caller, 2) == Pushed(held.id, created=False)
-        caller.rollback()
-        caller.exec_driver_sql("SET innodb_snapshot_isolation = DEFAULT")
-        caller.commit()
 
 
 # --- two producers of one key -----------------------------------------------------------------------------------------

@@ -47,6 +47,8 @@ class QueueDatabase:
         """As it was configured. None if the queue has no database."""
         self.store: KeyStore | None = None
         """The tables for built-in middleware. None if the queue has no database."""
+        self.interrupted: dict[int, int] = {}
+        """How often a failover has undone the transaction of a job in this process, by its id."""
         self._consumer: Consumer | None = None
         self._producer: OwnEngine | None = None
         self._async_source: AsyncEngine | OwnAsyncEngines | None = None

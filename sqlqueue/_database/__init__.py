@@ -6,12 +6,12 @@ All that knows one database from another, apart from the column types in the sch
 
 from __future__ import annotations
 
-from .base import CannotListen, ClaimFilter, Database, Listener, ListenerLost, text
+from .base import CannotListen, ClaimFilter, Database, Listener, ListenerLost, schema_of, table_name, text
 from .connecting import SLOW_CONNECT
 from .engines import consumer_engine, consumer_url, database_label, database_of, missing_file, producer_engine
-from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, kind_of
+from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of
 from .expressions import after, before, insert_rows, now, now_read
-from .failover import follow_failovers
+from .failover import failover_during, follow_failovers
 from .mysql import by_ordered_index, by_primary_key, by_ready_index
 from .notifications import queue_list, wake_row_of, wake_sleepers
 from .postgresql import insert_with_key
@@ -37,17 +37,21 @@ __all__ = [
     "consumer_url",
     "database_label",
     "database_of",
+    "failover_during",
     "first_line",
     "follow_failovers",
     "insert_rows",
     "insert_with_key",
     "is_failover",
+    "is_temporary",
     "kind_of",
     "missing_file",
     "now",
     "now_read",
     "producer_engine",
     "queue_list",
+    "schema_of",
+    "table_name",
     "text",
     "wake_row_of",
     "wake_sleepers",

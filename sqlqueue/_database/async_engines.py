@@ -7,13 +7,18 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from importlib.util import find_spec
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from sqlalchemy import Dialect, event, util
 from sqlalchemy.engine import URL, Engine, make_url
 from sqlalchemy.pool import AsyncAdaptedQueuePool, QueuePool
 
 from ..errors import NotConfigured
-from .engines import consumer_url
+from .base import CONNECT_TIMEOUT
+from .connecting import connect_to_url
+from .engines import PRODUCER_WAIT, consumer_url, database_of
+from .failover import follow_failovers
+from .postgresql import prepare_nothing_behind_a_pooler
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
@@ -43,9 +48,12 @@ class OwnAsyncEngines:
         """
         url, backend = self._normalized, self._normalized.get_backend_name()
         drivers: tuple[str, ...] = DRIVERS[backend]
-        if (named := self._given.drivername.partition("+")[2]) in drivers:
-            url, drivers = url.set(query=self._given.query), (named,)
-        elif drivers is MYSQL_DRIVERS and any(name.startswith("ssl") for name in url.query):
+        named = self._given.drivername.partition("+")[2]
+        if named == "asyncpg" and _needs_libpq(self._given):
+            drivers = ("psycopg",)
+        elif named in drivers:
+            url, drivers = url.set(query=self._given.query) if named == "asyncpg" else url, (named,)
+        if backend in ("mysql", "mariadb") and named != "asyncmy" and any(name.startswith("ssl") for name in url.query):
             raise NotConfigured("async MySQL drivers read TLS options differently than PyMySQL: give the queue an AsyncEngine")
         for driver in drivers:
             if find_spec(driver) is not None:
@@ -73,11 +81,35 @@ async def _hold_engine(url: URL) -> AsyncIterator[AsyncEngine]:
     # A generator, because asyncio finalizes it on its own loop, both at shutdown and when the last reference is dropped.
     from sqlalchemy.ext.asyncio import create_async_engine
 
+    if url.get_backend_name() == "sqlite":
+        url = url.set(query={"timeout": str(PRODUCER_WAIT), **url.query})
     engine = create_async_engine(url, poolclass=AsyncAdaptedQueuePool, pool_size=10, max_overflow=5, pool_pre_ping=True)
+    follow_failovers(engine.sync_engine)
+    if engine.driver == "psycopg":
+        connect_to_url(engine.sync_engine, database_of(engine.dialect))
+        event.listen(engine.sync_engine, "connect", prepare_nothing_behind_a_pooler)
+    elif engine.driver != "aiosqlite":
+        event.listen(engine.sync_engine, "do_connect", _connect_in_time)
     try:
         yield engine
     finally:
         await engine.dispose()
+
+
+def _needs_libpq(url: URL) -> bool:
+    """
+    asyncpg takes neither libpq's options nor a timeout from a URL, and never gets past a first host that does not answer.
+    """
+    hosts = ",".join(url.normalized_query.get("host", ()))
+    return "," in hosts or any(
+        name in ("timeout", "connect_timeout", "options") or name.startswith("ssl") for name in url.query if name != "ssl"
+    )
+
+
+def _connect_in_time(dialect: Dialect, record: Any, args: Any, arguments: dict[str, Any]) -> Any:
+    # The connect_timeout of MySQL drivers does not cover the wait for the server's greeting.
+    connecting = util.greenlet_spawn(dialect.connect, *args, **arguments)
+    return util.await_only(asyncio.wait_for(connecting, arguments.get("connect_timeout") or CONNECT_TIMEOUT))
 
 
 def pool_capacity(engine: Engine) -> int | None:

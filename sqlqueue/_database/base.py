@@ -38,6 +38,8 @@ __all__ = [
     "driver_connection",
     "find_lanes_by_recursion",
     "give_up_when_silent",
+    "schema_of",
+    "table_name",
     "text",
 ]
 
@@ -75,6 +77,22 @@ def text(statement: str, *columns: str) -> Any:
     """
     parsed = sa.text(statement)
     return parsed.columns(*(sa.column(name) for name in columns)) if columns else parsed
+
+
+def schema_of(engine: Engine, table: sa.Table) -> str | None:
+    """
+    The schema of a table after the engine's `schema_translate_map`, which SQLAlchemy applies neither to text nor to reflection.
+    """
+    schemas: Mapping[str | None, str | None] = engine.get_execution_options().get("schema_translate_map") or {}
+    return schemas.get(table.schema, table.schema)
+
+
+def table_name(connection: sa.Connection, table: sa.Table) -> str:
+    """
+    The quoted name of a table, for statements that are written as text.
+    """
+    preparer, schema = connection.dialect.identifier_preparer, schema_of(connection.engine, table)
+    return f"{preparer.quote_schema(schema)}.{preparer.quote(table.name)}" if schema else preparer.quote(table.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,6 +310,12 @@ class Database(ABC):
         """
         Let new rows have higher ids than those that were inserted with theirs.
         """
+
+    def version_problem(self, dialect: sa.Dialect) -> str | None:
+        """
+        Say so if the server is too old in a way that a failing statement would not reveal.
+        """
+        return None
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         """

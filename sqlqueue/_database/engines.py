@@ -103,7 +103,7 @@ def consumer_engine(source: URL | Engine) -> Engine:
     """
     url = consumer_url(source if isinstance(source, URL) else source.url)
     database = _usable(url)
-    options: dict[str, Any] = {"hide_parameters": True}
+    options: dict[str, Any] = {"hide_parameters": True, "execution_options": _inherited_options(source)}
     if isinstance(source, Engine) and source.driver == url.get_driver_name() and not source.dialect.is_async and not _shares(source.pool):
         options["pool"] = pool = source.pool.recreate()
         event.listen(pool, "connect", _end_transaction)
@@ -127,7 +127,7 @@ def producer_engine(source: URL | Engine) -> Engine:
     database = _usable(url)
     arguments = {} if database.locks_rows or "timeout" in url.query else {"timeout": PRODUCER_WAIT}
     # The handlers of a worker's ten slots take turns: a smaller pool would close and open connections all the time.
-    engine = sa.create_engine(url, pool_size=10, max_overflow=5, connect_args=arguments)
+    engine = sa.create_engine(url, pool_size=10, max_overflow=5, connect_args=arguments, execution_options=_inherited_options(source))
     _set_up_connecting(engine, database, source)
     if database.locks_rows:
         _ping_after_a_pause(engine)
@@ -135,6 +135,11 @@ def producer_engine(source: URL | Engine) -> Engine:
     if isinstance(database, PostgreSQL):
         event.listen(engine, "connect", prepare_nothing_behind_a_pooler)
     return engine
+
+
+def _inherited_options(source: URL | Engine) -> dict[str, Any]:
+    schemas = None if isinstance(source, URL) else source.get_execution_options().get("schema_translate_map")
+    return {"schema_translate_map": schemas} if schemas else {}
 
 
 def _set_up_connecting(engine: Engine, database: Database, source: URL | Engine) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 from sqlalchemy.exc import DBAPIError, InterfaceError, InternalError, OperationalError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
-__all__ = ["DATABASE_ERRORS", "ErrorKind", "first_line", "is_failover", "kind_of"]
+__all__ = ["DATABASE_ERRORS", "ErrorKind", "first_line", "is_failover", "is_temporary", "kind_of"]
 
 DATABASE_ERRORS = (DBAPIError, PoolTimeout)
 """What operations on the database raise. PoolTimeout: all connections of the pool were in use."""
@@ -142,6 +142,17 @@ def _kind_by_message(error: DBAPIError, *, has_code: bool) -> ErrorKind:
     # Without a code the driver itself spoke: it could not reach the server, lost it, or lost its place in the protocol.
     spoken_by_driver = isinstance(error, OperationalError | InterfaceError | InternalError) and not has_code
     return ErrorKind.LOST if spoken_by_driver else ErrorKind.OTHER
+
+
+def is_temporary(error: BaseException) -> bool:
+    """
+    Whether an attempt to get a connection may succeed later. SQLAlchemy does not wrap all that asyncpg raises while it connects.
+    """
+    if isinstance(error, OSError) or "None of the hosts match the target attribute" in str(error):  # no primary at present
+        return True
+    if hasattr(error, "sqlstate"):
+        error = DBAPIError(None, None, error)
+    return isinstance(error, DATABASE_ERRORS) and kind_of(error).is_transient
 
 
 def is_failover(error: BaseException | None) -> bool:

@@ -18,8 +18,9 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 
 from .._schema import INNODB, Instant, Tables, built_once
+from ..errors import UnusableDatabase
 
-__all__ = ["after", "before", "insert_rows", "now", "now_read", "on_conflict"]
+__all__ = ["after", "before", "insert_rows", "json_table_problem", "now", "now_read", "on_conflict"]
 
 
 class _Reckoned(Instant):
@@ -203,8 +204,21 @@ def _(element: _json_rows, compiler: Any, **options: Any) -> str:
     return f"(SELECT {cells} FROM json_array_elements(CAST({_parameter(element, compiler, options)} AS json)))"
 
 
+def json_table_problem(dialect: sa.Dialect) -> str | None:
+    """
+    Say so if the server is too old. MariaDB has JSON_TABLE since 10.6. Before 8.0.21 MySQL's turns a JSON null into the text `null`.
+    """
+    title, oldest = ("MariaDB", (10, 6)) if getattr(dialect, "is_mariadb", False) else ("MySQL", (8, 0, 21))
+    version = (dialect.server_version_info or oldest)[:3]
+    if version >= oldest:
+        return None
+    return f"sqlqueue needs {title} {'.'.join(map(str, oldest))} or newer, and this is {'.'.join(map(str, version))}"
+
+
 @compiles(_json_rows, *INNODB)
 def _(element: _json_rows, compiler: Any, **options: Any) -> str:
+    if (problem := json_table_problem(compiler.dialect)) is not None:
+        raise UnusableDatabase(problem)
     # Without ERROR ON ERROR what does not fit the column would be NULL.
     cells = ", ".join(f"{name} {kind} PATH '$[{place}]' ERROR ON ERROR" for place, name, kind in _typed_columns(element, compiler))
     return f"JSON_TABLE({_parameter(element, compiler, options)}, '$[*]' COLUMNS ({cells}))"

@@ -6,17 +6,16 @@ Such connections stay open and answer pings, so a pool would keep them for ever.
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Callable
+from weakref import WeakKeyDictionary
 
-from sqlalchemy import event
-from sqlalchemy.engine import Engine, ExceptionContext
+from sqlalchemy.engine import Engine, ExceptionContext, Transaction
 
-from .errors import is_failover
+from .errors import first_line, is_failover
+from .listening import listen_once
 
-__all__ = ["follow_failovers", "on_error"]
+__all__ = ["failover_during", "follow_failovers"]
 
-_listening = threading.Lock()
+_refusals: WeakKeyDictionary[Transaction, str] = WeakKeyDictionary()
 
 
 def follow_failovers(engine: Engine) -> None:
@@ -24,28 +23,21 @@ def follow_failovers(engine: Engine) -> None:
     Make the engine discard its pool when the server refuses a write as read-only. The error still reaches the caller.
     """
     if engine.dialect.name != "sqlite":  # it has no failover, and an in-memory database would go with its connection
-        on_error(engine, _disconnect_after_failover)
+        listen_once(engine.dialect, "handle_error", _disconnect_after_failover)
 
 
-def on_error(engine: Engine, listener: Callable[[ExceptionContext], None]) -> None:
+def failover_during(transaction: Transaction | None) -> str | None:
     """
-    Add a `handle_error` listener unless the engine has it already.
+    The server's message if a failover has ended this transaction, even if the error was caught.
     """
-    # On the dialect, which an engine shares with the copies that `execution_options()` makes.
-    if event.contains(engine.dialect, "handle_error", listener):
-        return
-    # SQLAlchemy fails when two threads do this at once. The timeout is for a child that was forked while the lock was held.
-    taken = _listening.acquire(timeout=1)
-    try:
-        event.listen(engine.dialect, "handle_error", listener)
-    finally:
-        if taken:
-            _listening.release()
+    return None if transaction is None else _refusals.get(transaction)
 
 
 def _disconnect_after_failover(context: ExceptionContext) -> None:
     connection = context.connection
     if connection is None or connection.get_execution_options().get("postgresql_readonly"):
         return
-    if is_failover(context.sqlalchemy_exception):
+    if (error := context.sqlalchemy_exception) is not None and is_failover(error):
         context.is_disconnect = True
+        if (transaction := connection.get_transaction()) is not None:
+            _refusals[transaction] = first_line(error)

@@ -23,10 +23,13 @@ from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator
 
 from .._schema import INNODB, Query, Tables
-from .base import CLAIMED, CONNECT_TIMEOUT, LOCK_WAIT, SILENCE, ClaimFilter, Connect, Database, give_up_when_silent, text
+from .base import CLAIMED, CONNECT_TIMEOUT, LOCK_WAIT, SILENCE, ClaimFilter, Connect, Database, give_up_when_silent, table_name, text
 from .errors import ErrorKind, kind_of
-from .failover import follow_failovers, on_error
+from .expressions import json_table_problem
+from .failover import follow_failovers
+from .listening import listen_once
 from .pymysql_arguments import for_pymysql, query_for_pymysql
+from .snapshot_isolation import without_snapshot_isolation
 
 __all__ = ["MySQL", "by_ordered_index", "by_primary_key", "by_ready_index"]
 
@@ -39,7 +42,7 @@ GUARDED = "sqlqueue_guarded"
 
 class MySQL(Database):
     """
-    MySQL 8.0.11, MariaDB 10.6 and newer.
+    MySQL 8.0.21, MariaDB 10.6 and newer.
     """
 
     title = "MySQL"
@@ -78,7 +81,8 @@ class MySQL(Database):
         """
         follow_failovers(connection.engine)
         try:
-            yield
+            with without_snapshot_isolation(connection):
+                yield
         except DBAPIError as error:
             if not connection.invalidated and _is_undone(connection, error):
                 connection.invalidate(error)
@@ -89,20 +93,11 @@ class MySQL(Database):
         As `writing`, for the handler's own statements: it would commit half of its work.
         """
         super().guard(connection)
-        on_error(connection.engine, _leave_if_undone)
+        listen_once(connection.dialect, "handle_error", _leave_if_undone)
         connection.info[GUARDED] = weakref.ref(connection)  # this Connection, not the next one that gets the driver's from the pool
 
-    def has_strict_snapshots(self, connection: sa.Connection) -> bool:
-        """
-        On MariaDB, if innodb_snapshot_isolation is on.
-        """
-        if not getattr(connection.dialect, "is_mariadb", False):
-            return False
-        known = connection.info.get("sqlqueue_strict_snapshots")
-        if known is None:
-            setting = connection.exec_driver_sql("SHOW VARIABLES LIKE 'innodb_snapshot_isolation'").first()
-            known = connection.info["sqlqueue_strict_snapshots"] = setting is not None and setting[1] == "ON"
-        return bool(known)
+    def version_problem(self, dialect: sa.Dialect) -> str | None:
+        return json_table_problem(dialect)
 
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
@@ -118,8 +113,8 @@ class MySQL(Database):
         (key,) = table.primary_key.columns
         quote = mysql.dialect().identifier_preparer
         wanted = f"JSON_TABLE(:ids, '$[*]' COLUMNS (id {_type_of(key)} PATH '$')) AS wanted"
-        found = f"{quote.format_table(table)} AS t FORCE INDEX (PRIMARY) ON t.{quote.quote(key.name)} = wanted.id"
-        return sa.text(f"DELETE t FROM {wanted} STRAIGHT_JOIN {found}").bindparams(sa.bindparam("ids", type_=_JSONList()))
+        found = f"<{table.fullname}> AS t FORCE INDEX (PRIMARY) ON t.{quote.quote(key.name)} = wanted.id"
+        return _TextOnTable(f"DELETE t FROM {wanted} STRAIGHT_JOIN {found}", table).bindparams(sa.bindparam("ids", type_=_JSONList()))
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         variable = "tx_isolation" if getattr(connection.dialect, "is_mariadb", False) else "transaction_isolation"
@@ -140,7 +135,7 @@ class MySQL(Database):
         """
         Lock the rows with a SELECT, then change exactly those.
         """
-        jobs = connection.dialect.identifier_preparer.format_table(tables.jobs)
+        jobs = table_name(connection, tables.jobs)
         conditions = ["available_at <= UTC_TIMESTAMP(6)", *wanted.conditions("length")]
         if wanted.after is not None:
             conditions.append("available_at >= :after")  # InnoDB finds no range in a comparison of tuples
@@ -177,7 +172,7 @@ class MySQL(Database):
         If there are very many lanes, one statement finds all. It jumps from group to group in the index, but MariaDB does so only while
         the table's statistics are true.
         """
-        jobs = connection.dialect.identifier_preparer.format_table(tables.jobs)
+        jobs = table_name(connection, tables.jobs)
         source = f"FROM {jobs} AS job FORCE INDEX (`{tables.ready_index}`)"
         columns = (
             "RTRIM(job.queue) AS queue, job.priority, CAST(job.available_at AS CHAR) AS next_at, CAST(UTC_TIMESTAMP(6) AS CHAR) AS now"
@@ -319,6 +314,24 @@ class _json_table(FunctionElement[Any]):
 def _(element: _json_table, compiler: Any, **options: Any) -> str:
     values, kind = element.clauses
     return f"JSON_TABLE({compiler.process(values, **options)}, '$[*]' COLUMNS (id {kind} PATH '$'))"
+
+
+class _TextOnTable(sa.TextClause):
+    """
+    Text in which `<full name>` stands for a table, so that a `schema_translate_map` applies. The text is the cache key.
+    """
+
+    inherit_cache = True
+
+    def __init__(self, statement: str, table: sa.Table) -> None:
+        super().__init__(statement)
+        self.target = table
+
+
+@compiles(_TextOnTable)
+def _(element: _TextOnTable, compiler: Any, **options: Any) -> str:
+    statement: str = compiler.visit_textclause(element, **options)
+    return statement.replace(f"<{element.target.fullname}>", compiler.preparer.format_table(element.target))
 
 
 class _JSONList(TypeDecorator[Sequence[Any]]):

@@ -7,7 +7,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from datetime import datetime, timedelta
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -34,6 +34,7 @@ from .base import (
     driver_connection,
     find_lanes_by_recursion,
     give_up_when_silent,
+    table_name,
     text,
 )
 from .expressions import on_conflict
@@ -112,7 +113,8 @@ class PostgreSQL(Database):
         """
         Above READ COMMITTED they are. Asked once for each connection and level that the driver knows of.
         """
-        level = getattr(driver_connection(connection), "isolation_level", None)
+        level = getattr(connection.connection.dbapi_connection, "isolation_level", None)  # for asyncpg only the adapter knows it
+        level = level or getattr(driver_connection(connection), "isolation_level", None)
         known: dict[Any, bool] = connection.info.setdefault("sqlqueue_strict_snapshots", {})
         if level not in known:
             with self.writing(connection):
@@ -147,7 +149,7 @@ class PostgreSQL(Database):
         used: dict[sa.Table, tuple[sa.Column[Any], ...]] = {tables.jobs: (tables.jobs.c.id, tables.failed.c.id, tables.keys.c.job_id)}
         used |= {table: (table.c.id,) for table in (tables.batches, tables.batch_changes)}
         for table, columns in used.items():
-            name = connection.dialect.identifier_preparer.format_table(table)
+            name = table_name(connection, table)
             highest = sa.func.greatest(*(sa.func.coalesce(sa.select(sa.func.max(column)).scalar_subquery(), 1) for column in columns))
             connection.execute(sa.select(sa.func.setval(sa.func.pg_get_serial_sequence(name, "id"), highest)))
 
@@ -170,7 +172,7 @@ class PostgreSQL(Database):
             f"SELECT gid FROM pg_prepared_xacts WHERE database = current_database() AND prepared < {long_ago}"
         ):
             yield f"the prepared transaction {name} is still open", f"COMMIT PREPARED '{name}' or ROLLBACK PREPARED '{name}'"
-        jobs = _quoted(connection, tables)
+        jobs = table_name(connection, tables.jobs)
         many = "n_dead_tup > 100000 + 10 * n_live_tup"
         query = sa.text(f"SELECT n_dead_tup FROM pg_stat_all_tables WHERE relid = to_regclass(:jobs) AND {many}")
         if dead := connection.execute(query, {"jobs": jobs}).scalar():
@@ -182,7 +184,7 @@ class PostgreSQL(Database):
 
         A row is found again by its place (`ctid`) and its key: by the key alone the server may come to read the whole table.
         """
-        jobs = _quoted(connection, tables)
+        jobs = table_name(connection, tables.jobs)
         conditions = ["available_at <= statement_timestamp()", *wanted.conditions("octet_length")]
         if wanted.after is not None:
             conditions.append("(available_at, id) >= (:after, :after_id)")
@@ -210,7 +212,7 @@ class PostgreSQL(Database):
         return sorted(rows, key=itemgetter(CLAIMED.index("due"), CLAIMED.index("id")))
 
     def complete(self, connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:
-        jobs = _quoted(connection, tables)
+        jobs = table_name(connection, tables.jobs)
         statement = f"""
             WITH ours AS MATERIALIZED (
                 SELECT id, ctid AS place FROM {jobs}
@@ -222,7 +224,9 @@ class PostgreSQL(Database):
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         next_at = _readable("first.available_at")
-        return find_lanes_by_recursion(connection, _quoted(connection, tables), queues, now="statement_timestamp()", next_at=next_at)
+        return find_lanes_by_recursion(
+            connection, table_name(connection, tables.jobs), queues, now="statement_timestamp()", next_at=next_at
+        )
 
     def insert_if_absent(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
         # inline: without it SQLAlchemy asks for the key back. Without preserve_rowcount a closed cursor may have forgotten the count.
@@ -240,10 +244,6 @@ class PostgreSQL(Database):
     def wakes_by_push(self, connection: sa.Connection) -> bool:
         # A transaction that has notified cannot be prepared for a two-phase commit.
         return not isinstance(connection.get_transaction(), TwoPhaseTransaction)
-
-
-def _quoted(connection: sa.Connection, tables: Tables) -> str:
-    return connection.dialect.identifier_preparer.format_table(tables.jobs)
 
 
 def _readable(moment: str) -> str:
@@ -275,11 +275,14 @@ def prepare_nothing_behind_a_pooler(connection: Any, record: Any) -> None:
 
     A pooler makes up process ids: the one that answers is not the one of the login.
     """
-    (answering,) = connection.execute("SELECT pg_backend_pid()").fetchone()
+    with closing(connection.cursor()) as cursor:
+        cursor.execute("SELECT pg_backend_pid()")
+        (answering,) = cursor.fetchone()
     connection.commit()
-    record.info[POOLED] = answering != connection.info.backend_pid
+    driver = getattr(connection, "driver_connection", connection)  # inside the adapter for asyncio
+    record.info[POOLED] = answering != driver.info.backend_pid
     if record.info[POOLED]:
-        connection.prepare_threshold = None
+        driver.prepare_threshold = None
 
 
 def _set_up_transaction(connection: sa.Connection) -> None:

@@ -19,7 +19,7 @@ from sqlalchemy.engine import Engine
 
 from .._schema import Query, Tables
 from ..errors import NotTransactional
-from .base import CLAIMED, LOCK_WAIT, ClaimFilter, Database, Listener, driver_connection, find_lanes_by_recursion, text
+from .base import CLAIMED, LOCK_WAIT, ClaimFilter, Database, Listener, driver_connection, find_lanes_by_recursion, table_name, text
 from .expressions import on_conflict
 
 __all__ = ["READS", "SQLite"]
@@ -88,7 +88,7 @@ class SQLite(Database):
             )
 
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
-        jobs = connection.dialect.identifier_preparer.format_table(tables.jobs)
+        jobs = table_name(connection, tables.jobs)
         conditions = [f"available_at <= {NOW}", *wanted.conditions("length")]
         if wanted.after is not None:
             conditions.append("(available_at, id) >= (:after, :after_id)")
@@ -119,7 +119,7 @@ class SQLite(Database):
         return [row for row in rows if row.id in ids]
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
-        jobs = connection.dialect.identifier_preparer.format_table(tables.jobs)
+        jobs = table_name(connection, tables.jobs)
         return find_lanes_by_recursion(connection, jobs, queues, now=NOW, next_at="CAST(first.available_at AS TEXT)", seeks_rows=False)
 
     def insert_if_absent(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:

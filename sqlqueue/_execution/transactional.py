@@ -13,16 +13,14 @@ from typing import TypeAlias
 from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
-from sqlalchemy.exc import DBAPIError
-from sqlalchemy.exc import TimeoutError as PoolTimeout
 from sqlalchemy.orm import Session
 
 from .._consumer.database import QueueDatabase
 from .._context import RunningJob
-from .._database import ErrorKind, database_of, kind_of
+from .._database import database_of, failover_during, is_temporary
 from .._failure import NOT_RECORDED
 from .._job import Delivery
-from .._outcomes import NotStarted
+from .._outcomes import Discard, Fail, NotStarted, Release
 from .._producer.sessions import producer_connection
 from .._schema import Tables
 from .._store.settlements import complete_own, lock_delivery, needs_lock
@@ -38,7 +36,12 @@ InSession: TypeAlias = Callable[[QueueDatabase, RunningJob, SessionType, Work], 
 Runs a transactional handler: `run_in_session`, or another function in its place.
 """
 
-TRANSIENT = (ErrorKind.CONFLICT, ErrorKind.LOST, ErrorKind.UNAVAILABLE)
+FREE_RETRIES = 10
+"""
+How often a process repeats a job after a failover without using an attempt. Limited, because a handler can cause the same errors every
+time: with a READ ONLY transaction, or one that is too large for Group Replication.
+"""
+MAX_INTERRUPTED = 10_000
 MISSED_A_LOCK = ("Serialization", "serialize", "(1020,", "StaleDelivery", NOT_RECORDED)
 """
 Parts of error texts: the row had changed since the handler's snapshot, or cannot be seen by the handler.
@@ -54,13 +57,13 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
         kind: what `work` takes: a Connection, or a session. It is of this class if the queue has no session_factory.
 
     Raises:
-        NotStarted: `work` did not run.
+        NotStarted: `work` did not run, or a failover has undone it.
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
     delivery, tables = running.delivery, database.tables
     opened, connection, is_locked = _begin(database, delivery, kind)
     session = opened.sync
-    transaction = session.get_transaction()
+    transaction, server_transaction = session.get_transaction(), connection.get_transaction()
     running.has_lock = lambda: is_locked and session.get_transaction() is transaction
     is_committing = False
     try:
@@ -85,16 +88,31 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
         running.has_lock = lambda: True  # also after the COMMIT: a renewal that finds no row must not take the job for lost
         is_committing = True
         session.commit()
-    except BaseException:
+    except BaseException as error:
         if is_committing:  # a COMMIT that failed may leave the transaction open, as SQLite's does when the database is busy
             with contextlib.suppress(Exception):
                 connection.invalidate()
         opened.close()
         if not (is_committing and _was_committed(database, running)):
+            _retry_after_failover(database.interrupted, delivery, error, failover_during(server_transaction))
             raise
     else:
         opened.close()
     return result
+
+
+def _retry_after_failover(interrupted: dict[int, int], delivery: Delivery, error: BaseException, refusal: str | None) -> None:
+    """
+    Raises:
+        NotStarted: the server has refused the handler's transaction, and the handler has not chosen an outcome itself.
+    """
+    if refusal is None or not isinstance(error, Exception) or isinstance(error, Release | Fail | Discard):
+        return
+    if len(interrupted) > MAX_INTERRUPTED:
+        interrupted.clear()
+    interrupted[delivery.id] = count = interrupted.get(delivery.id, 0) + 1
+    if count <= FREE_RETRIES:
+        raise NotStarted(refusal) from error
 
 
 _ended_by_handler: WeakKeyDictionary[Session, bool] = WeakKeyDictionary()
@@ -145,8 +163,7 @@ def _begin(database: QueueDatabase, delivery: Delivery, kind: SessionType) -> tu
     except BaseException as error:
         if opened is not None:
             opened.close()
-        # OSError: SQLAlchemy does not wrap what asyncpg raises when it cannot connect.
-        if isinstance(error, PoolTimeout | OSError) or (isinstance(error, DBAPIError) and kind_of(error) in TRANSIENT):
+        if is_temporary(error):
             raise NotStarted(str(getattr(error, "orig", None) or error)) from error
         raise
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import Database, after, database_of, now, wake_sleepers
+from .._database import Database, after, database_of, now, table_name, wake_sleepers
 from .._failure import CLASS_LENGTH, Failure, Reason
 from .._job import Delivery
 from .._outcomes import Outcome, Status
@@ -405,18 +405,18 @@ def _on_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, str
     Run a statement about the row of a delivery, in the handler's transaction. As text for the driver, which takes SQLAlchemy a third of
     the time.
     """
-    sql, order = _for_driver(tables, connection.dialect, statement, database_of(connection.dialect).plan_comment())
+    sql, order = _for_driver(
+        tables, connection.dialect, statement, table_name(connection, tables.jobs), database_of(connection.dialect).plan_comment()
+    )
     values = {"id": lease[0], "token": lease[1]}
     return connection.exec_driver_sql(sql, values if order is None else tuple(values[name] for name in order))
 
 
 @built_once
-def _for_driver(tables: Tables, dialect: sa.Dialect, statement: str, plan: str) -> tuple[str, Sequence[str] | None]:
+def _for_driver(tables: Tables, dialect: sa.Dialect, statement: str, jobs: str, plan: str) -> tuple[str, Sequence[str] | None]:
     """
     A statement with the parameters as this driver writes them, and their order if they have no names.
     """
     ours = "id = :id AND reserved_token = :token AND reserved_until IS NOT NULL"
-    compiled: Any = sa.text(statement.format(jobs=dialect.identifier_preparer.format_table(tables.jobs), ours=ours, plan=plan)).compile(
-        dialect=dialect
-    )
+    compiled: Any = sa.text(statement.format(jobs=jobs, ours=ours, plan=plan)).compile(dialect=dialect)
     return str(compiled), compiled.positiontup

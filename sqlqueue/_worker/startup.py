@@ -12,11 +12,13 @@ import sqlalchemy as sa
 
 from .. import migrations
 from .._consumer.database import QueueDatabase
-from .._database import database_label
+from .._consumer.server_check import find_obstacle
+from .._database import database_label, kind_of, schema_of
 from .._job import Job
 from .._logs import log
 from .._schema import Tables
 from .._version import __version__
+from ..errors import UnusableDatabase
 from ..events import WorkerStarting
 from .outages import DATABASE_ERRORS, HOW_TO_MIGRATE, OutageMonitor
 
@@ -40,6 +42,7 @@ def start_up(worker: Worker, outages: OutageMonitor, stop: threading.Event) -> b
         try:
             with outages.asking():
                 label = database.consumer.read(lambda connection: _check_tables(connection, database.tables))
+                _check_server(database)
             _announce(worker, label)
             worker._emit(WorkerStarting, concurrency=worker.concurrency)
             return True
@@ -69,11 +72,23 @@ def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, asy
             )
 
 
+def _check_server(database: QueueDatabase) -> None:
+    try:
+        with database.consumer.engine.connect() as connection:
+            obstacle = find_obstacle(connection, database.tables)
+    except DATABASE_ERRORS as error:
+        if kind_of(error).is_transient:
+            return  # a worker may start during a failover, and its claims wait for the end of it
+        raise
+    if obstacle is not None:
+        raise UnusableDatabase("; ".join(obstacle))
+
+
 def _check_tables(connection: sa.Connection, tables: Tables) -> str:
     """
     Returns what kind of database it is.
     """
-    version = migrations.recorded_version(connection, tables.jobs.name.removesuffix("jobs"), tables.jobs.schema)
+    version = migrations.recorded_version(connection, tables.jobs.name.removesuffix("jobs"), schema_of(connection.engine, tables.jobs))
     if version == migrations.VERSION - 1:
         log.warning("the tables have version %d, the next release needs %d: %s", version, migrations.VERSION, HOW_TO_MIGRATE)
     else:

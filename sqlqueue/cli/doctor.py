@@ -15,8 +15,10 @@ import sqlalchemy as sa
 from sqlalchemy.schema import CreateIndex
 
 from .. import migrations
-from .._database import database_of, now
+from .._consumer.server_check import find_obstacle
+from .._database import ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._queue import Queue
+from .._schema import Tables
 from .._worker.outages import HOW_TO_MIGRATE
 from .app import main, open_queue, setting, takes_database, user_code
 from .output import plural, printable
@@ -52,15 +54,16 @@ def doctor() -> None:
 
 def _examine(queue: Queue) -> Iterator[Finding]:
     engine, tables = queue._database.consumer.engine, queue._database.tables
+    schema = schema_of(engine, tables.jobs)
     with engine.connect() as connection:
-        version = migrations.recorded_version(connection, tables.jobs.name.removesuffix("jobs"), tables.jobs.schema)
-        if not sa.inspect(connection).has_table(tables.jobs.name, schema=tables.jobs.schema):
+        version = migrations.recorded_version(connection, tables.jobs.name.removesuffix("jobs"), schema)
+        if not sa.inspect(connection).has_table(tables.jobs.name, schema=schema):
             yield "there are no tables", HOW_TO_MIGRATE
             return
         if version is not None and version < migrations.VERSION:
             yield f"the tables have version {version}, and this release needs {migrations.VERSION}", HOW_TO_MIGRATE
             return
-        known = {index["name"] for index in sa.inspect(connection).get_indexes(tables.jobs.name, schema=tables.jobs.schema)}
+        known = {index["name"] for index in sa.inspect(connection).get_indexes(tables.jobs.name, schema=schema)}
         if missing := sorted((index for index in tables.jobs.indexes if index.name not in known), key=lambda index: str(index.name)):
             for index in missing:
                 statement = " ".join(str(CreateIndex(index).compile(dialect=engine.dialect)).split())
@@ -68,6 +71,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
             return
         yield from database_of(engine.dialect).findings(connection, tables)
         moment: datetime = connection.execute(sa.select(now())).scalar_one()
+        yield from _examine_claims(connection, tables)
     if abs(skew := datetime.now(UTC) - moment) > MOST_SKEW:
         way = "ahead of" if skew > timedelta() else "behind"
         yield (
@@ -78,6 +82,17 @@ def _examine(queue: Queue) -> Iterator[Finding]:
     if isinstance(source, sa.Engine) and isinstance(source.pool, sa.QueuePool) and not source.dialect.is_async:
         yield from _examine_pool(source)
     yield from _examine_jobs(queue, moment)
+
+
+def _examine_claims(connection: sa.Connection, tables: Tables) -> Iterator[Finding]:
+    try:
+        if (obstacle := find_obstacle(connection, tables)) is not None:
+            yield obstacle
+    except sa.exc.DBAPIError as error:
+        if kind_of(error) is ErrorKind.REFUSED:
+            yield f"this user cannot claim jobs: {first_line(error)}", "give workers SELECT, INSERT, UPDATE and DELETE on the tables"
+        else:
+            yield f"jobs cannot be claimed at present: {first_line(error)}", "connect workers to a primary that accepts writes"
 
 
 def _examine_pool(engine: sa.Engine) -> Iterator[Finding]:

@@ -1,0 +1,77 @@
+"""
+Exempts our statements in the application's transaction from MariaDB's `innodb_snapshot_isolation`.
+
+With that setting, locking a row that has changed since the snapshot rolls the whole transaction back (error 1020). Workers change jobs and
+keys all the time, and our statements are written to act on the newest version. The application's own statements keep the check.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from contextvars import ContextVar
+from typing import Any
+
+import sqlalchemy as sa
+
+from .listening import listen_once
+
+__all__ = ["without_snapshot_isolation"]
+
+IS_ON = "sqlqueue_snapshot_isolation"
+_exempt: ContextVar[sa.Connection | None] = ContextVar("sqlqueue_exempt", default=None)
+
+
+@contextmanager
+def without_snapshot_isolation(connection: sa.Connection) -> Iterator[None]:
+    """
+    Turn the setting off for the statements of this block.
+    """
+    if not getattr(connection.dialect, "is_mariadb", False) or connection.info.get(IS_ON) is False:
+        yield
+        return
+    listen_once(connection.dialect, "do_execute", _execute)
+    listen_once(connection.dialect, "do_executemany", _execute_many)
+    token = _exempt.set(connection)
+    try:
+        yield
+    finally:
+        _exempt.reset(token)
+
+
+def _needs_exemption(cursor: Any, context: Any) -> bool:
+    connection = _exempt.get()
+    if connection is None or context is None or context.root_connection is not connection:
+        return False
+    if context.isinsert and context.compiled.statement.table.autoincrement_column is not None:
+        return False  # a new job has no older version, so a plain push stays one plain INSERT
+    info = connection.info
+    if IS_ON not in info:
+        cursor.execute("SHOW VARIABLES LIKE 'innodb_snapshot_isolation'")  # older servers do not have it
+        info[IS_ON] = any(row[1] == "ON" for row in cursor.fetchall())
+    return bool(info[IS_ON])
+
+
+def _execute(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:
+    if not _needs_exemption(cursor, context):
+        return False
+    context.dialect.do_execute(cursor, f"SET STATEMENT innodb_snapshot_isolation = OFF FOR {statement}", parameters, context)
+    return True
+
+
+def _execute_many(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:
+    if not _needs_exemption(cursor, context):
+        return False
+    # With a prefix the driver would not recognize an INSERT, and would send it row by row.
+    driver = context.root_connection.connection
+    with closing(driver.cursor()) as settings:
+        settings.execute("SET @sqlqueue_isolation = @@innodb_snapshot_isolation, innodb_snapshot_isolation = OFF")
+        restore = "SET innodb_snapshot_isolation = @sqlqueue_isolation"
+        try:
+            context.dialect.do_executemany(cursor, statement, parameters, context)
+        except Exception:  # after any other exception SQLAlchemy discards the connection
+            with suppress(Exception):  # it is lost
+                settings.execute(restore)
+            raise
+        settings.execute(restore)
+    return True
