@@ -69,6 +69,7 @@ nav:
       - recipes/rq.md
   - Operations:
       - operations/workers.md
+      - operations/connections.md
       - operations/migrations.md
       - operations/monitoring.md
       - operations/dashboard.md

@@ -14,6 +14,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue, UnusableDatabase, Worker, batch
 from tests.support.configured_servers import server_with
+from tests.support.internals import consumer_of
 from tests.test_cli import run
 from tests.workers import PATIENCE, push, run_beside, work_off
 
@@ -181,3 +182,14 @@ def test_snapshot_isolation_needs_no_lock_on_a_running_job(queue, observer):
 
     push(strict, "note")
     assert work_off(strict).counts == {"done": 1}
+
+
+@MARIADB
+def test_snapshot_isolation_does_not_make_a_claim_wait_for_an_open_push(queue, engine):
+    strict = Queue(sa.create_engine(engine.url, connect_args=STRICT))
+    strict.job(name="note")(lambda: None)
+    push(strict, "note", 17)
+    with strict.begin() as session:
+        strict.push_named(session, "note", {})
+        assert len(strict.claim(limit=20)) == 17
+    assert consumer_of(strict).read(lambda connection: connection.scalar(sa.text("SELECT @@innodb_snapshot_isolation"))) == 0

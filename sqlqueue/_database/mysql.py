@@ -29,7 +29,7 @@ from .expressions import json_table_problem
 from .failover import follow_failovers
 from .listening import listen_once
 from .pymysql_arguments import for_pymysql, query_for_pymysql
-from .snapshot_isolation import without_snapshot_isolation
+from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
 
 __all__ = ["MySQL", "by_ordered_index", "by_primary_key", "by_ready_index"]
 
@@ -276,6 +276,9 @@ def _set_up(connection: Any, record: Any) -> None:
     silence = f"idle_transaction_timeout = {SILENCE}" if "MariaDB" in connection.get_server_info() else f"wait_timeout = {20 * SILENCE}"
     with connection.cursor() as cursor:
         cursor.execute(f"SET {waits}, SESSION {silence}, SESSION sql_mode = {mode}")
+        # Even at READ COMMITTED it makes an UPDATE wait for locked rows that do not match.
+        if "MariaDB" in connection.get_server_info() and has_snapshot_isolation(cursor):
+            cursor.execute("SET SESSION innodb_snapshot_isolation = OFF")
     connection.commit()
 
 

@@ -16,7 +16,7 @@ import sqlalchemy as sa
 
 from .listening import listen_once
 
-__all__ = ["without_snapshot_isolation"]
+__all__ = ["has_snapshot_isolation", "without_snapshot_isolation"]
 
 IS_ON = "sqlqueue_snapshot_isolation"
 _exempt: ContextVar[sa.Connection | None] = ContextVar("sqlqueue_exempt", default=None)
@@ -39,28 +39,37 @@ def without_snapshot_isolation(connection: sa.Connection) -> Iterator[None]:
         _exempt.reset(token)
 
 
-def _needs_exemption(cursor: Any, context: Any) -> bool:
+def has_snapshot_isolation(cursor: Any) -> bool:
+    """
+    Whether the setting is on for the session of a driver's cursor. Older servers do not have it.
+    """
+    cursor.execute("SHOW VARIABLES LIKE 'innodb_snapshot_isolation'")
+    return any(row[1] == "ON" for row in cursor.fetchall())
+
+
+def _needs_exemption(cursor: Any, statement: str, context: Any) -> bool:
     connection = _exempt.get()
     if connection is None or context is None or context.root_connection is not connection:
         return False
     if context.isinsert and context.compiled.statement.table.autoincrement_column is not None:
         return False  # a new job has no older version, so a plain push stays one plain INSERT
+    if statement.startswith("SELECT") and "FROM" not in statement:
+        return False  # it reads the clock
     info = connection.info
     if IS_ON not in info:
-        cursor.execute("SHOW VARIABLES LIKE 'innodb_snapshot_isolation'")  # older servers do not have it
-        info[IS_ON] = any(row[1] == "ON" for row in cursor.fetchall())
+        info[IS_ON] = has_snapshot_isolation(cursor)
     return bool(info[IS_ON])
 
 
 def _execute(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:
-    if not _needs_exemption(cursor, context):
+    if not _needs_exemption(cursor, statement, context):
         return False
     context.dialect.do_execute(cursor, f"SET STATEMENT innodb_snapshot_isolation = OFF FOR {statement}", parameters, context)
     return True
 
 
 def _execute_many(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:
-    if not _needs_exemption(cursor, context):
+    if not _needs_exemption(cursor, statement, context):
         return False
     # With a prefix the driver would not recognize an INSERT, and would send it row by row.
     driver = context.root_connection.connection
