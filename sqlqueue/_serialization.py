@@ -37,6 +37,7 @@ __all__ = [
     "check_json",
     "evaluate",
     "event_serializer",
+    "exact_seconds",
     "from_json",
     "is_event_class",
     "to_json",
@@ -130,6 +131,13 @@ class Serializer:
                 raise UnsupportedAnnotation(f"a {part.__name__} is a row of a table: pass its id, and load it in the handler")
             self.is_sensitive |= part is Sensitive or type(part) is Sensitive
         self._codec = _codec_for(annotation, {})
+
+    @property
+    def restores(self) -> bool:
+        """
+        Whether `decode` returns anything else than the JSON itself.
+        """
+        return self._codec.restores
 
     def encode(self, value: Any) -> Any:
         """
@@ -281,6 +289,19 @@ def _list(name: str, part: Codec) -> Codec:
     return Codec(name, partial(convert, part.encode), partial(convert, part.decode), frozenset((list,)), part.restores)
 
 
+def _sequence(kind: type, part: Codec) -> Codec:
+    """
+    A list, or a str or dict where the annotation allows one: both are an `Iterable[str]`.
+    """
+    codec = _list(kind.__name__, part)
+    others = [other for other in (str, dict) if issubclass(other, kind) and str in part.reads and not part.restores]
+
+    def convert(convert_list: Convert, value: Any, levels: int) -> Any:
+        return _any_json(value, levels) if type(value) in others else convert_list(value, levels)
+
+    return dataclasses.replace(codec, encode=partial(convert, codec.encode), decode=partial(convert, codec.decode)) if others else codec
+
+
 def _dict(name: str, key: Codec, part: Codec) -> Codec:
     def convert(convert_key: Convert, convert_item: Convert, value: Any, levels: int) -> dict[Any, Any]:
         entries = _container(dict, name, value, levels)
@@ -320,14 +341,22 @@ _LIST = _list("list", _ANYTHING)
 _DICT = _dict("dict", _TEXT, _ANYTHING)
 
 
+def _write_member(member: Codec, union_reads: frozenset[type], value: Any, levels: int) -> Any:
+    written = member.encode(value, levels)
+    if type(written) not in member.reads and type(written) in union_reads:
+        raise Misfit("would come back as another type of its union")
+    return written
+
+
 def _union(members: list[Codec]) -> Codec:
     """
     Values are written by the first member that takes them, and read by the first that reads their type.
     """
     name = " | ".join(dict.fromkeys(member.name for member in members))
     reads = frozenset(kind for member in members for kind in member.reads)
-    writers = [member.encode for member in members]
-    readers = {kind: [member.decode for member in members if kind in member.reads] for kind in _JSON_TYPES}
+    writers: list[Convert] = [partial(_write_member, member, reads) for member in members]
+    everyone = [member.decode for member in members]  # for a type that a member reads only as a second choice
+    readers = {kind: [member.decode for member in members if kind in member.reads] or everyone for kind in _JSON_TYPES}
 
     def convert(converts: list[Convert], value: Any, levels: int) -> Any:
         if value is None and type(None) in reads:
@@ -403,11 +432,29 @@ def _write_time(value: time) -> str:
     return time.isoformat(value)
 
 
-def _write_timedelta(value: timedelta) -> float:
+def exact_seconds(value: timedelta) -> str:
+    """
+    A duration as a decimal number of seconds.
+    """
+    microseconds = value // timedelta(microseconds=1)
+    whole, rest = divmod(abs(microseconds), 1_000_000)
+    return f"{'-' if microseconds < 0 else ''}{whole}.{rest:06}".rstrip("0").rstrip(".")
+
+
+def _write_timedelta(value: timedelta) -> float | str:
     seconds = timedelta.total_seconds(value)
-    if timedelta(seconds=seconds) != value:  # beyond 270 years
-        raise Misfit("is too long to be written to the microsecond")
-    return seconds
+    with suppress(OverflowError):
+        if timedelta(seconds=seconds) == value:
+            return seconds
+    return exact_seconds(value)  # beyond 270 years a float loses microseconds
+
+
+def _read_timedelta(seconds: float | str) -> timedelta:
+    if not isinstance(seconds, str):
+        return timedelta(seconds=seconds)
+    if (found := re.fullmatch(r"(-?[0-9]{1,15})(?:\.([0-9]{1,6}))?", seconds)) is None:  # release 0.1 wrote every duration like this
+        raise WrongType(seconds, "not timedelta")
+    return timedelta(microseconds=int(found[1] + (found[2] or "").ljust(6, "0")))
 
 
 # The methods of the base types, as subclasses may write themselves otherwise.
@@ -424,7 +471,10 @@ _TYPES: Mapping[Any, Codec] = {
     ),
     date: _converted(date, _write_date, date.fromisoformat, str),
     time: _converted(time, _write_time, time.fromisoformat, str),
-    timedelta: _converted(timedelta, _write_timedelta, lambda seconds: timedelta(seconds=seconds), int, float),
+    # In a union, strings belong to another member first.
+    timedelta: dataclasses.replace(
+        _converted(timedelta, _write_timedelta, _read_timedelta, int, float, str), reads=frozenset((int, float))
+    ),
     Decimal: _converted(Decimal, lambda value: Decimal.__str__(_finite(value)), lambda text: _finite(Decimal(text)), str),
     UUID: _converted(UUID, UUID.__str__, UUID, str),
     bytes: _converted(bytes, lambda value: b64encode(value).decode(), lambda text: b64decode(text, validate=True), str),
@@ -447,14 +497,16 @@ def _record(kind: Any, fields: Mapping[str, Codec], required: Set[str]) -> Codec
         values = _container(dict, kind.__name__, value, levels)
         if missing := next((name for name in fields if name in required and name not in values), None):
             raise Misfit(f"has no {missing}")
-        if not values.keys() <= fields.keys():
+        if not values.keys() <= fields.keys() and not issubclass(kind, dict):  # a TypedDict may have more
             raise Misfit(f"has an entry that is no field of {kind.__name__}")
         converted = {}
         for name, item in values.items():
             try:
-                converted[name] = getattr(fields[name], way)(item, levels - 1)
+                converted[name if name in fields else _TEXT.encode(name, levels)] = getattr(fields.get(name, _ANYTHING), way)(
+                    item, levels - 1
+                )
             except Misfit as misfit:
-                misfit.place = f".{name}{misfit.place}"
+                misfit.place = f".{name if name in fields else {len(converted)}}{misfit.place}"  # an unknown key may be secret
                 raise
         return converted
 
@@ -600,7 +652,7 @@ def _read_form(annotation: Any, of: Callable[[Any], Codec]) -> Codec:  # noqa: P
     if origin in (*_LISTS, *_MAPPINGS) and not parts:  # typing.List
         return of(origin)
     if origin in _LISTS:
-        return _list(origin.__name__, of(parts[0]))
+        return _sequence(origin, of(parts[0]))
     if origin in _MAPPINGS:
         key = _TEXT if isinstance(parts[0], TypeVar) or parts[0] is Any else of(parts[0])
         if key.reads == {str}:
@@ -621,7 +673,7 @@ def _read_union(annotation: Any, members: list[Codec]) -> Codec:
 
 def _read_class(kind: Any, of: Callable[[Any], Codec]) -> Codec:
     if kind in _LISTS:
-        return _list(kind.__name__, _ANYTHING)
+        return _sequence(kind, _ANYTHING)
     if kind in _MAPPINGS:
         return _dict(kind.__name__, _TEXT, _ANYTHING)
     if kind is getattr(sys.modules.get("pydantic.networks"), "EmailStr", None):  # its values are of type str, to type checkers as well

@@ -446,9 +446,9 @@ PLAIN = [
     (Mapping[str, Sequence[int]], "dict"),
     (collections.abc.MutableMapping, "dict"),
     (collections.abc.MutableSequence, "list"),
-    (Sequence[str], "list"),
-    (collections.abc.Iterable[str], "list"),
-    (collections.abc.Collection, "list"),
+    (Sequence[str], "list str"),
+    (collections.abc.Iterable[str], "dict list str"),
+    (collections.abc.Collection, "dict list str"),
     (Literal["text", 1, None, True], "NoneType bool int str"),
     (typing_extensions.Literal["text"], "str"),
     (list[Movie], "list"),
@@ -505,8 +505,8 @@ def test_a_plain_annotation_says_which_json_is_pushed_and_handed_out(annotation:
         (list[int], (SECRET,), "x is of type tuple, not list"),
         (Movie, {}, "x has no title"),
         (Movie | None, {"title": SECRET, "year": SECRET}, "x.year is of type str, not int | None"),
-        (list[Movie], [{"title": SECRET, SECRET: 1}], "x[0] has an entry that is no field of Movie"),
-        (Tree, {"children": [{"children": [], SECRET: 1}]}, "x.children[0] has an entry that is no field of Tree"),
+        (list[Movie], [{"title": SECRET, SECRET: float("nan")}], "x[0].{1} is not a finite number"),
+        (Tree, {"children": [{"children": [], SECRET: float("nan")}]}, "x.children[0].{1} is not a finite number"),
         (Annotated[int, Sensitive], SECRET, "x is of type str, not int"),
         (Order, Order(UNIQUE, Money(Decimal(1)), SECRET), "x.tags is of type str, not list"),  # type: ignore[arg-type]
         (Order | None, Order(UNIQUE, Money(Decimal(1), 5)), "x.total.currency is of type int, not str"),  # type: ignore[arg-type]
@@ -862,8 +862,14 @@ def test_a_model_that_would_come_back_as_another_of_the_union_is_refused() -> No
     assert "would come back changed" in refusal(lambda: stored(Cat | Twin, Twin(name="Tom")))
 
 
-def test_a_duration_that_would_lose_microseconds_is_refused() -> None:
-    assert "too long" in refusal(lambda: stored(timedelta, timedelta(days=365_000, microseconds=1)))
+@pytest.mark.parametrize("duration", [timedelta(days=365_000, microseconds=1), timedelta.max, -timedelta(days=365_000, microseconds=1)])
+def test_a_duration_keeps_its_microseconds_or_is_refused(duration):
+    assert round_trip(timedelta, duration) == round_trip(timedelta | None, duration) == duration
+    assert "would come back as another type" in refusal(lambda: stored(timedelta | str, duration))
+
+
+def test_a_typed_dict_may_have_more_keys():
+    assert round_trip(Movie, {"title": "M", "extra": [1]}) == {"title": "M", "extra": [1]}
 
 
 def test_a_value_that_contains_itself_is_refused() -> None:
