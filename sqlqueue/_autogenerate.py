@@ -43,13 +43,13 @@ def setup(plugin: Any) -> None:
 
 def leave_tables(context: AutogenContext, upgrade: UpgradeOps) -> Any:
     """
-    Remove the changes that Alembic has found in the queue's tables. Tables without a recorded version are left to Alembic.
+    Remove the changes that Alembic has found in the queue's tables. Tables that it has created itself are left to it.
     """
     from alembic.util import PriorityDispatchResult
     from sqlalchemy import MetaData
 
     from ._schema import build_tables
-    from .migrations import recorded_version
+    from .migrations import find_version
 
     assert context.connection is not None
     names = [table.name for table in build_tables(MetaData(), prefix="").all]
@@ -57,7 +57,7 @@ def leave_tables(context: AutogenContext, upgrade: UpgradeOps) -> Any:
     for op in list(upgrade.ops):
         table, schema = getattr(op, "table_name", ""), getattr(op, "schema", None)
         prefixes = {table.removesuffix(name) for name in names if table.endswith(name)}
-        if any(recorded_version(context.connection, prefix, schema) for prefix in prefixes):
+        if any(find_version(context.connection, prefix, schema) is not None for prefix in prefixes):
             upgrade.ops.remove(op)
             left.add(table)
     if left:  # Alembic has logged them as removed, added or changed

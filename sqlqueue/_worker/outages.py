@@ -66,13 +66,16 @@ class OutageMonitor:
 
     def failed(self, error: Exception) -> None:
         """
-        A statement has failed: log it, and let the caller try again.
+        A statement or a check has failed: log it, and let the caller try again.
 
         Raises:
             UnusableDatabase: to try again does not help, or no statement has succeeded for too long.
         """
-        kind, now = error_kind(error), time.monotonic()
-        verdict = unusable(error, kind)
+        now = time.monotonic()
+        if isinstance(error, UnusableDatabase):
+            kind, verdict = ErrorKind.UNSUPPORTED, UnusableDatabase(*error.args)
+        else:
+            kind, verdict = error_kind(error), unusable(error, error_kind(error))
         if kind is not ErrorKind.CONFLICT:
             self.trouble = str(verdict)
         # Counted from the first failure: a worker that had nothing to ask for an hour has not been without an answer.

@@ -46,7 +46,7 @@ def start_up(worker: Worker, outages: OutageMonitor, stop: threading.Event) -> b
             _announce(worker, label)
             worker._emit(WorkerStarting, concurrency=worker.concurrency)
             return True
-        except DATABASE_ERRORS as error:
+        except (*DATABASE_ERRORS, UnusableDatabase) as error:
             outages.failed(error)
         stop.wait(PAUSE)
     return False
@@ -88,7 +88,9 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
     """
     Returns what kind of database it is.
     """
-    version = migrations.recorded_version(connection, tables.jobs.name.removesuffix("jobs"), schema_of(connection.engine, tables.jobs))
+    version = migrations.find_version(connection, tables.jobs.name.removesuffix("jobs"), schema_of(connection.engine, tables.jobs))
+    if version == 0:  # also after an interrupted upgrade, when all columns may be there
+        raise UnusableDatabase(f"the tables are of another version: that of release 0.1; stop all of its processes and {HOW_TO_MIGRATE}")
     if version == migrations.VERSION - 1:
         log.warning("the tables have version %d, the next release needs %d: %s", version, migrations.VERSION, HOW_TO_MIGRATE)
     else:

@@ -56,7 +56,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
     engine, tables = queue._database.consumer.engine, queue._database.tables
     schema = schema_of(engine, tables.jobs)
     with engine.connect() as connection:
-        version = migrations.recorded_version(connection, tables.jobs.name.removesuffix("jobs"), schema)
+        version = migrations.find_version(connection, tables.jobs.name.removesuffix("jobs"), schema)
         if not sa.inspect(connection).has_table(tables.jobs.name, schema=schema):
             yield "there are no tables", HOW_TO_MIGRATE
             return

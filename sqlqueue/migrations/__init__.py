@@ -13,44 +13,78 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..errors import OptionError
-from . import v1
+from . import v0, v1
+from ._resumable import Resumable
 
-__all__ = ["VERSION", "downgrade", "record_version", "recorded_version", "upgrade"]
+__all__ = ["VERSION", "downgrade", "find_version", "record_version", "recorded_version", "upgrade"]
 
 STEPS = (v1,)
 VERSION = len(STEPS)
 """The newest version, which `_schema` describes."""
 
 
-def upgrade(op: Any, version: int, *, after: int = 0, prefix: str = "sqlqueue_", schema: str | None = None) -> None:
+def upgrade(
+    op: Any, version: int, *, after: int = 0, unversioned: bool = False, prefix: str = "sqlqueue_", schema: str | None = None
+) -> None:
     """
-    Bring the tables to a version. Does nothing if they have it already.
+    Bring the tables to a version. Does nothing if they have it already, and can be run again after an interruption.
 
     Args:
         op: `alembic.op`, as in any revision.
         version: the number of the version.
         after: the version that the tables have before, or 0 if there are none. Only used with `--sql`, which does not ask the database.
+        unversioned: the tables of release 0.1 are there before. Only used with `--sql`, too.
         prefix: how the names of the tables begin, as given to `Queue`.
         schema: the schema that the tables are in, as given to `Queue`.
     """
     if not op.get_context().as_sql:
-        after = recorded_version(op.get_bind(), prefix, schema) or 0
-    steps = _steps(after, version)
-    for step in steps:
-        step.upgrade(op, prefix, schema)
-    if steps and after == 0:
-        record_version(op.execute, op.get_context().dialect.name, version, prefix, schema)
-    elif steps:
-        op.execute(_change_version(version, prefix, schema))
+        found = find_version(op.get_bind(), prefix, schema)
+        after, unversioned = found or 0, found == 0
+    assumed = [f"{prefix}{name}" for name in (*v0.TABLES, *v0.INDEXES)] if unversioned else []
+    resumable = Resumable(op, schema, assumed)
+    for number, step in enumerate(_steps(after, version), after + 1):
+        if number > 1:
+            step.upgrade(resumable, prefix, schema)
+            op.execute(_change_version(number, prefix, schema))
+        elif unversioned:
+            _upgrade_unversioned(resumable, prefix, schema)
+        else:
+            _create(resumable, prefix, schema)
 
 
-def downgrade(op: Any, version: int, *, after: int = 0, prefix: str = "sqlqueue_", schema: str | None = None) -> None:
+def _create(op: Resumable, prefix: str, schema: str | None) -> None:
     """
-    Undo `upgrade` with the same arguments. Without `after` this drops the tables with all jobs.
+    Create version 1. Tables that an interrupted run or `alembic revision --autogenerate` has made are taken over.
     """
-    for step in reversed(_steps(after, version)):
-        step.downgrade(op, prefix, schema)
-    if after:
+    has_keys = not op.get_context().as_sql and sa.inspect(op.get_bind()).has_table(f"{prefix}keys", schema)
+    v1.upgrade(op, prefix, schema)
+    if has_keys:
+        v0.upgrade_keys(op, prefix, schema, mixed=True)
+    record_version(op.execute, op.get_context().dialect.name, 1, prefix, schema)
+
+
+def _upgrade_unversioned(op: Resumable, prefix: str, schema: str | None) -> None:
+    # Record version 0 first: half-way, the columns no longer tell.
+    op.execute(_forget_version(prefix, schema))
+    record_version(op.execute, op.get_context().dialect.name, 0, prefix, schema)
+    v0.upgrade(op, prefix, schema)
+    v0.upgrade_keys(op, prefix, schema)
+    op.execute(_change_version(1, prefix, schema))
+
+
+def downgrade(
+    op: Any, version: int, *, after: int = 0, unversioned: bool = False, prefix: str = "sqlqueue_", schema: str | None = None
+) -> None:
+    """
+    Undo `upgrade` with the same arguments. Without `after` or `unversioned` this drops the tables with all jobs.
+    """
+    resumable = Resumable(op, schema)
+    for step in reversed(_steps(1 if unversioned else after, version)):
+        step.downgrade(resumable, prefix, schema)
+    if unversioned:
+        v0.downgrade(resumable, prefix, schema)
+        op.execute(_forget_version(prefix, schema))
+    elif after:
         op.execute(_change_version(after, prefix, schema))
 
 
@@ -58,6 +92,16 @@ def _steps(after: int, version: int) -> tuple[Any, ...]:
     if version > VERSION:
         raise OptionError(f"version must be at most {VERSION}, got {version}: a newer release of sqlqueue knows it")
     return STEPS[after:version]
+
+
+def find_version(connection: sa.Connection, prefix: str, schema: str | None) -> int | None:
+    """
+    The recorded version, or 0 for the tables of release 0.1, which recorded none.
+    """
+    version, inspector = recorded_version(connection, prefix, schema), sa.inspect(connection)
+    if version is not None or not inspector.has_table(f"{prefix}jobs", schema):
+        return version
+    return 0 if {"fair_by", "reserved_token"} <= {column["name"] for column in inspector.get_columns(f"{prefix}jobs", schema)} else None
 
 
 def recorded_version(connection: sa.Connection, prefix: str, schema: str | None) -> int | None:
@@ -83,6 +127,11 @@ def record_version(execute: Any, dialect: str, version: int, prefix: str, schema
 def _change_version(version: int, prefix: str, schema: str | None) -> sa.Update:
     controls = _controls(prefix, schema)
     return sa.update(controls).where(controls.c.name == "schema_version").values(value=str(version))
+
+
+def _forget_version(prefix: str, schema: str | None) -> sa.Delete:
+    controls = _controls(prefix, schema)
+    return sa.delete(controls).where(controls.c.name == "schema_version")
 
 
 def _controls(prefix: str, schema: str | None) -> sa.TableClause:
