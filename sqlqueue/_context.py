@@ -96,6 +96,8 @@ class RunningJob:
     """It runs on the event loop, without a slot."""
     in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] | None = None
     """Makes a blocking call in a thread, for the middleware of an async handler. None for a plain handler."""
+    on_loop: Callable[[Awaitable[Any]], Any] | None = None
+    """Awaits something on an event loop in another thread, for the middleware of a plain handler."""
     lost: bool = False
     """Another worker may have it by now."""
     lost_because: str | None = None
@@ -109,6 +111,8 @@ class RunningJob:
     """The handler has asked whether the lease is lost, and the last answer was yes."""
     has_lock: Callable[[], bool] = lambda: False
     """Whether the handler's own transaction has locked the job's row. Then nobody else can take it, whatever the lease says."""
+    ignores_limits: bool = False
+    """Rate limits, concurrency limits and circuit breakers let it pass, as in `queue.inline()`."""
     has_place: bool = False
     """It holds one of the places of a concurrency limit, as long as its lease has never ended."""
     event_emitted: bool = False
@@ -197,7 +201,7 @@ class RunningJob:
             self.interrupt()
 
 
-@dataclass(slots=True, kw_only=True)
+@dataclass(slots=True, init=False)
 class JobContext:
     """
     The run of a job, as its handler knows it. Ask for it by annotating the first parameter: `context: JobContext`.
@@ -212,6 +216,29 @@ class JobContext:
     deadline: datetime | None = None
     _job: RunningJob | None = field(default=None, repr=False, compare=False)
     """None if the job was called directly, without a worker."""
+    _lost: bool = field(default=False, init=False, repr=False, compare=False)
+
+    def __init__(
+        self,
+        *,
+        id: int,
+        name: str,
+        queue: str,
+        attempt: int,
+        max_attempts: int,
+        headers: Mapping[str, str] | None = None,
+        deadline: datetime | None = None,
+        lost: bool = False,
+        _job: RunningJob | None = None,
+    ) -> None:
+        """
+        Workers make contexts. A test can make one to call a handler with, also one that is `lost`.
+        """
+        self.id, self.name, self.queue = id, name, queue
+        self.attempt, self.max_attempts = attempt, max_attempts
+        self.headers = {} if headers is None else headers
+        self.deadline = deadline
+        self._lost, self._job = lost, _job
 
     @property
     def lost(self) -> bool:
@@ -220,10 +247,16 @@ class JobContext:
         handler returns after it has seen this.
         """
         if self._job is None:
-            return False
+            return self._lost
         if _current.get() is self:
             self._job.saw_lost = self._job.lost
         return self._job.lost
+
+    @lost.setter
+    def lost(self, value: bool) -> None:
+        self._lost = value
+        if self._job is not None:
+            self._job.lost = value
 
     @property
     def lost_because(self) -> str | None:

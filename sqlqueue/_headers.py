@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TypeVar
 
+from ._deprecated import HeadersNames
 from ._event_bus import complain, plain_function
 from ._options import PushOptions
 
@@ -16,7 +17,7 @@ Fill = Callable[[str], Mapping[str, str] | None]
 F = TypeVar("F", bound=Fill)
 
 
-class Headers:
+class Headers(HeadersNames):
     """
     Headers are texts by name that are stored with each job: for trace contexts and tenants. Middleware reads them at the run.
 

@@ -4,8 +4,6 @@ A job in Python: registered, bound to its arguments, pushed and delivered.
 
 from __future__ import annotations
 
-import hashlib
-import json
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -70,12 +68,11 @@ class BoundJob:
     @property
     def key(self) -> str | None:
         """
-        The unique key as it is stored. For `unique=True` it is made of the arguments: equal JSON has the same key.
+        The unique key as it is stored. For `unique=True` it is made of the arguments: equal arguments have the same key.
         """
         unique = self.options.unique
         if unique is True:
-            arguments = json.dumps(json.loads(self.payload), sort_keys=True)
-            unique = f"arguments:{hashlib.sha256(arguments.encode()).hexdigest()}"
+            unique = self.pusher.registry.arguments_key(self.name, self.payload)
         return stored_key(unique, self.name) if unique else None
 
 

@@ -2,6 +2,7 @@
 How middleware runs around a handler.
 
 A middleware is of its handler's kind: a plain function around a plain one, an `async def` around an `async def`. `Around` serves both.
+Other pairs go through `_execution/adapters.py`.
 """
 
 from __future__ import annotations
@@ -10,30 +11,33 @@ import asyncio
 import contextlib
 import inspect
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
 from functools import partial
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
 from ._context import running_job
 from ._outcomes import Discard, Fail, Release
-from .errors import RegistrationError
 
 if TYPE_CHECKING:
     from ._context import CallNext, JobContext, Layer
 
-__all__ = ["Around", "check_kinds", "raise_outcome", "wrap"]
+__all__ = ["Around", "call_layer", "call_layer_async", "is_async_layer", "raise_outcome", "wrap"]
 
 OUTCOMES = (Release, Fail, Discard)
 UNFINISHED = (CoroutineType, GeneratorType, AsyncGeneratorType)
+
+_is_awaited: ContextVar[bool] = ContextVar("sqlqueue_async_middleware", default=False)
+"""The kind of the middleware that is running. An `Around` that it calls has to be of the same."""
 
 
 class Around:
     """
     A middleware for handlers of both kinds, made of a generator function that yields once: where the handler runs.
 
-    If it yields a number, the handler runs after so many seconds.
+    If it yields a number, the handler runs after so many seconds. If it yields an awaitable, after that.
 
     Args:
         blocks: it waits for the database. Around an async handler it runs in a thread.
@@ -45,7 +49,7 @@ class Around:
         self._function = function
         self.blocks = blocks
 
-    def around(self, context: JobContext) -> AbstractContextManager[float | None]:
+    def around(self, context: JobContext) -> AbstractContextManager[float | Awaitable[None] | None]:
         """
         Return a context manager to run the handler in.
         """
@@ -53,10 +57,12 @@ class Around:
 
     def __call__(self, context: JobContext, call_next: CallNext) -> Any:
         job = running_job(context)
-        if job is not None and job.in_thread is not None:
-            return self._call_async(context, call_next, job.in_thread if self.blocks else _call_here)
+        if job is not None and _is_awaited.get():
+            return self._call_async(context, call_next, (job.in_thread or asyncio.to_thread) if self.blocks else _call_here)
         with self.around(context) as pause:
-            if pause:
+            if inspect.isawaitable(pause):
+                (asyncio.run if job is None or job.on_loop is None else job.on_loop)(asyncio.wait_for(pause, None))
+            elif pause:
                 time.sleep(pause)
             return call_next()
 
@@ -65,7 +71,7 @@ class Around:
         pause = await run(manager.__enter__)
         try:
             if pause:
-                await asyncio.sleep(pause)
+                await (pause if inspect.isawaitable(pause) else asyncio.sleep(pause))
             result = await call_next()
         except BaseException as error:
             if not await run(partial(manager.__exit__, type(error), error, error.__traceback__)):
@@ -79,36 +85,38 @@ async def _call_here(call: Callable[[], Any]) -> Any:
     return call()
 
 
-def check_kinds(name: str, layers: Iterable[Layer], *, is_async: bool) -> None:
+def is_async_layer(layer: Layer) -> bool | None:
     """
-    Raises:
-        RegistrationError: a middleware is not of the kind of the handler that it is around.
+    Whether a middleware has to be awaited. None if it serves handlers of both kinds.
     """
-    for layer in layers:
-        # An instance is async if its method __call__ is.
-        if not isinstance(layer, Around) and is_async is not any(map(inspect.iscoroutinefunction, (layer, type(layer).__call__))):
-            own, other = ("async", "a plain function") if is_async else ("a plain function", "async")
-            raise RegistrationError(
-                f"the job {name} is {own}, and its middleware {getattr(layer, '__qualname__', type(layer).__qualname__)} is {other}: "
-                "write it as a generator function of the context that yields once, which is for both"
-            )
+    if isinstance(layer, Around):
+        return None
+    return inspect.iscoroutinefunction(layer) or inspect.iscoroutinefunction(type(layer).__call__)
 
 
 def wrap(handler: CallNext, layers: Sequence[Layer], context: JobContext, *, is_async: bool) -> CallNext:
     """
     Return a function that calls a handler inside its middleware, the first outermost.
     """
-    call = _call_async if is_async else _call
+    call = call_layer_async if is_async else call_layer
     for layer in reversed(layers):
         handler = partial(call, layer, context, handler)
     return handler
 
 
-def _call(layer: Layer, context: JobContext, handler: CallNext) -> Any:
+def call_layer(layer: Layer, context: JobContext, handler: CallNext) -> Any:
+    """
+    Call one middleware around the rest.
+    """
+    _is_awaited.set(False)
     return raise_outcome(layer(context, _CallNext(handler)))
 
 
-async def _call_async(layer: Layer, context: JobContext, handler: CallNext) -> Any:
+async def call_layer_async(layer: Layer, context: JobContext, handler: CallNext) -> Any:
+    """
+    Await one middleware around the rest.
+    """
+    _is_awaited.set(True)
     has_ended = False
 
     async def call_handler() -> Any:

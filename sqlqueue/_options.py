@@ -43,6 +43,7 @@ __all__ = [
     "check_key",
     "check_middleware",
     "check_queue_name",
+    "former_once_key",
     "read_options",
     "shared_key",
     "stored_key",
@@ -436,6 +437,17 @@ def stored_order(ordered_by: str | None) -> str | None:
     if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith("sha256:")):
         return ordered_by
     return "sha256:" + hashlib.sha256(ordered_by.encode()).hexdigest()
+
+
+def former_once_key(key: str) -> str | None:
+    """
+    Where release 0.1 stored a key of `Queue.once`, if the migration could not rename it: it is hashed now, or was then.
+    """
+    if not stored_once_key(key).startswith("once:/sha256:"):
+        return None
+    if PLAIN_KEY.fullmatch(f"once:{key}") and not key.startswith("sha256:"):
+        return f"once={key}"
+    return "once:sha256:" + hashlib.sha256(f"once:{key}".encode()).hexdigest()
 
 
 def shared_key(kind: str, owner: str, key: str, *, spare: int = 0) -> str:

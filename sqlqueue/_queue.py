@@ -26,6 +26,7 @@ from ._consumer.reports import Reports
 from ._consumer.schedules import Schedules
 from ._context import JobContext, Middleware
 from ._decorators import JobDecorator, Plain, S, SubscriberDecorator, TakesContextAndValue, TakesValue, Unclear, V_contra
+from ._deprecated import QueueNames
 from ._event_bus import Listeners, plain_function
 from ._headers import Headers
 from ._job import BoundJob, Delivery, Job, JobFunction, Pushed, default_name
@@ -75,7 +76,7 @@ C = TypeVar("C", bound=Event)
 MAX_PAYLOAD = 1024 * 1024
 
 
-class Queue:
+class Queue(QueueNames):
     """
     A job queue in the application's own database.
 
@@ -814,10 +815,10 @@ class Queue:
 
     def inline(self, *, raise_errors: bool = True) -> AbstractContextManager[InlineRuns]:
         """
-        Run jobs at once inside the block: `drain()` after each commit of a Session. No job waits for the end of its delay.
+        Run each job that is pushed inside the block once, right after the commit of its push, whatever its delay and its limits.
 
-        The jobs of a Session on a connection that the test never commits run in that transaction. After the commit of a plain Connection
-        they run after the next commit of a Session, or at the end of the block.
+        Jobs from before the block are left alone, and the keys of `once` are forgotten at its end. Only chains and batches need the
+        queue's tables. The jobs of a Session on a connection that the test never commits run in that transaction.
 
         Args:
             raise_errors: raise the errors of handlers at the end of the block. The code under test does not see them, as with a worker.

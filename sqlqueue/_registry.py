@@ -11,10 +11,11 @@ from contextlib import AbstractAsyncContextManager
 from functools import lru_cache
 from typing import Any
 
+from ._argument_keys import arguments_key
 from ._backoff import Backoff
 from ._context import Layer
 from ._job import Job
-from ._middleware import check_kinds
+from ._middleware import is_async_layer
 from ._options import JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
 from ._schedules import Schedule
 from ._serialization import Serializer, UnsupportedAnnotation, is_event_class
@@ -105,7 +106,6 @@ class Registry:
         renamed: dict[str, str] = {}
         for name, job in jobs.items():
             code = _merge(routes, job, name)
-            check_kinds(name, (*self.middleware, *(code.middleware or ())), is_async=job.signature.is_async)
             for alias in code.aliases or ():
                 owner = alias if alias in jobs else renamed.setdefault(alias, name)
                 if owner != name or alias == name:
@@ -131,6 +131,15 @@ class Registry:
                 "or give a renamed job aliases=[…] with its old name"
             )
         return job
+
+    def arguments_key(self, name: str, payload: str, /) -> str:
+        """
+        The key of `unique=True`. Without the job's code, the types and defaults of its arguments are unknown.
+        """
+        try:
+            return self.find(name).signature.key_of(payload)
+        except (UnknownJob, RegistrationError):
+            return arguments_key(payload, {}, {})
 
     def knows(self, name: str) -> bool:
         """
@@ -225,6 +234,13 @@ class Registry:
         jobs = (self._jobs[name] for queue, names in self.queues().items() if not queues or queue in queues for name in names)
         return [job for job in jobs if job.signature.is_async]
 
+    def needs_event_loop(self) -> bool:
+        """
+        Whether any handler or middleware is async.
+        """
+        groups = (self.middleware, *self.queue_middleware.values(), *(self.code(name).middleware or () for name in self._jobs))
+        return bool(self.async_jobs()) or any(is_async_layer(layer) for layers in groups for layer in layers)
+
     # --- imports ----------------------------------------------------------------------------------------------------------
 
     def import_all(self) -> None:
@@ -252,9 +268,6 @@ class Registry:
             importlib.import_module(module)
         for job in list(self._jobs.values()):
             job.signature.resolve()
-        for queue, names in self.queues().items():
-            for name in names:
-                check_kinds(name, self.queue_middleware.get(queue, ()), is_async=self._jobs[name].signature.is_async)
         while self._late_checks:
             self._late_checks[-1]()
             self._late_checks.pop()

@@ -12,6 +12,7 @@ from inspect import Parameter
 from threading import RLock
 from typing import Any, Optional
 
+from ._argument_keys import arguments_key
 from ._serialization import JSON, Serializer, UnsupportedAnnotation, evaluate, type_name, unwrap
 from .errors import ArgumentError, RegistrationError
 
@@ -126,6 +127,13 @@ class Signature:
         self._check_names(payload)
         return {name: self._serializers[name].decode(value) for name, value in payload.items()}
 
+    def key_of(self, payload: str) -> str:
+        """
+        The key of `unique=True` for these arguments.
+        """
+        self.resolve()
+        return arguments_key(payload, self._serializers, self._defaults)
+
     def complete(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """
         The arguments with the defaults of those that were left out, in the order of the parameters.
@@ -182,6 +190,7 @@ class Signature:
         self._serializers = {name: serializer for name, serializer in serializers.items() if serializer is not None}
         self._positional = tuple(one.name for one in arguments if one.kind is not Parameter.KEYWORD_ONLY)
         self._required = frozenset(one.name for one in arguments if one.default is Parameter.empty)
+        self._defaults = {one.name: one.default for one in arguments if one.default is not Parameter.empty}
         self._sensitive = frozenset(name for name, serializer in self._serializers.items() if serializer.is_sensitive)
         self.is_resolved = True
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import shlex
 import tempfile
+from collections.abc import Callable
 
 import click
 from sqlalchemy import create_engine, select
@@ -58,9 +59,12 @@ def place_order(session: Session, email: str) -> Order:
     return order
 
 
-def run() -> None:
+def run(echo: Callable[[str], object] = click.echo) -> None:
     """
     Tell the story and run its commands, in a few seconds.
+
+    Args:
+        echo: prints the story. The commands print their own output.
 
     Raises:
         DemoFailed: the numbers are not what the queue promises.
@@ -72,22 +76,22 @@ def run() -> None:
         Base.metadata.create_all(engine)
         queue.metadata.create_all(engine)
 
-        click.echo("Three customers place an order. Each order is committed together with the job that sends its receipt:")
+        echo("Three customers place an order. Each order is committed together with the job that sends its receipt:")
         for email in ("ann@example.com", "bob@example.com", "carol"):
             with Session(engine) as session, session.begin():
-                click.echo(f"    order {place_order(session, email).id} for {email}: committed")
+                echo(f"    order {place_order(session, email).id} for {email}: committed")
         with Session(engine) as session:
-            click.echo(f"    order {place_order(session, 'dave@example.com').id} for dave@example.com: rolled back, and its job with it")
+            echo(f"    order {place_order(session, 'dave@example.com').id} for dave@example.com: rolled back, and its job with it")
             session.rollback()
         _check("jobs", queue.size("default"), 3)
         _type("status", url)
 
-        click.echo("\nA worker runs the jobs. Carol's address is wrong. Her job is tried twice, and then it has failed:")
+        echo("\nA worker runs the jobs. Carol's address is wrong. Her job is tried twice, and then it has failed:")
         _type("work --max-jobs 4 --verbose", url)
         _check("failed jobs", queue.failed.count(), 1)
         _type("failed list", url)
 
-        click.echo("\nSomebody corrects the address and retries the job:")
+        echo("\nSomebody corrects the address and retries the job:")
         with Session(engine) as session, session.begin():
             session.execute(select(Order).where(Order.email == "carol")).scalar_one().email = "carol@example.com"
         _type(f"failed retry --id {queue.failed.list()[0].id}", url)
@@ -99,7 +103,7 @@ def run() -> None:
         _check("receipts", receipts, {"ann@example.com": 1, "bob@example.com": 1, "carol@example.com": 1})
         queue.close()
         engine.dispose()
-    click.echo("\nThe three committed orders got one receipt each. The one that was rolled back got none.")
+    echo("\nThe three committed orders got one receipt each. The one that was rolled back got none.")
 
 
 def _type(command: str, url: str) -> None:

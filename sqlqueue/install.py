@@ -12,18 +12,21 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import sqlalchemy as sa
+from alembic import operations
 from alembic.config import Config
 from alembic.migration import MigrationContext
-from alembic.operations import Operations
 from alembic.script import Script, ScriptDirectory
 from alembic.util import rev_id
 
 from . import migrations
 from ._database import OFFLINE_URLS, schema_of
+from ._deprecated import Operations, RevisionAsPath, create_tables, render_ddl, render_operations, tables_exist
+from ._queue import Queue
 from ._schema import Tables
-from .errors import SqlQueueError
+from .errors import OptionError, SqlQueueError, UnusableDatabase
 
 __all__ = ["InstallError", "Revision", "migrate", "render_sql", "write_revision"]
+__all__ += ["AlreadyInstalled", "Operations", "create_tables", "render_ddl", "render_operations", "tables_exist"]  # deprecated
 
 
 class InstallError(SqlQueueError):
@@ -32,43 +35,68 @@ class InstallError(SqlQueueError):
     """
 
 
+class AlreadyInstalled(InstallError):
+    """
+    Deprecated, and never raised: `write_revision` returns the existing revision with `is_new=False`.
+    """
+
+    def __init__(self, revision: str, path: Path, table: str) -> None:
+        super().__init__(f"revision {revision} creates {table} already, nothing written: {path}")
+        self.revision = revision
+        self.path = path
+
+
 # --- without Alembic
 
 
-def migrate(engine: sa.Engine, tables: Tables) -> int:
+def migrate(engine: sa.Engine, tables: Queue | Tables) -> int:
     """
-    Bring the tables to the newest version. Returns the version that they had before, 0 if they are new.
+    Bring the tables of a queue to the newest version. Returns the version that they had before, 0 if they are new or had none.
 
     Raises:
-        InstallError: the tables have no version, because `alembic revision --autogenerate` has written their migration.
+        InstallError: another table has the name of one of them.
     """
+    tables = _tables(tables)
     with engine.begin() as connection:
         context = MigrationContext.configure(connection, opts={"target_metadata": tables.metadata})
         prefix, schema = _names(tables)[0], schema_of(engine, tables.jobs)
         before = migrations.recorded_version(connection, prefix, schema) or 0
-        if not before and sa.inspect(connection).has_table(tables.jobs.name, schema=schema):
-            raise InstallError(f"{tables.jobs.fullname} was created by a migration of your own; upgrade it the same way")
-        migrations.upgrade(Operations(context), migrations.VERSION, after=before, prefix=prefix, schema=schema)
+        try:
+            migrations.upgrade(operations.Operations(context), migrations.VERSION, prefix=prefix, schema=schema)
+        except UnusableDatabase as error:
+            raise InstallError(str(error)) from None
     return before
 
 
-def render_sql(tables: Tables, dialect: str, *, after: int = 0) -> str:
+def render_sql(tables: Queue | Tables, dialect: str, *, after: int = 0, unversioned: bool = False) -> str:
     """
     Return the SQL that `migrate` executes. Needs neither a connection nor a driver.
 
     Args:
         after: the version that the tables have already.
+        unversioned: they are those of release 0.1.
     """
+    if dialect not in OFFLINE_URLS:
+        raise OptionError(f"dialect must be one of {', '.join(OFFLINE_URLS)}, got {dialect!r}")
+    tables = _tables(tables)
     script = io.StringIO()
     options = {"as_sql": True, "literal_binds": True, "output_buffer": script, "target_metadata": tables.metadata}
-    _upgrade(MigrationContext.configure(dialect=sa.make_url(OFFLINE_URLS[dialect]).get_dialect()(), opts=options), tables, after)
+    _upgrade(
+        MigrationContext.configure(dialect=sa.make_url(OFFLINE_URLS[dialect]).get_dialect()(), opts=options), tables, after, unversioned
+    )
     lines = (line.rstrip().expandtabs(4) for line in script.getvalue().strip().splitlines())
     return "\n".join(lines) + "\n"
 
 
-def _upgrade(context: MigrationContext, tables: Tables, after: int) -> None:
+def _upgrade(context: MigrationContext, tables: Tables, after: int, unversioned: bool) -> None:
     prefix, schema = _names(tables)
-    migrations.upgrade(Operations(context), migrations.VERSION, after=after, prefix=prefix, schema=schema)
+    migrations.upgrade(
+        operations.Operations(context), migrations.VERSION, after=after, unversioned=unversioned, prefix=prefix, schema=schema
+    )
+
+
+def _tables(given: Queue | Tables) -> Tables:
+    return given._database.tables if isinstance(given, Queue) else given
 
 
 def _names(tables: Tables) -> tuple[str, str | None]:
@@ -82,7 +110,7 @@ def _names(tables: Tables) -> tuple[str, str | None]:
 
 
 @dataclass(frozen=True, slots=True)
-class Revision:
+class Revision(RevisionAsPath):
     """
     The revision of an Alembic project that brings the tables to the newest version.
     """
@@ -94,7 +122,7 @@ class Revision:
     """It was written just now."""
 
 
-def write_revision(tables: Tables, directory: Path, *, head: str | None = None) -> Revision:
+def write_revision(tables: Queue | Tables, directory: Path, *, head: str | None = None) -> Revision:
     """
     Write a revision that brings the tables to the newest version, unless the project has one.
 
@@ -112,7 +140,7 @@ def write_revision(tables: Tables, directory: Path, *, head: str | None = None) 
         raise InstallError(f"no such directory: {directory}")
     try:
         with contextlib.chdir(directory):  # relative paths in alembic.ini start there
-            return _write(tables, _find_config(directory), head)
+            return _write(_tables(tables), _find_config(directory), head)
     except SqlQueueError:
         raise
     except Exception as error:  # of Alembic, of the project's files, or of the code in its revisions
@@ -147,18 +175,14 @@ def _write(tables: Tables, config: Config, head: str | None) -> Revision:
     program = "alembic" if env.is_file() and "current_app" not in env.read_text(encoding="utf-8") else "flask db"
 
     versions = {Path(revision.path): _version_in(Path(revision.path), tables) for revision in script.walk_revisions()}
-    after = max(versions.values(), default=0)
-    if after >= migrations.VERSION:
+    after = max((version for version in versions.values() if version is not None), default=None)
+    if after is not None and after >= migrations.VERSION:
         return Revision(next(path for path, version in versions.items() if version == after), program, is_new=False)
     heads = script.get_heads()
     if not head and len(heads) > 1:
         raise InstallError(f"the project has {len(heads)} heads: {', '.join(heads)}; choose one with --head")
 
-    prefix, schema = _names(tables)
-    arguments = f"op, version={migrations.VERSION}"
-    arguments += f", after={after}" if after else ""
-    arguments += f", prefix={prefix!r}" if prefix != "sqlqueue_" else ""
-    arguments += f", schema={schema!r}" if schema is not None else ""
+    arguments = revision_arguments(tables, after)
     written = script.generate_revision(
         rev_id(),
         f"{tables.jobs.fullname.removesuffix('jobs')}tables version {migrations.VERSION}",
@@ -172,18 +196,32 @@ def _write(tables: Tables, config: Config, head: str | None) -> Revision:
     return Revision(Path(written.path), program, is_new=True)
 
 
-def _version_in(path: Path, tables: Tables) -> int:
+def revision_arguments(tables: Tables, after: int | None) -> str:
     """
-    Return the version to which a revision brings the tables, or 0 if it does something else.
+    What a revision passes to `migrations.upgrade`, if earlier ones have brought the tables to the version `after`.
+    """
+    prefix, schema = _names(tables)
+    arguments = f"op, version={migrations.VERSION}"
+    arguments += "" if after is None else f", after={after}" if after else ", unversioned=True"
+    arguments += f", prefix={prefix!r}" if prefix != "sqlqueue_" else ""
+    return arguments + (f", schema={schema!r}" if schema is not None else "")
+
+
+def _version_in(path: Path, tables: Tables) -> int | None:
+    """
+    Return the version to which a revision brings the tables, or None if it does something else.
     """
     if path.suffix != ".py":  # a project may keep compiled revisions only
-        return 0
+        return None
     for node in ast.walk(ast.parse(path.read_bytes())):
         match node:
             case ast.Call(func=ast.Attribute(attr="upgrade"), keywords=[ast.keyword(arg="version"), *_] as keywords):
                 given = {keyword.arg: getattr(keyword.value, "value", None) for keyword in keywords}
                 if (given.get("prefix", "sqlqueue_"), given.get("schema")) == _names(tables):
                     return int(given["version"] or 0)
-            case ast.Call(func=ast.Attribute(attr="create_table"), args=[ast.Constant(value=tables.jobs.name), *_]):
-                return migrations.VERSION  # autogenerate has written it, and will write the next ones
-    return 0
+            case ast.Call(func=ast.Attribute(attr="create_table"), args=[ast.Constant(value=tables.jobs.name), *_], keywords=keywords):
+                schema = next((keyword.value for keyword in keywords if keyword.arg == "schema"), ast.Constant(None))
+                if not isinstance(schema, ast.Constant) or schema.value == tables.jobs.schema:  # a computed one may be ours
+                    # Release 0.1 or autogenerate has written it.
+                    return 0 if any(isinstance(part, ast.Constant) and part.value == "fair_by" for part in ast.walk(node)) else 1
+    return None

@@ -564,8 +564,20 @@ def test_migrate_creates_the_tables_once(fresh_database: Database, tables: Table
     assert migrate(engine, tables) == 1
     with engine.begin() as connection:
         connection.execute(sa.delete(tables.controls))
-    with pytest.raises(InstallError, match="sqlqueue_jobs was created by a migration of your own"):
-        migrate(engine, tables)
+        connection.execute(sa.insert(tables.keys), [{"key": key} for key in ("once:old", "once:/new", "once:both", "once:/both")])
+    tables.history.drop(engine)
+    assert [migrate(engine, tables), migrate(engine, tables)] == [0, 1], "tables without a version are completed and taken over"
+    assert difference(fresh_database.url, tables) == []
+    with engine.connect() as connection:
+        assert set(connection.scalars(sa.select(tables.keys.c.key))) == {"once:/old", "once:/new", "once:/both"}
+
+
+def test_migrate_leaves_a_table_of_the_application_with_the_same_name_alone(fresh_database):
+    engine = connect(fresh_database.url)
+    sa.Table("print_jobs", sa.MetaData(), sa.Column("id", sa.Integer, primary_key=True)).create(engine)
+    with pytest.raises(InstallError, match=r"print_jobs exists.*another prefix"):
+        migrate(engine, Queue(prefix="print_"))
+    assert table_names(fresh_database.url) == {"print_jobs"}
 
 
 def test_a_revision_leaves_tables_that_have_its_version_already(fresh_database: Database, project: Project, tables: Tables) -> None:

@@ -8,6 +8,7 @@ import asyncio
 import contextvars
 import functools
 import gc
+import itertools
 import threading
 import time
 import weakref
@@ -21,7 +22,7 @@ from sqlalchemy import Engine, event
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, Queue, Reason, RegistrationError, Release, current_job
+from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, Queue, Reason, Release, current_job
 from sqlqueue.middleware import (
     CallNext,
     FailOn,
@@ -90,7 +91,7 @@ def register(queue: Queue, kind: str, body: Handler, name: str = "tested", **opt
     queue.job(name=name, middleware=[layer(kind), *options.pop("middleware", ())], **options)(handler(kind, body))
 
 
-# --- a middleware is of its handler's kind ---------------------------------------------------------------------------------
+# --- plain and async -------------------------------------------------------------------------------------------------------
 
 
 def test_async_middleware_runs_around_an_async_handler_in_order(plain: Queue) -> None:
@@ -101,23 +102,63 @@ def test_async_middleware_runs_around_an_async_handler_in_order(plain: Queue) ->
     assert log == ["x in", "y in", "handler", "y out", "x out"]
 
 
+KINDS = ["".join(kinds) for kinds in itertools.product("sa", repeat=3)]
+
+
+@pytest.mark.parametrize("kinds", KINDS)
+@pytest.mark.parametrize(("error", "status"), [(None, "done"), (SystemExit(), "retrying"), (Release(60), "released")])
+def test_middleware_and_handlers_of_any_kinds_go_together(queue, kinds, error, status):
+    log = []
+
+    def body(context):
+        log.append((variable.get(), current_job() is context))
+        if error is not None:
+            raise error
+
+    outer = layer(kinds[0], lambda: variable.set("outer"), lambda: log.append("outer"))
+    inner = layer(kinds[1], lambda: variable.set(f"{variable.get()}, inner"), lambda: log.append("inner"))
+    queue.job(name="tested", middleware=[outer, WithoutOverlapping(), inner], backoff=Fixed(600))(handler(kinds[2], body))
+    for work in (queue.drain, lambda: work_off(queue)):
+        push(queue, "tested")
+        assert +work().counts == {status: 1}
+    assert log == [("outer, inner", True), "inner", "outer"] * 2
+
+
 @pytest.mark.parametrize("kinds", ["sa", "as"])
-def test_middleware_of_the_other_kind_is_refused_as_soon_as_both_are_known(kinds: str) -> None:
-    middleware, function = layer(kinds[0]), handler(kinds[1], lambda context: None)
-    with pytest.raises(RegistrationError, match=r"the job tested is .*, and its middleware layer\..* write it as a generator function"):
-        Queue().job(name="tested", middleware=[middleware])(function)
-    with pytest.raises(RegistrationError, match="the job tested"):
-        Queue(middleware=[middleware]).job(name="tested")(function)
-    queue = Queue()
-    queue.job(name="tested")(function)
-    with pytest.raises(RegistrationError, match="the job tested"):
-        queue.route("tested", middleware=[middleware])
-    assert run(queue).status is Status.DONE
-    queue = Queue(queue_middleware={"default": [middleware]})
-    queue.job(name="tested")(function)
-    with pytest.raises(RegistrationError, match="the job tested"):
-        registry_of(queue).load()
-    assert "RegistrationError" in error_of(run(queue)), "of what came from a queue that its options do not name"
+def test_a_lock_that_middleware_of_the_other_kind_takes_is_held_while_the_handler_runs(queue, observer, kinds):
+    lock, held = WithoutOverlapping(), []
+
+    async def locking(context, call_next):
+        return await lock(context, call_next)
+
+    middleware = locking if kinds[0] == "a" else lambda context, call_next: lock(context, call_next)
+    queue.job(name="tested", middleware=[middleware])(handler(kinds[1], lambda context: held.extend(keys_in(observer, queue))))
+    push(queue, "tested")
+    assert (work_off(queue).counts["done"], len(held)) == (1, 1)
+
+
+def test_async_middleware_of_plain_handlers_shares_the_loop_of_the_worker(queue):
+    loops = set()
+    queue.job(name="tested", middleware=[layer("a", lambda: loops.add(asyncio.get_running_loop()))])(lambda: None)
+    push(queue, "tested", 5)
+    assert (work_off(queue).counts["done"], len(loops)) == (5, 1)
+
+
+def test_a_cancellation_reaches_an_async_handler_through_plain_middleware(queue):
+    log = []
+
+    @queue.job(name="tested", middleware=[layer("s", after=lambda: log.append("middleware"))])
+    async def hang():
+        try:
+            log.append("started")
+            await asyncio.Event().wait()
+        finally:
+            log.append("handler")
+
+    push(queue, "tested")
+    with working(queue, shutdown_timeout=0):
+        eventually(lambda: log)
+    assert log == ["started", "handler", "middleware"]
 
 
 class Callee:
@@ -131,8 +172,8 @@ def test_whatever_makes_a_coroutine_by_declaration_is_async(plain: Queue, middle
         register(plain, "a", lambda context: None, middleware=[middleware])
         assert run(plain).status is Status.DONE
     else:
-        with pytest.raises(RegistrationError):
-            register(plain, "a", lambda context: None, middleware=[middleware])
+        register(plain, "a", lambda context: None, middleware=[middleware])
+        assert "returned a coroutine that nobody runs" in error_of(run(plain))
 
 
 @pytest.mark.parametrize("kind", "sa")
@@ -315,12 +356,16 @@ def test_fail_on_and_skip_if_serve_both_kinds(plain: Queue, kind: str) -> None:
     assert [run(plain, "skipped", attempt).status for attempt in (1, 2)] == [Status.DISCARDED, Status.DONE]
 
 
-def test_a_condition_that_is_async_is_not_taken_for_true(plain: Queue) -> None:
-    async def holds(context: JobContext) -> bool:
-        return False
+@pytest.mark.parametrize("kind", "sa")
+@pytest.mark.parametrize("answer", [False, True])
+@pytest.mark.parametrize("declared", [False, True])
+def test_a_condition_that_is_async_is_awaited(plain, kind, answer, declared):
+    async def holds(context):
+        await asyncio.sleep(0)
+        return answer
 
-    register(plain, "a", lambda context: None, middleware=[SkipIf(holds)])
-    assert "the condition of SkipIf is async" in error_of(run(plain))
+    register(plain, kind, lambda context: None, middleware=[SkipIf(holds if declared else lambda context: holds(context))])
+    assert run(plain).status is (Status.DISCARDED if answer else Status.DONE)
 
 
 def test_a_sync_handler_that_raises_stop_iteration_says_so(plain: Queue) -> None:

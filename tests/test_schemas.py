@@ -50,7 +50,7 @@ def test_the_revision_of_this_repository_is_the_emitted_one(tables: Tables, tmp_
     shutil.copy(ROOT / "alembic.ini", tmp_path)
     shutil.copytree(ROOT / "alembic", tmp_path / "alembic", ignore=shutil.ignore_patterns("*_version_1.py", "__pycache__"))
     emitted = write_revision(tables, tmp_path).path
-    (kept,) = (ROOT / "alembic/versions").glob("*.py")
+    (kept,) = (ROOT / "alembic/versions").glob("*_version_1.py")
     assert without_identity(kept) == without_identity(emitted)
 
 

@@ -57,6 +57,10 @@ class QueueDatabase:
         url = self.source if isinstance(self.source, URL) else getattr(self.source, "url", None)
         return url.render_as_string(hide_password=True) if url is not None else "not configured"
 
+    @property
+    def is_configured(self) -> bool:
+        return self.source is not None
+
     def configure(self, engine: str | URL | Engine | AsyncEngine, *, session_factory: SessionFactory | None = None) -> None:
         """
         Set the database of the queue.

@@ -22,15 +22,16 @@ from .._context import CallNext, Layer, RunningJob, make_current
 from .._database.invalidation import release_locks
 from .._event_bus import Listeners
 from .._failure import Failure, Reason, chain, forget_variables, one_line, shortened
-from .._job import Delivery, Job
+from .._job import Delivery
 from .._logs import log
-from .._middleware import check_kinds, raise_outcome, wrap
+from .._middleware import raise_outcome, wrap
 from .._outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
 from .._queue import Queue
 from ..errors import JobTimeout, UnknownJob
 from ..events import JobAttempted, JobTimedOut
 from ..middleware.concurrency import ConcurrencyLimit
 from ..middleware.keys import free_key_at_start
+from .adapters import adapted, await_on
 from .blocking_calls import BlockingCalls
 from .event_loop import HandlerLoop
 from .greenlets import await_only, can_await, greenlet_spawn
@@ -64,6 +65,7 @@ def run_delivery(
     caught: Callable[[BaseException], None] | None = None,
     timeouts: Timeouts | None = None,
     in_session: InSession = run_in_session,
+    loop: HandlerLoop | None = None,
 ) -> Outcome:
     """
     Run the job of a delivery and wait for it. Never raises, whatever the handler does.
@@ -74,10 +76,11 @@ def run_delivery(
         caught: called with the handler's exception. The outcome keeps one without variables, and none for a sensitive job.
         timeouts: watches the clock for handlers with a timeout.
         in_session: runs a transactional handler.
+        loop: runs async middleware around a plain handler.
     """
     if timeouts is None:
         with closing(Timeouts()) as own:
-            return run_delivery(queue, running, caught=caught, timeouts=own, in_session=in_session)
+            return run_delivery(queue, running, caught=caught, timeouts=own, in_session=in_session, loop=loop)
     if is_async(queue, running.delivery.name):
         options = {"caught": caught, "timeouts": timeouts, "in_session": in_session}
         return await_only(_run_on_this_loop(queue, running, **options)) if can_await() else _run_on_own_loop(queue, running, **options)
@@ -85,7 +88,7 @@ def run_delivery(
     try:
         # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
         variables = contextvars.copy_context()
-        variables.run(variables.run(run.prepare, in_session))
+        variables.run(variables.run(run.prepare, in_session, loop))
     except BaseException as error:  # sys.exit() and KeyboardInterrupt of a handler end the job, not the worker
         return run.judge(error)
     return run.judge()
@@ -174,7 +177,7 @@ class _Run:
         self._is_committed = False
         """The transaction of a transactional handler has completed the job."""
 
-    def prepare(self, in_session: InSession) -> CallNext:
+    def prepare(self, in_session: InSession, loop: HandlerLoop | None = None) -> CallNext:
         """
         Find the job, restore its arguments, and wrap its handler in middleware. Returns the function to call, or to await for an async job.
         """
@@ -198,16 +201,19 @@ class _Run:
             call = partial(greenlet_spawn, self._call_transactional, in_session, signature.session_type, handler, is_async=True)
         else:
             call = partial(self._call_transactional, in_session, signature.session_type, handler, is_async=False)
-        return wrap(call, self._layers(job), context, is_async=signature.is_async)
+        if layers := self._layers():
+            running.on_loop = partial(await_on, loop)
+            layers = tuple(adapted(layer, is_async=signature.is_async, loop=loop) for layer in layers)
+        return wrap(call, layers, context, is_async=signature.is_async)
 
-    def _layers(self, job: Job[..., Any]) -> tuple[Layer, ...]:
+    def _layers(self) -> tuple[Layer, ...]:
         """
         The middleware around the handler, the outermost first.
         """
         options = self._options
         of_queue = self._registry.queue_middleware.get(self._delivery.queue, ())
-        check_kinds(job.name, of_queue, is_async=job.signature.is_async)  # the others were checked when they were registered
         return (
+            *self._queue.headers._readers,
             # Outside of the others: a job that waits for its place should use up nothing else.
             *([ConcurrencyLimit(options.limit, options.limit_key)] if options.limit is not None else ()),
             *self._registry.middleware,

@@ -11,14 +11,15 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
+from .._argument_keys import literal_arguments_key
 from .._database import after, database_of, insert_rows, insert_with_key, now, now_read, wake_row_of, wake_sleepers
 from .._job import BoundJob, Pushed
-from .._options import PushOptions, stored_order
+from .._options import PushOptions, stored_key, stored_order
 from .._schema import Query, Tables, built_once
 from .._serialization import to_json
 from .._workflows import NO_PLACE, Place
 from ..errors import LockTimeout
-from .unique_keys import KEY_ROUNDS, KeyOwner, KeyPolicy, find_owner, own_key, policy_columns, policy_values, transfer_key
+from .unique_keys import KEY_ROUNDS, KeyOwner, KeyPolicy, find_owner, is_taken, own_key, policy_columns, policy_values, transfer_key
 
 __all__ = ["insert_job", "insert_jobs", "insert_keyed_job", "microseconds"]
 
@@ -58,6 +59,10 @@ def insert_keyed_job(connection: sa.Connection, tables: Tables, job: BoundJob, w
     snapshot, and a duplicate uses no id.
     """
     policy = _key_policy(job.options)
+    if job.options.unique is True:
+        former = stored_key(literal_arguments_key(job.payload), job.name)
+        if former != key and is_taken(connection, tables, former):
+            key = former
     if database_of(connection.dialect).writes_with_key:
         kind, values = _row(job, key, place)
         statement = _insert_keyed(tables, kind, wakes, policy.kept_for is not None)

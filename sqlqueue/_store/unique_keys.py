@@ -31,6 +31,7 @@ __all__ = [
     "find_owner",
     "free_keys",
     "free_keys_at_start",
+    "is_taken",
     "kept",
     "own_key",
     "policy_columns",
@@ -162,6 +163,16 @@ def policy_values(policy: KeyPolicy) -> dict[str, Any]:
     return {"owner": policy.mark} | ({} if policy.kept_for is None else {"kept_for": policy.kept_for})
 
 
+def is_taken(connection: sa.Connection, tables: Tables, key: str) -> bool:
+    """
+    Whether a job or `Queue.once` holds a key, as far as a read without a row lock can tell.
+    """
+    if not database_of(connection.dialect).locks_rows:
+        # Take the write lock first: on SQLite a transaction that has read fails at once if it has to wait for it.
+        connection.execute(sa.delete(tables.keys).where(sa.false()))
+    return connection.execute(_taken(tables), {"taken": key}).first() is not None
+
+
 def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int | None) -> bool:
     """
     Take a key that no job holds, for a time or for ever. Returns False if it is taken already.
@@ -235,6 +246,13 @@ def _look(tables: Tables) -> Query:
         .order_by(keys.job_id.desc())  # our own before the former owner's that an old snapshot still shows: see _own_key
         .limit(1)
     )
+
+
+@built_once
+def _taken(tables: Tables) -> Query:
+    keys = tables.keys.c
+    for_ever = keys.job_id.is_(None) & keys.expires_at.is_(None)
+    return sa.select(keys.key).where(keys.key == sa.bindparam("taken"), for_ever | (keys.expires_at > now()) | ~_unheld(tables))
 
 
 @built_once

@@ -134,7 +134,7 @@ class Slots:
         Run a job in this thread.
         """
         if self._start(held):
-            self._end(held, run_delivery(self._worker.queue, held, timeouts=self._timeouts))
+            self._end(held, run_delivery(self._worker.queue, held, timeouts=self._timeouts, loop=self._loop))
 
     def return_waiting(self) -> None:
         """

@@ -221,7 +221,7 @@ class Worker:
         Whether blocking this thread would keep async handlers from finishing.
         """
         with contextlib.suppress(RuntimeError):  # no loop runs here
-            return asyncio.get_running_loop() is supervisor.host_loop and bool(self.queue._registry.async_jobs())
+            return asyncio.get_running_loop() is supervisor.host_loop and self.queue._registry.needs_event_loop()
         return False
 
     @property

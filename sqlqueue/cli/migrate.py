@@ -11,7 +11,8 @@ from pathlib import Path
 import click
 
 from .. import migrations
-from .._database import OFFLINE_URLS
+from .._database import OFFLINE_URLS, schema_of
+from .._deprecated import install_flags
 from .app import WrongUsage, find_queue, main, open_queue, takes_database
 from .output import printable
 
@@ -22,6 +23,7 @@ __all__ = ["install", "migrate"]
 @click.option("--dir", "directory", type=click.Path(path_type=Path), help="The directory of alembic.ini.  [default: the current one]")
 @click.option("--head", metavar="REVISION", help="The revision to come after, if the project has several heads.")
 @takes_database
+@install_flags
 def install(directory: Path | None, head: str | None) -> None:
     """
     Add the tables to your Alembic project.
@@ -48,6 +50,10 @@ def migrate(sql: bool, dialect: str | None) -> None:
     """
     Create or upgrade the tables without Alembic.
     """
+    run_migration(sql=sql, dialect=dialect)
+
+
+def run_migration(*, sql: bool, dialect: str | None) -> None:
     from ..install import migrate, render_sql
 
     if dialect is not None:
@@ -57,13 +63,11 @@ def migrate(sql: bool, dialect: str | None) -> None:
         return
     queue = open_queue(may_create=True)
     engine, tables = queue._database.consumer.engine, queue._database.tables
+    with engine.connect() as connection:
+        before = migrations.find_version(connection, tables.jobs.name.removesuffix("jobs"), schema_of(engine, tables.jobs))
     if sql:
-        with engine.connect() as connection:
-            after = migrations.recorded_version(connection, tables.jobs.name.removesuffix("jobs"), tables.jobs.schema) or 0
-        click.echo(render_sql(tables, engine.dialect.name, after=after), nl=False)
-        return
-    before = migrate(engine, tables)
-    if before >= migrations.VERSION:
+        click.echo(render_sql(tables, engine.dialect.name, after=before or 0, unversioned=before == 0), nl=False)
+    elif migrate(engine, tables) >= migrations.VERSION:
         click.echo(f"nothing to do: the tables have version {before}")
     else:
-        click.echo(f"{'upgraded' if before else 'created'} the tables: version {migrations.VERSION}")
+        click.echo(f"{'created' if before is None else 'upgraded'} the tables: version {migrations.VERSION}")

@@ -16,8 +16,8 @@ def timed(context, call_next):
         print(context.name, time.monotonic() - began)
 ```
 
-Around an async handler it is an `async def`, and awaits `call_next()`. A generator function of the context that yields once, where the
-handler runs, serves handlers of both kinds.
+It may be an `async def` that awaits `call_next()`. Middleware of the other kind than its handler costs a switch of threads. A generator
+function of the context that yields once, where the handler runs, serves both kinds without that.
 
 The built-in middleware keeps its state in the table of keys, in transactions of its own and by the database's clock. A key is a text, or
 a function of the context that returns one: `lambda context: f"account:{context.arguments['account']}"`. All jobs that name a key share

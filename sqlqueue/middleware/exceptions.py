@@ -5,7 +5,7 @@ Middleware for exceptions, and for jobs that need not run: `ThrottlesExceptions`
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
@@ -93,7 +93,7 @@ class SkipIf(Around):
     Discards the job instead of running it when the condition holds: it is neither done nor failed.
 
     Args:
-        condition: a plain function of the context, or a truth value of the moment at which the job was registered.
+        condition: a plain or async function of the context, or a truth value of the moment at which the job was registered.
 
     Example:
         `@queue.job(middleware=[SkipIf(lambda context: not feature_is_on(context.arguments["tenant"]))])`
@@ -107,14 +107,19 @@ class SkipIf(Around):
         self._condition = condition
 
     @contextmanager
-    def around(self, context: JobContext) -> Iterator[None]:
+    def around(self, context: JobContext) -> Iterator[Awaitable[None] | None]:
         holds = self._condition(context) if callable(self._condition) else self._condition
-        if inspect.iscoroutine(holds):  # it would count as true
-            holds.close()
-            raise TypeError("the condition of SkipIf is async: write an async middleware that returns Discard()")
-        if holds:
+        if inspect.isawaitable(holds):
+            yield _discard_if(holds)
+        elif holds:
             raise Discard
-        yield
+        else:
+            yield None
+
+
+async def _discard_if(condition: Awaitable[object]) -> None:
+    if await condition:
+        raise Discard
 
 
 class FailOn(Around):

@@ -40,7 +40,7 @@ class SharedState(Around):
 
     def around(self, context: JobContext) -> AbstractContextManager[float | None]:
         job = running_job(context)
-        return nullcontext() if job is None or job.store is None else self.guard(context, job, job.store)
+        return nullcontext() if job is None or job.store is None or job.ignores_limits else self.guard(context, job, job.store)
 
     @abstractmethod
     def guard(self, context: JobContext, job: RunningJob, store: Store) -> AbstractContextManager[float | None]:

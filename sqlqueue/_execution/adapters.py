@@ -1,0 +1,93 @@
+"""
+Middleware of the other kind than its handler: plain around an async one, or async around a plain one. Each costs a switch of threads.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from concurrent.futures import Future
+from contextlib import closing
+from functools import partial
+from typing import Any
+
+from .._context import CallNext, JobContext, Layer
+from .._middleware import call_layer, call_layer_async, is_async_layer
+from .blocking_calls import BlockingCalls
+from .event_loop import HandlerLoop
+
+__all__ = ["adapted", "await_on"]
+
+
+def adapted(layer: Layer, *, is_async: bool, loop: HandlerLoop | None) -> Layer:
+    """
+    Return the middleware in its handler's kind.
+
+    Args:
+        loop: where async middleware of plain handlers runs. Without it, on a loop that lasts for one job.
+    """
+    if is_async_layer(layer) in (None, is_async):
+        return layer
+    return partial(_in_thread, layer) if is_async else partial(_on_loop, loop, layer)
+
+
+async def _in_thread(layer: Layer, context: JobContext, call_next: CallNext) -> Any:
+    loop = asyncio.get_running_loop()
+    tasks: list[asyncio.Task[None]] = []
+    is_cancelled = False
+
+    def start(result: Future[Any]) -> None:
+        tasks.append(task := asyncio.create_task(_resolve(result, call_next)))
+        task.add_done_callback(lambda task: _cancel_unresolved(result))
+        if is_cancelled:
+            task.cancel()
+
+    def call_on_loop() -> Any:
+        result: Future[Any] = Future()
+        loop.call_soon_threadsafe(start, result)
+        return result.result()
+
+    def cancel() -> None:
+        nonlocal is_cancelled
+        is_cancelled = True
+        for task in tasks:
+            task.cancel()
+
+    # A thread of its own: it is blocked for as long as the handler runs.
+    with closing(BlockingCalls(1)) as calls:
+        return await calls.run(partial(call_layer, layer, context, call_on_loop), on_cancel=cancel)
+
+
+def _on_loop(loop: HandlerLoop | None, layer: Layer, context: JobContext, call_next: CallNext) -> Any:
+    calls = BlockingCalls(0)  # the handler stays in this thread
+    return await_on(loop, call_layer_async(layer, context, partial(calls.run, call_next)), calls)
+
+
+def await_on(loop: HandlerLoop | None, work: Awaitable[Any], calls: BlockingCalls | None = None) -> Any:
+    """
+    Await something on an event loop in another thread, and make its blocking `calls` in this one meanwhile.
+    """
+    if loop is None:
+        with closing(HandlerLoop()) as own:
+            return await_on(own, work, calls)
+    served = calls or BlockingCalls(0)
+    result: Future[Any] = Future()
+    loop.start(partial(_resolve, result, lambda: work), lambda task: served.close())
+    served.serve()
+    _cancel_unresolved(result)
+    return result.result()
+
+
+async def _resolve(result: Future[Any], call: CallNext) -> None:
+    try:
+        result.set_result(await call())
+    except BaseException as error:  # a SystemExit would end the loop
+        result.set_exception(error)
+
+
+def _cancel_unresolved(result: Future[Any]) -> None:
+    """
+    For a task that was cancelled before its first step.
+    """
+    if not result.done():
+        result.set_exception(asyncio.CancelledError())
