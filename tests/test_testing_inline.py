@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from collections.abc import Iterator
 from datetime import date
@@ -15,7 +16,8 @@ from sqlalchemy import Engine, create_engine
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from sqlqueue import Discard, Fail, Job, JobContext, Queue, Release, UnknownJob, current_job
+from sqlqueue import Discard, Fail, Fixed, Job, JobContext, NotConfigured, Queue, Release, UnknownJob, batch, chain, current_job
+from sqlqueue.middleware import RateLimited
 from tests.producers import Order, job_ids, make_orders, order_ids, use_begin_recipe
 from tests.servers import Database
 from tests.test_push_async import ASYNC_DRIVERS
@@ -61,12 +63,11 @@ def test_a_push_runs_after_the_commit_of_its_session(
     assert job_ids(observer, queue) == []
 
 
-def test_a_push_on_a_connection_runs_with_the_next_session_or_at_the_end(
-    engine: Engine, queue: Queue, note: Job[..., None], seen: list[Any]
-) -> None:
+def test_a_push_on_a_connection_runs_after_its_commit(engine: Engine, queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     with queue.inline():
         with engine.begin() as connection:
             note.push(connection, 1)
+        assert seen == [1]
         with Session(engine) as session, session.begin():
             note.push(session, 2)
         assert seen == [1, 2]
@@ -347,3 +348,84 @@ def test_a_session_that_is_still_open_holds_nobody_up(engine: Engine, queue: Que
             note.push(session, 1)
         session.rollback()
     assert list(ran) == seen == []
+
+
+@pytest.fixture(params=["tables", "no tables", "not configured"])
+def anywhere(request, fresh_database):
+    engine = create_engine(fresh_database.url)
+    with Queue(None if request.param == "not configured" else engine, session_factory=sessionmaker(engine)) as queue:
+        if request.param == "tables":
+            queue.metadata.create_all(engine)
+        yield queue
+    engine.dispose()
+
+
+def test_each_job_runs_once_whatever_its_limits_with_or_without_tables(anywhere, seen):
+    @anywhere.job(name="limited", middleware=[RateLimited(1, per=3600)], limit=1, backoff=Fixed(0), unique=True)
+    def limited(session: Session, number: int):
+        seen.append(number)
+        if number == 1:
+            limited.push(session, 4)
+        elif number < 4:
+            limited.push(session, 5)
+            raise {2: ValueError(), 3: Release()}[number]
+
+    with anywhere.inline(raise_errors=False) as ran:
+        with anywhere.begin() as session:
+            limited.push(session, 1)
+            session.rollback()
+        with anywhere.begin() as session:
+            assert [limited.push(session, number).created for number in (1, 1, 2, 3)] == [True, False, True, True]
+            assert seen == []
+        with anywhere.begin() as session:
+            limited.push(session.connection(), 4)
+    assert seen == [1, 2, 3, 4, 4]
+    assert [run.status for run in ran] == ["done", "retrying", "released", "done", "done"]
+
+
+def test_once_keys_follow_the_transaction_and_are_forgotten_with_the_block(anywhere):
+    for _ in range(2):
+        with anywhere.inline():
+            with anywhere.begin() as session:
+                assert anywhere.once(session, "welcome")
+                session.rollback()
+            for is_first in (True, False):
+                with anywhere.begin() as session:
+                    assert anywhere.once(session, "welcome") is is_first
+
+
+def test_what_was_there_before_the_block_is_left_alone(queue, note, seen):
+    with queue.begin() as session:
+        ids = [note.options(delay=delay).push(session, "before").id for delay in (0, 3600)]
+        queue.once(session, "before")
+    before = [queue.get(id) for id in ids]
+    with queue.inline(), queue.begin() as session:
+        assert not queue.once(session, "before")
+        batch([chain(note.bind(1), note.options(delay=60).bind(2))], on_success=note.bind(3)).push(session)
+    assert seen == [1, 2, 3]
+    assert [queue.get(id) for id in ids] == before
+
+
+def test_a_chain_says_that_it_needs_tables():
+    queue = Queue(create_engine("sqlite://"))
+    job = queue.job(name="job")(lambda: None)
+    with queue.inline(), queue.begin() as session, pytest.raises(NotConfigured, match="create_all"):
+        chain(job.bind(), job.bind()).push(session)
+
+
+@pytest.mark.parametrize("has_tables", [False, True])
+async def test_the_commit_of_an_async_connection_runs_handlers_on_its_loop_also_in_memory(seen, has_tables):
+    engine = create_async_engine("sqlite+aiosqlite://")
+    queue = Queue(engine)
+
+    @queue.job(name="look")
+    async def look(session: AsyncSession):
+        seen.append((asyncio.get_running_loop(), await session.scalar(sa.select(1))))
+
+    with queue.inline():
+        async with engine.begin() as connection:
+            if has_tables:
+                await connection.run_sync(queue.metadata.create_all)
+            await look.push_async(connection)
+    await engine.dispose()
+    assert seen == [(asyncio.get_running_loop(), 1)]

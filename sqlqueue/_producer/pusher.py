@@ -21,12 +21,12 @@ from .._database import database_of
 from .._event_bus import Listeners
 from .._headers import Headers
 from .._job import BoundJob, Pushed
-from .._options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name, stored_once_key
+from .._options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name, former_once_key, stored_once_key
 from .._registry import Registry
 from .._schema import Tables
 from .._serialization import check_json, is_event_class, to_json
 from .._store.jobs import insert_job, insert_jobs, insert_keyed_job, microseconds
-from .._store.unique_keys import take_once
+from .._store.unique_keys import is_taken, take_once
 from .._store.workflows import Change, Written, append_changes, write_workflows
 from .._workflows import Workflow, jobs_in, replace_jobs, starting
 from ..errors import ArgumentError, UnknownJob
@@ -37,20 +37,34 @@ from .sessions import AnySession, check_async, check_session, producer_connectio
 if TYPE_CHECKING:
     from .sessions import AnyAsyncSession
 
-__all__ = ["Interceptor", "Pusher"]
+__all__ = ["Interceptor", "Pusher", "Recipient"]
 
 T = TypeVar("T")
 
 
-class Interceptor(Protocol):
+class Recipient(Protocol):
     """
-    Takes pushes in place of the database, after they have passed every check: `queue.fake()`. The session of the caller is not used.
-    It may be a mock, or None.
+    Takes pushes in place of the database, after they have passed every check.
     """
 
     def push(self, session: object, job: BoundJob, /) -> Pushed: ...
     def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed: ...
-    def once(self, session: object, key: str, /) -> bool: ...
+
+
+class Interceptor(Protocol):
+    """
+    Sees each push before it is written: `queue.fake()` and `queue.inline()`.
+    """
+
+    takes_any_session: bool
+    """The session may be a mock, or None."""
+
+    def recipient(self, session: object, /) -> Recipient | None:
+        """
+        What takes the pushes of this session. None for the database.
+        """
+
+    def once(self, session: object, key: str, expire_after: float | None, /) -> bool: ...
 
 
 class Pusher:
@@ -82,19 +96,26 @@ class Pusher:
             with self._lock:  # by identity: in other threads blocks may end in another order than they began
                 self._interceptors = tuple(other for other in self._interceptors if other is not interceptor)
 
+    @property
+    def _takes_any_session(self) -> bool:
+        return bool(self._interceptors) and self._interceptors[-1].takes_any_session
+
+    def _recipient(self, session: object) -> Recipient | None:
+        return self._interceptors[-1].recipient(session) if self._interceptors else None
+
     def check_session(self, session: object, method: str) -> None:
         """
         Raises:
             TypeError: `method` does not take this first.
         """
-        if not self._interceptors:
+        if not self._takes_any_session:
             check_session(session, method)
 
     async def run_sync(self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T]) -> T:
         """
         Run `call` with the synchronous session inside an AsyncSession or AsyncConnection.
         """
-        if self._interceptors:
+        if self._takes_any_session:
             return call(session)  # type: ignore[arg-type]
         running: Awaitable[T] = check_async(session, method).run_sync(call)
         return await running
@@ -133,8 +154,8 @@ class Pusher:
         Write one job.
         """
         job = self._prepare(job, {})
-        if self._interceptors:
-            return self._interceptors[-1].push(session, job)
+        if (recipient := self._recipient(session)) is not None:
+            return recipient.push(session, job)
         if isinstance(session, scoped_session):
             session = session()
         opened = open_transaction(session)
@@ -163,8 +184,8 @@ class Pusher:
         """
         filled: dict[tuple[str, int], PushOptions] = {}
         jobs = [self._prepare(job, filled) for job in jobs]
-        if self._interceptors:
-            return sum(self._interceptors[-1].push(session, job).created for job in jobs)
+        if (recipient := self._recipient(session)) is not None:
+            return sum(recipient.push(session, job).created for job in jobs)
         if isinstance(session, scoped_session):
             session = session()
         connection = producer_connection(session, self._tables, method)
@@ -191,8 +212,8 @@ class Pusher:
         """
         filled: dict[tuple[str, int], PushOptions] = {}
         workflows = [replace_jobs(workflow, lambda job: self._prepare(job, filled)) for workflow in workflows]
-        if self._interceptors:
-            pushed = [self._interceptors[-1].push_workflow(session, workflow) for workflow in workflows]
+        if (recipient := self._recipient(session)) is not None:
+            pushed = [recipient.push_workflow(session, workflow) for workflow in workflows]
             return Written(len(pushed), pushed[-1] if pushed else None)
         if isinstance(session, scoped_session):
             session = session()
@@ -218,9 +239,11 @@ class Pusher:
         stored = stored_once_key(key)
         kept_for = None if expire_after is None else microseconds(seconds(expire_after, "expire_after"))
         if self._interceptors:
-            return self._interceptors[-1].once(session, key)
+            return self._interceptors[-1].once(session, key, None if kept_for is None else kept_for / 1e6)
         connection = producer_connection(session, self._tables, "once")  # the keys are where the jobs are
         with _writing(connection):
+            if (former := former_once_key(key)) is not None and is_taken(connection, self._tables, former):
+                return False
             return take_once(connection, self._tables, stored, kept_for)
 
     def _prepare(self, job: BoundJob, filled: dict[tuple[str, int], PushOptions]) -> BoundJob:

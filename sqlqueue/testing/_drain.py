@@ -46,7 +46,18 @@ if TYPE_CHECKING:
 
     from .._producer.sessions import AnyAsyncSession
 
-__all__ = ["Death", "Drained", "Target", "Transactions", "call_async", "drain", "drain_async", "transactions_on", "worker_dies"]
+__all__ = [
+    "Death",
+    "Drained",
+    "InlineWorker",
+    "Target",
+    "Transactions",
+    "call_async",
+    "drain",
+    "drain_async",
+    "transactions_on",
+    "worker_dies",
+]
 
 T = TypeVar("T")
 Target: TypeAlias = "Engine | AnySession | None"
@@ -99,19 +110,8 @@ def drain(
     names, seconds = check_queues(queues), check_lease(lease)
     if limit is not None:
         check_integer(limit, "limit")
-    drained, started = Drained(), 0
     with transactions_on(queue, on, "drain") as transactions:
-        worker = _Worker(queue, transactions, names, seconds)
-        for claim in itertools.count(1):
-            deliveries, failed = worker.claim()
-            drained._records += failed
-            drained._records += (worker.work(delivery) for delivery in deliveries)
-            started += len(deliveries)
-            if not (deliveries or failed) or started == limit or drained[-1].status == DIED:
-                break
-            if claim > ENDLESS + (limit or 0):
-                raise RuntimeError(f"after {ENDLESS:,} deliveries there is still a job due: do they push or release themselves?")
-    return drained
+        return _Worker(queue, transactions, names, seconds).drain(limit)
 
 
 async def drain_async(queue: Queue, on: AsyncEngine | AnyAsyncSession | None = None, /, **options: Any) -> Drained:
@@ -126,6 +126,8 @@ class _Worker:
     Claims, runs and settles one job at a time with the code of a real worker.
     """
 
+    ignores_limits = False
+
     def __init__(self, queue: Queue, transactions: Transactions, queues: Sequence[str], lease: float) -> None:
         self._queue = queue
         self._tables = queue._database.tables
@@ -134,6 +136,20 @@ class _Worker:
         self._lease = lease
         self._name = host_name()
         self._died = False
+        self._skip: set[int] = set()
+
+    def drain(self, limit: int | None = None) -> Drained:
+        drained, started = Drained(), 0
+        for claim in itertools.count(1):
+            deliveries, failed = self.claim()
+            drained._records += failed
+            drained._records += (self.work(delivery) for delivery in deliveries)
+            started += len(deliveries)
+            if not (deliveries or failed) or started == limit or drained[-1].status == DIED:
+                break
+            if claim > ENDLESS + (limit or 0):
+                raise RuntimeError(f"after {ENDLESS:,} deliveries there is still a job due: do they push or release themselves?")
+        return drained
 
     def claim(self) -> tuple[list[Delivery], list[JobRun]]:
         """
@@ -141,7 +157,9 @@ class _Worker:
         """
 
         def take(connection: sa.Connection) -> Claim:
-            request = ClaimRequest(self._queues, 1, self._lease, self._name, never_rerun=self._queue._registry.not_repeated())
+            request = ClaimRequest(
+                self._queues, 1, self._lease, self._name, never_rerun=self._queue._registry.not_repeated(), skip=self._skip
+            )
             known = KnownLanes(time.monotonic(), 0.0, find_lanes(connection, self._tables, self._queues))
             claim = Claim(connection, self._tables, request)
             claim.take_from(known, known.due())
@@ -177,7 +195,7 @@ class _Worker:
         listeners, raised = self._queue._listeners, list[BaseException]()
         began = time.monotonic()
         store = KeyStore(self._tables, self._transactions.run, self._transactions.run)
-        running = RunningJob(delivery, began, renew=self._renew, store=store, started=began)
+        running = RunningJob(delivery, began, renew=self._renew, store=store, started=began, ignores_limits=self.ignores_limits)
         running.emit_progress = listeners.progress_of(delivery, self._name)
         listeners.emit(JobProcessing, delivery, worker=self._name)
         outcome = run_delivery(self._queue, running, caught=raised.append, in_session=self._run_in_session)
@@ -220,6 +238,27 @@ class _Worker:
 
         joined = self._transactions.joined
         return (run_in_session if joined is None else joined_to(joined))(database, running, kind, work_or_die)
+
+
+class InlineWorker(_Worker):
+    """
+    Runs each job once, whatever its limits are.
+
+    Args:
+        skip: the ids of jobs to leave alone. Those that stay in the table after their run are added.
+    """
+
+    ignores_limits = True
+
+    def __init__(self, queue: Queue, transactions: Transactions, skip: set[int]) -> None:
+        super().__init__(queue, transactions, (), check_lease(None))
+        self._skip = skip
+
+    def work(self, delivery: Delivery) -> JobRun:
+        run = super().work(delivery)
+        if run.status not in LEAVING:
+            self._skip.add(run.id)
+        return run
 
 
 # --- where the statements run

@@ -38,6 +38,8 @@ class Pushes(Recorded[PushedJob]):
     A predicate gets the job's `Arguments`: `lambda a: a.order_id == 1 and a.delay == 60`.
     """
 
+    takes_any_session: bool = True
+
     def __init__(self, registry: Registry) -> None:
         super().__init__()
         self._registry = registry
@@ -50,6 +52,12 @@ class Pushes(Recorded[PushedJob]):
 
     def __repr__(self) -> str:
         return f"<Pushes: {self._listed()}>"
+
+    def recipient(self, session: object, /) -> Pushes:
+        """
+        Take all pushes. The queue calls this.
+        """
+        return self
 
     def push(self, session: object, job: BoundJob, /) -> Pushed:
         """
@@ -90,7 +98,7 @@ class Pushes(Recorded[PushedJob]):
         arguments = arguments_of(self._registry, job.name, from_json(job.payload), options)
         return PushedJob(id, job.name, arguments, **{name: options[name] for name in SHOWN})
 
-    def once(self, session: object, key: str, /) -> bool:
+    def once(self, session: object, key: str, expire_after: float | None = None, /) -> bool:
         """
         Answer `queue.once`. The queue calls this.
         """

@@ -4,24 +4,38 @@
 
 from __future__ import annotations
 
+import asyncio
+import math
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
-from weakref import WeakSet
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from contextvars import ContextVar
+from functools import cache, partial
+from pathlib import PurePath
 
 import sqlalchemy as sa
-from sqlalchemy import event
-from sqlalchemy.orm import Session, SessionTransaction
 
 from .._database import now
-from .._outcomes import Status
+from .._execution.greenlets import await_only, can_await
+from .._options import stored_once_key
+from .._producer.pusher import Recipient
+from .._producer.sessions import producer_connection
 from .._queue import Queue
-from ._drain import drain, transactions_on
+from .._store.unique_keys import is_taken
+from ._commits import Commits
+from ._drain import InlineWorker, transactions_on
 from ._records import JobRun, Recorded
+from ._without_tables import WithoutTables
 
 __all__ = ["InlineRuns", "inline"]
 
 ENDLESS = 1000
+POLL_INTERVAL = 0.005
+
+_is_inside: ContextVar[bool] = ContextVar("sqlqueue_inline", default=False)
+"""This code was called by a job that runs inline."""
 
 
 class InlineRuns(Recorded[JobRun]):
@@ -44,62 +58,114 @@ class InlineRuns(Recorded[JobRun]):
         return [run.error for run in self._records if run.error is not None] + self._errors
 
 
-class _Drains:
+class _Inline:
     """
-    Drains the queue after each commit.
+    Notices pushes, and runs their jobs after the commit.
     """
+
+    takes_any_session = False
 
     def __init__(self, queue: Queue, runs: InlineRuns) -> None:
-        self.needs_another = False
-        """A plain Connection has committed. SQLAlchemy says so before its COMMIT, which is too early."""
         self._queue = queue
+        self._tables = queue._database.tables
         self._runs = runs
-        self._draining = threading.Lock()
-        self._committed: WeakSet[SessionTransaction] = WeakSet()
+        self._commits = Commits(self._run)
+        self._without_tables = WithoutTables(queue, self._commits, runs._records.append)
+        self._has_tables: set[sa.Engine] = set()
+        self._left_alone: set[int] = set()
+        """Jobs in the table that were there before the block, or have had their one run."""
+        self._once_keys: dict[str, float] = {}
+        """When each expires, by the monotonic clock."""
+        self._steps: deque[Callable[[], object]] = deque()
+        self._running = threading.Lock()
+        # The same object for each push, so that one drain serves them all.
+        self._drain_on = cache(lambda outer: partial(self._drain, outer))
 
-    def on_connection_commit(self, connection: sa.Connection) -> None:
-        self.needs_another |= not self._draining.locked()
+    def recipient(self, session: object, /) -> Recipient | None:
+        connection = producer_connection(session, self._tables, "push")
+        if not self._uses_tables(session, connection):
+            return self._without_tables
+        self._commits.add(session, connection, committed=self._drain_on(self._outer_connection(session, connection)))
+        return None
 
-    def on_session_commit(self, session: Session) -> None:
-        if (transaction := session.get_transaction()) is not None:
-            self._committed.add(transaction)
+    def once(self, session: object, key: str, expire_after: float | None, /) -> bool:
+        connection = producer_connection(session, self._tables, "once")
+        if self._uses_tables(session, connection) and is_taken(connection, self._tables, stored_once_key(key)):
+            return False
+        if self._once_keys.get(key, -math.inf) > time.monotonic():
+            return False
+        self._once_keys[key] = math.inf if expire_after is None else time.monotonic() + expire_after
+        self._commits.add(session, connection, rolled_back=partial(self._once_keys.pop, key, None))
+        return True
 
-    def on_session_end(self, session: Session, transaction: SessionTransaction) -> None:
-        if transaction in self._committed:  # not earlier: handlers may get this very session from a scoped_session
-            self._committed.discard(transaction)
-            own = session.bind
-            self.drain(own if isinstance(own, sa.Connection) and own.in_transaction() else None)
+    def close(self) -> None:
+        self._commits.close()
 
-    def drain(self, on: sa.Connection | None = None) -> None:
+    def _outer_connection(self, session: object, connection: sa.Connection) -> sa.Connection | None:
         """
-        Run what waits. If a job's own commit leads here, the drain under way finds what that job has pushed.
+        The connection, if a session is bound to it. Its transaction may outlast the session's.
         """
-        if not self._draining.acquire(blocking=False):
-            return
-        try:
-            self.needs_another = False
-            for _ in range(ENDLESS):
-                self._end_delays(on)
-                runs = drain(self._queue, on)
-                self._runs._records += runs
-                if not runs:
-                    return
-            raise RuntimeError(f"{ENDLESS:,} jobs in a row have each pushed the next: there seems to be no last one")
-        except Exception as error:  # the code under test has committed and must not see this
-            self._runs._errors.append(error)
-        finally:
-            self._draining.release()
+        own = self._commits.session_of(session, connection)
+        return connection if own is not None and own.bind is connection else None
 
-    def _end_delays(self, on: sa.Connection | None) -> None:
+    def _uses_tables(self, session: object, connection: sa.Connection) -> bool:
         """
-        Let jobs be due that have not run yet.
+        Whether jobs are written on this connection: it has the tables, and a drain would find them.
         """
-        table = self._queue._database.tables.jobs
-        released = [run.id for run in self._runs if run.status == Status.RELEASED]
-        is_new = table.c.reserved_until.is_(None) & (table.c.attempts == 0) & table.c.id.not_in(released)
-        with transactions_on(self._queue, on, "inline") as transactions:
-            due = sa.update(table).where(is_new, table.c.available_at > now()).values(available_at=now())
-            transactions.run(lambda connection: connection.execute(due))
+        if self._outer_connection(session, connection) is None and not _is_same_database(self._queue._database.source, connection.engine):
+            return False
+        if connection.engine not in self._has_tables:
+            jobs = self._tables.jobs
+            if not sa.inspect(connection).has_table(jobs.name, connection.schema_for_object(jobs)):
+                return False
+            ids = connection.scalars(sa.select(jobs.c.id)).all()
+            if not self._has_tables:  # only before the first push, which another task may have made meanwhile
+                self._left_alone.update(ids)
+            self._has_tables.add(connection.engine)
+        return True
+
+    def _run(self, steps: list[Callable[[], object]]) -> None:
+        """
+        Run what a commit has asked for. If jobs are running already, their caller does it afterwards.
+        """
+        self._steps.extend(steps)
+        while can_await() and not _is_inside.get() and self._running.locked():  # another task's commit
+            await_only(asyncio.sleep(POLL_INTERVAL))
+        while self._steps and self._running.acquire(blocking=False):
+            token = _is_inside.set(True)
+            try:
+                self._run_generations()
+            except Exception as error:  # the code under test has committed and must not see this
+                self._runs._errors.append(error)
+                self._steps.clear()
+            finally:
+                _is_inside.reset(token)
+                self._running.release()
+
+    def _run_generations(self) -> None:
+        for _ in range(ENDLESS):
+            for step in dict.fromkeys(self._steps.popleft() for _ in range(len(self._steps))):
+                step()
+            if not self._steps:
+                return
+        raise RuntimeError(f"{ENDLESS:,} jobs in a row have each pushed the next: there seems to be no last one")
+
+    def _drain(self, outer: sa.Connection | None) -> None:
+        jobs = self._tables.jobs
+        with transactions_on(self._queue, outer if outer is not None and outer.in_transaction() else None, "inline") as transactions:
+            is_new = jobs.c.reserved_until.is_(None) & (jobs.c.attempts == 0) & jobs.c.id.not_in(self._left_alone)
+            end_delays = sa.update(jobs).where(is_new, jobs.c.available_at > now()).values(available_at=now())
+            transactions.run(lambda connection: connection.execute(end_delays))
+            runs = InlineWorker(self._queue, transactions, self._left_alone).drain()
+        self._runs._records += runs
+        if runs:  # the next link of a chain may have a delay
+            self._steps.append(self._drain_on(outer))
+
+
+def _is_same_database(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> bool:
+    # By name only: drivers, users, host names and the folders of relative paths may differ.
+    url = source.url if isinstance(source, sa.Engine) else source
+    return url is not None and PurePath(url.database or "").name == PurePath(engine.url.database or "").name
 
 
 @contextmanager
@@ -108,23 +174,14 @@ def inline(queue: Queue, *, raise_errors: bool = True) -> Iterator[InlineRuns]:
     See `Queue.inline`.
     """
     runs = InlineRuns()
-    drains = _Drains(queue, runs)
-    event.listen(sa.Engine, "commit", drains.on_connection_commit)
-    event.listen(Session, "after_commit", drains.on_session_commit)
-    event.listen(Session, "after_transaction_end", drains.on_session_end, insert=True)  # the innermost block comes first
     try:
-        yield runs
-        if drains.needs_another:
-            drains.drain()
+        with closing(_Inline(queue, runs)) as interceptor, queue._pusher.intercepted_by(interceptor):
+            yield runs
     except BaseException as error:
         for run in runs:
             if run.error is not None:
                 error.add_note(f"inside of queue.inline() a job had failed: {run}")
         raise
-    finally:
-        event.remove(sa.Engine, "commit", drains.on_connection_commit)
-        event.remove(Session, "after_commit", drains.on_session_commit)
-        event.remove(Session, "after_transaction_end", drains.on_session_end)
     match runs.errors if raise_errors else []:
         case [Exception() as one]:
             raise one

@@ -1,0 +1,111 @@
+"""
+`queue.inline()` where the queue has no tables: jobs wait in memory for the commit of their push.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from functools import partial
+
+from .._consumer.consumer import host_name
+from .._consumer.database import QueueDatabase
+from .._context import RunningJob
+from .._execution.handler_sessions import SessionType, open_session
+from .._execution.runner import emit_attempted, run_delivery
+from .._execution.transactional import Work
+from .._job import BoundJob, Delivery, Pushed
+from .._outcomes import Status
+from .._producer.sessions import producer_connection
+from .._queue import Queue
+from .._serialization import from_json
+from .._workflows import Workflow
+from ..errors import NotConfigured
+from ..events import JobProcessing
+from ._commits import Commits
+from ._fake import IDS
+from ._records import JobRun, arguments_of
+
+__all__ = ["WithoutTables"]
+
+
+class WithoutTables:
+    """
+    Takes pushes in place of the tables, and runs each job once.
+    """
+
+    def __init__(self, queue: Queue, commits: Commits, record: Callable[[JobRun], object]) -> None:
+        self._queue = queue
+        self._commits = commits
+        self._record = record
+        self._waiting: dict[int, BoundJob] = {}
+        self._holders: dict[str | None, int] = {}
+        """The ids of jobs, by their unique keys."""
+
+    def push(self, session: object, job: BoundJob, /) -> Pushed:
+        on_end = partial(self._commits.add, session, producer_connection(session, self._queue._database.tables, "push"))
+        key = job.key
+        holder = self._holders.get(key)
+        if holder is not None and job.options.on_conflict != "replace":
+            return Pushed(holder, created=False)
+        if holder is not None and holder in self._waiting:
+            on_end(rolled_back=partial(self._waiting.update, {holder: self._waiting[holder]}))
+            self._waiting[holder] = job
+            return Pushed(holder, created=False)
+        id = next(IDS)
+        self._waiting[id] = job
+        if key is not None:
+            self._holders[key] = id
+        on_end(committed=partial(self._run, id), rolled_back=partial(self._free, key, id))
+        return Pushed(id, created=True)
+
+    def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed:
+        raise NotConfigured("chains and batches need the queue's database and tables, also in inline(): queue.metadata.create_all(engine)")
+
+    def _free(self, key: str | None, id: int) -> None:
+        if self._holders.get(key) == id:
+            del self._holders[key]
+
+    def _run(self, id: int) -> None:
+        job = self._waiting.pop(id)
+        key = None if job.options.unique_for else job.key  # otherwise it stays taken until the block ends
+        if job.options.unique_until == "started":
+            self._free(key, id)
+        delivery, listeners, worker = _delivery(id, job), self._queue._listeners, host_name()
+        began, raised = time.monotonic(), list[BaseException]()
+        running = RunningJob(delivery, began, renew=lambda job: True, started=began, ignores_limits=True)
+        running.emit_progress = listeners.progress_of(delivery, worker)
+        listeners.emit(JobProcessing, delivery, worker=worker)
+        outcome = run_delivery(self._queue, running, caught=raised.append, in_session=_run_and_commit)
+        emit_attempted(listeners, delivery, worker, outcome, time.monotonic() - began)
+        error = raised[-1] if raised and outcome.status in (Status.FAILED, Status.RETRYING) else None
+        arguments = arguments_of(self._queue._registry, job.name, from_json(job.payload))
+        self._record(JobRun(id, job.name, delivery.queue, 1, arguments, str(outcome.status), outcome.note, error))
+        listeners.emit_outcome(delivery, worker, outcome, lost=False)
+        self._free(key, id)
+
+
+def _delivery(id: int, job: BoundJob) -> Delivery:
+    options, now = job.options, datetime.now(UTC)
+    return Delivery(
+        id=id,
+        name=job.name,
+        queue=str(options.queue),
+        payload=from_json(job.payload),
+        attempt=1,
+        max_attempts=options.max_attempts or 1,
+        token="inline",
+        lease_until=now + timedelta(minutes=1),
+        headers=dict(options.headers or {}),
+        deadline=now + timedelta(seconds=options.deadline) if isinstance(options.deadline, int | float) else options.deadline,
+    )
+
+
+def _run_and_commit(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
+    with closing(open_session(database, kind)) as session:
+        session.sync.begin()
+        result = work(session)
+        session.sync.commit()
+    return result
