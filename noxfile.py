@@ -5,6 +5,7 @@ What a contributor types, and the same in CI:
     nox -s integration                  the other tests, on every server that is found
     nox -s tests-postgresql             both kinds on one database, required (tests-sqlite, tests-mysql, tests-mariadb)
     nox -s matrix                       the oldest and the newest supported Python, PostgreSQL and MySQL; needs micromamba
+    nox -s compatibility                programs and databases of the released commits, on today's code
     nox -s lint types schemas lowest    the rest of the gate
     nox -s schemas -- --write           after a change of the tables
     nox -s docs                         the site, into site/; -- serve shows it at http://127.0.0.1:8000
@@ -32,7 +33,7 @@ DATABASES = ("sqlite", "postgresql", "mysql", "mariadb")
 PYPROJECT = nox.project.load_toml("pyproject.toml")
 SMOKE = [f"tests/test_{name}.py" for name in ("push", "push_async", "claim", "worker", "install")]
 IN_PARALLEL = ("-n", "auto", "--dist", "worksteal")
-REGULAR = "not chaos and not nightly"
+REGULAR = "not chaos and not nightly and not compatibility"
 
 # SQLite tests mostly wait for fsync, so their files go to a RAM disk where there is a large one.
 if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 4 * 10**9:
@@ -56,6 +57,13 @@ def integration(session: nox.Session) -> None:
     """What `tests` leaves out: database servers, the browser, brokers and slow tests."""
     install(session, "test")
     session.run("pytest", "-m", f"integration and {REGULAR}", *IN_PARALLEL, *session.posargs)
+
+
+@nox.session
+def compatibility(session: nox.Session) -> None:
+    """Whether programs and databases of the releases in tests/compatibility/releases.py still work."""
+    install(session, "test")
+    session.run("pytest", "tests/compatibility", "-m", "compatibility", *IN_PARALLEL, *session.posargs)
 
 
 @nox.session(venv_backend="micromamba")
@@ -113,7 +121,7 @@ def types(session: nox.Session) -> None:
 
 @nox.session
 def schemas(session: nox.Session) -> None:
-    """Whether schemas/*.sql, and version 1 of the tables until it is released, follow from the tables; with --write, write them."""
+    """Whether schemas/*.sql follow from the migrations; with --write, write them."""
     session.install("-e", ".[all]")
     session.run("python", "schemas/write.py", *session.posargs)
 

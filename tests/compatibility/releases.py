@@ -1,0 +1,60 @@
+"""
+The released commits, and how to run them. A new release needs only a line in `RELEASES`.
+"""
+
+import json
+import os
+import subprocess
+import sys
+import zipfile
+from dataclasses import dataclass
+from pathlib import Path
+
+RELEASES = {"0.1": "88afb48", "0.2": "e4b0055"}
+
+HERE = Path(__file__).parent
+ROOT = HERE.parent.parent
+
+
+@dataclass(frozen=True)
+class Release:
+    name: str
+    source: Path
+    packages: Path
+    """The folder to import sqlqueue from."""
+
+    def start(self, *arguments, url="", cwd=HERE):
+        environment = os.environ | {"PYTHONPATH": str(self.packages), "SQLQUEUE_URL": url, "RELEASE": self.name}
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        return subprocess.Popen([sys.executable, "-P", *map(str, arguments)], cwd=cwd, env=environment, **pipes)
+
+    def python(self, *arguments, **options):
+        with self.start(*arguments, **options) as process:
+            output, errors = process.communicate()
+        assert process.returncode == 0, output + errors
+        return output
+
+    def sqlqueue(self, *arguments, **options):
+        return self.python("-m", "sqlqueue", *arguments, **options)
+
+    def shop(self, function, url):
+        """Call a function of shop.py, and return its result."""
+        return json.loads(self.python("shop.py", function, url=url))
+
+
+TODAY = Release("today", ROOT, ROOT)
+
+
+def build(name, folder):
+    """Build the wheel of a release from git history, and unpack it."""
+    release = Release(name, folder / "source", folder / "packages")
+    subprocess.run(["git", "archive", "--output", folder / "source.zip", RELEASES[name]], cwd=ROOT, check=True)
+    with zipfile.ZipFile(folder / "source.zip") as archive:
+        archive.extractall(release.source)
+    subprocess.run(
+        [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder], cwd=release.source, check=True, capture_output=True
+    )
+    with zipfile.ZipFile(next(folder.glob("*.whl"))) as wheel:
+        wheel.extractall(release.packages)
+    assert release.python("-c", "import sqlqueue; print(sqlqueue.__file__)").startswith(str(release.packages))
+    return release
