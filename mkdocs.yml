@@ -70,6 +70,7 @@ nav:
   - Operations:
       - operations/workers.md
       - operations/connections.md
+      - operations/scaling.md
       - operations/migrations.md
       - operations/monitoring.md
       - operations/dashboard.md

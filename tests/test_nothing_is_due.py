@@ -6,9 +6,9 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Worker
-from tests.rows import holding, lock_of, moment_of, put, put_key
+from tests.rows import Trap, at_commit, driver_of, holding, lock_of, moment_of, put, put_key
 from tests.support.internals import consumer as consumers
-from tests.support.internals import lanes, tables_of
+from tests.support.internals import consumer_of, lanes, tables_of
 from tests.workers import push, work_off
 
 
@@ -86,3 +86,33 @@ def test_beside_a_row_whose_due_time_sorts_otherwise_than_it_reads(queue, observ
     push(queue, "noop")
     assert run() == 1
     assert run() == 0
+
+
+@pytest.mark.databases("sqlite")
+def test_behind_rows_that_the_database_refuses(queue, observer, monkeypatch):
+    """A claim passes over a few. With more it raises, as it cannot tell whether a job is behind them."""
+    monkeypatch.setattr(consumers, "CLEARING_TIME", 0.0)
+    monkeypatch.setattr(consumers, "MAX_REFUSED", 3)
+    put(observer, queue, 5, due_in=-60, name="bad")
+    good = put(observer, queue)
+    with observer.connect() as connection:
+        connection.exec_driver_sql(
+            "CREATE TRIGGER t BEFORE UPDATE ON sqlqueue_jobs WHEN old.name = 'bad' BEGIN SELECT RAISE(ABORT, 'no'); END"
+        )
+    with pytest.raises(sa.exc.IntegrityError):
+        queue.claim()
+    assert [delivery.id for delivery in queue.claim()] == good
+
+
+@pytest.mark.databases("mysql")
+def test_after_a_claim_that_the_group_applied_although_its_commit_failed(queue, observer):
+    import pymysql
+
+    def apply_and_refuse(connection):
+        driver_of(connection).commit()
+        raise sa.exc.OperationalError("COMMIT", {}, pymysql.err.OperationalError(3100, "Error on observer"))
+
+    (id,) = put(observer, queue)
+    with at_commit(consumer_of(queue).engine, Trap(apply_and_refuse)), pytest.raises(sa.exc.OperationalError):
+        queue.claim()
+    assert [(delivery.id, delivery.attempt) for delivery in queue.claim()] == [(id, 1)]
