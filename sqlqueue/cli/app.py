@@ -117,7 +117,10 @@ def user_code(setting: str) -> Iterator[None]:
             raise WrongUsage(f"{setting}: there is no module {error.name}") from error
         if inside is None and isinstance(error, SqlQueueError):
             raise
-        text = "".join(traceback.format_exception(type(error), error, inside))
+        try:
+            text = "".join(traceback.format_exception(type(error), error, inside))
+        except ImportError:  # Python 3.15 imports the broken package again while it looks for a hint
+            text = f"{''.join(traceback.format_tb(inside))}{type(error).__name__}: {error}\n"
         click.echo(printable(PASSWORD.sub(r"\1:***@", text), keep_newlines=True), err=True, nl=False)
         raise WrongUsage(f"{setting}: the error above comes from your code") from error
 
