@@ -9,6 +9,7 @@ import gc
 import threading
 import weakref
 from contextlib import asynccontextmanager, suppress
+from contextvars import ContextVar
 
 import pytest
 import sqlalchemy as sa
@@ -523,3 +524,53 @@ async def test_what_a_request_needs_leaves_the_loop_free_while_the_database_is_s
     await slowly(Metrics(shop.queue).asgi_app()({"type": "http", "headers": []}, requests.get, responses.put))
     assert responses.get_nowait()["status"] == 200
     assert b"sqlqueue_failed_jobs 1.0" in responses.get_nowait()["body"]
+
+
+@pytest.mark.parametrize("outside_of_requests", [{}, {"default": None}])
+async def test_each_job_has_its_own_session_in_a_registry_that_is_scoped_by_request(shop, outside_of_requests):
+    request = ContextVar("request", **outside_of_requests)
+    scoped = async_scoped_session(shop.sessions, request.get)
+    shop.queue.configure(shop.engine, session_factory=scoped)
+
+    @shop.job(max_attempts=1)
+    async def handle(session: AsyncSession, number: int):
+        await scoped.execute(write("receipt", number))
+        assert scoped() is session
+
+    await shop.push(*map(handle.bind, range(5)))
+    assert await shop.work() == {"done": 5}
+    await shop.push(handle.bind(5))
+    async with shop.sessions.begin() as session:
+        (await shop.queue.drain_async(session)).assert_all_done()
+    request.set("mine")
+    mine = scoped()
+    with shop.queue.inline():
+        await handle.push_async(scoped, 6)
+        await scoped.commit()
+    assert scoped.registry.registry == {"mine": mine}
+    assert shop.stored("receipt") == list(range(7))
+
+
+@on_sqlite
+@pytest.mark.parametrize(("on_worker_lost", "attempts", "failed"), [("retry", [0], 0), ("fail", [], 1)])
+def test_a_program_that_ends_by_cancelling_all_tasks_costs_no_attempt(queue, observer, on_worker_lost, attempts, failed):
+    started = asyncio.Event()
+
+    @queue.job(name="long", on_worker_lost=on_worker_lost)
+    async def long():
+        started.set()
+        await asyncio.Event().wait()
+
+    async def work():
+        async with Worker(queue):
+            await asyncio.Event().wait()
+
+    async def main():
+        task = asyncio.create_task(work())
+        await wait(started)
+        return task
+
+    with queue.begin() as session:
+        long.push(session)
+    assert asyncio.run(main()).cancelled()
+    assert ([row["attempts"] for row in jobs(observer, queue)], queue.failed.count()) == (attempts, failed)

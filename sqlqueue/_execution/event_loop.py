@@ -9,6 +9,7 @@ import contextlib
 import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
+from contextvars import ContextVar
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -17,7 +18,7 @@ from .blocking_calls import BlockingCalls
 from .lifespan import Lifespan, LifespanFactory
 from .loop_pools import LoopPools
 
-__all__ = ["HandlerLoop", "current_task_canceller"]
+__all__ = ["HandlerLoop", "current_task_canceller", "is_cancelled_with_host"]
 
 Work: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
 Task: TypeAlias = "asyncio.Task[None]"
@@ -25,19 +26,22 @@ Task: TypeAlias = "asyncio.Task[None]"
 START_TIMEOUT = 60.0
 CLEANUP_TIMEOUT = 2.0  # seconds that cancelled handlers get before the lifespan is closed under them
 
+_host: ContextVar[Task | None] = ContextVar("sqlqueue_host_task", default=None)
+
 
 class HandlerLoop:
     """
     Runs tasks on an event loop for other threads.
 
     Args:
-        host: the application's loop. Without it the first task starts a loop in a thread, which survives whatever tasks do.
+        host: the application's task, whose loop is used. Without it the first task starts a loop in a thread, which survives whatever
+            tasks do.
         on_death: called with the error that has ended that thread.
     """
 
     def __init__(
         self,
-        host: asyncio.AbstractEventLoop | None = None,
+        host: Task | None = None,
         *,
         lifespan: LifespanFactory | None = None,
         on_death: Callable[[BaseException], object] = lambda error: None,
@@ -59,7 +63,7 @@ class HandlerLoop:
         Start a task with a copy of the current context variables, and call `ended` on the loop when it has ended.
         """
         with self._guard:
-            self._loop = self._loop or self._host or self._start_thread()
+            self._loop = self._loop or (self._start_thread() if self._host is None else self._host.get_loop())
         self._loop.call_soon_threadsafe(self._create, work, ended)
 
     def close(self, timeout: float | None = None) -> None:
@@ -104,6 +108,7 @@ class HandlerLoop:
             self._on_death(error)
 
     def _create(self, work: Work, ended: Callable[[Task], object]) -> None:
+        _host.set(self._host)
         task = asyncio.create_task(work())
         self._tasks.add(task)
         task.add_done_callback(partial(self._end, ended))
@@ -128,6 +133,13 @@ class HandlerLoop:
             self._closed.set()
             if self._thread is not None:
                 asyncio.get_running_loop().stop()
+
+
+def is_cancelled_with_host() -> bool:
+    """
+    Whether both the current task and the one that runs its worker are cancelled: the program ends, as `asyncio.run` does.
+    """
+    return (host := _host.get()) is not None and all(task is not None and task.cancelling() for task in (host, asyncio.current_task()))
 
 
 def current_task_canceller() -> Callable[[], object]:

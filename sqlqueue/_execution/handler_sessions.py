@@ -14,6 +14,7 @@ from sqlalchemy.orm import Session, scoped_session
 
 from .._consumer.database import QueueDatabase
 from .greenlets import await_only
+from .session_scopes import registered
 
 __all__ = ["HandlerSession", "SessionType", "checked_session", "is_async_type", "open_session"]
 
@@ -31,12 +32,12 @@ class HandlerSession:
     """What the handler gets."""
     sync: Session | sa.Connection
     """The same object, or the synchronous one inside an async one."""
-    after_close: Callable[[], object] = lambda: None
+    on_close: Callable[[], object] = lambda: None
 
     def close(self) -> None:
+        self.on_close()  # first, as a task may be cancelled in the next step
         with contextlib.suppress(Exception):  # whatever is wrong with it, the pool looks after its connection
             self.sync.close()
-        self.after_close()
 
 
 def is_async_type(kind: SessionType) -> bool:
@@ -63,9 +64,9 @@ async def _open_async(database: QueueDatabase, kind: SessionType) -> HandlerSess
     session = await database.new_async_session(kind)
     opened = HandlerSession(session, session.sync_session)
     if isinstance(scoped := database.session_factory, async_scoped_session):
-        # For code that the handler calls. Each job is a new task, so the entry would stay for ever unless it is cleared.
-        scoped.registry.set(session)
-        opened.after_close = scoped.registry.clear
+        scope = contextlib.ExitStack()
+        scope.enter_context(registered(scoped, session))
+        opened.on_close = scope.close
     return opened
 
 

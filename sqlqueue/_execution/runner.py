@@ -33,7 +33,7 @@ from ..middleware.concurrency import ConcurrencyLimit
 from ..middleware.keys import free_key_at_start
 from .adapters import adapted, await_on
 from .blocking_calls import BlockingCalls
-from .event_loop import HandlerLoop
+from .event_loop import HandlerLoop, is_cancelled_with_host
 from .greenlets import await_only, can_await, greenlet_spawn
 from .handler_sessions import HandlerSession, SessionType
 from .lifespan import REOPEN_PAUSE, Lifespan
@@ -125,7 +125,8 @@ async def run_delivery_async(
     try:
         await run.prepare(in_session)()
     except BaseException as error:  # a SystemExit would end the loop
-        ended(run.judge(error))
+        is_cut_off = type(error) is asyncio.CancelledError and is_cancelled_with_host()
+        ended(run.judge_cut_off(error) if is_cut_off else run.judge(error))
     else:
         ended(run.judge())
 
@@ -281,6 +282,16 @@ class _Run:
         if self._caught is not None:
             self._caught(error)
         return replace(self._judge_error(error), timed_out=self._timed_out)
+
+    def judge_cut_off(self, error: BaseException) -> Outcome:
+        """
+        `judge` for a handler that the end of the program has cancelled, which is not the job's fault.
+        """
+        if self._is_committed or self._timed_out:
+            return self.judge(error)
+        if self._options.on_worker_lost == "fail":
+            return self.judge(Fail("the program has cancelled its handler, and it must not be repeated"))
+        return self.judge(Release())
 
     def _judge_error(self, error: BaseException) -> Outcome:
         delivery, options = self._delivery, self._options

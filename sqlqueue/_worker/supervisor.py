@@ -54,10 +54,8 @@ class Supervisor:
     more, and running jobs go on. Then it stops waiting for them.
     """
 
-    def __init__(
-        self, worker: Worker, patience: float, *, is_embedded: bool = False, host_loop: asyncio.AbstractEventLoop | None = None
-    ) -> None:
-        self.host_loop = host_loop
+    def __init__(self, worker: Worker, patience: float, *, is_embedded: bool = False, host: asyncio.Task[None] | None = None) -> None:
+        self.host_loop = None if host is None else host.get_loop()
         """The application's event loop, if async handlers run there."""
         self._worker = worker
         self._is_embedded = is_embedded
@@ -86,7 +84,7 @@ class Supervisor:
         self._maintenance = Maintenance(worker, self.in_flight, self._listener, self._steering)
         self._renewer = LeaseRenewer(worker, self.in_flight, self.outages)
         self._settler = Settler(worker, self.in_flight, self.outages, self._listener.wakeup)
-        self._loop = HandlerLoop(host_loop, lifespan=worker.queue._registry.lifespan, on_death=self.fail)
+        self._loop = HandlerLoop(host, lifespan=worker.queue._registry.lifespan, on_death=self.fail)
         self._slots = Slots(
             worker,
             in_flight=self.in_flight,

@@ -177,9 +177,9 @@ class Worker:
         """
         self._start(None)
 
-    def _start(self, host_loop: asyncio.AbstractEventLoop | None) -> None:
+    def _start(self, host: asyncio.Task[None] | None) -> None:
         self._stopped_early = False
-        supervisor = self._begin(math.inf, host_loop)
+        supervisor = self._begin(math.inf, host)
 
         def run() -> None:
             try:
@@ -206,7 +206,7 @@ class Worker:
             supervisor.finished.wait(timeout)
 
     async def __aenter__(self) -> Worker:
-        self._start(asyncio.get_running_loop())
+        self._start(asyncio.current_task())
         return self
 
     async def __aexit__(self, *error: object) -> None:
@@ -230,11 +230,11 @@ class Worker:
         # The child of a fork has none of its threads.
         return None if supervisor is None or supervisor.process != os.getpid() else supervisor
 
-    def _begin(self, patience: float, host_loop: asyncio.AbstractEventLoop | None = None) -> Supervisor:
+    def _begin(self, patience: float, host: asyncio.Task[None] | None = None) -> Supervisor:
         with self._guard:
             if self._running is not None:
                 raise RuntimeError("this worker is running already")
-            self._supervisor = supervisor = Supervisor(self, patience, is_embedded=math.isinf(patience), host_loop=host_loop)
+            self._supervisor = supervisor = Supervisor(self, patience, is_embedded=math.isinf(patience), host=host)
         self.summary = self._error = None
         if self._stopped_early:
             supervisor.stop("asked to")

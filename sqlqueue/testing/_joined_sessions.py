@@ -14,6 +14,7 @@ from sqlalchemy.orm import Session, scoped_session
 from .._consumer.database import QueueDatabase, is_async_instance
 from .._context import RunningJob
 from .._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
+from .._execution.session_scopes import registered
 from .._execution.transactional import InSession, Work
 from .._store.settlements import complete_own
 from ..errors import NotTransactional, StaleDelivery
@@ -86,7 +87,7 @@ def _open_async(outer: sa.Connection, kind: SessionType, factory: Any) -> Iterat
         yield HandlerSession(connection, outer)
         return
     session = _session_on(connection, kind, factory)
-    with session.sync_session, _replaced(factory.registry, session) if isinstance(factory, async_scoped_session) else nullcontext():
+    with session.sync_session, registered(factory, session) if isinstance(factory, async_scoped_session) else nullcontext():
         yield HandlerSession(session, session.sync_session)
 
 
