@@ -155,3 +155,31 @@ def test_order_limits_and_exactly_once_hold_with_old_and_new_workers_together(fr
         for earlier, later in itertools.pairwise(run for run in done if run.label.startswith(kind)):
             assert earlier.ended <= later.began
             assert kind == "limited" or earlier.label < later.label
+
+
+FILL_ELSEWHERE = """
+import sys
+from sqlqueue import Queue
+queue = Queue(sys.argv[1], prefix="shop_", schema=sys.argv[2])
+with queue.begin() as session:
+    queue.push_named(session, "job", {})
+    queue.once(session, "welcome")
+"""
+
+
+def test_tables_with_a_prefix_and_a_schema_are_upgraded(fresh_database, built):
+    url, engine = fresh_database.url, connect(fresh_database.url)
+    schema = {"postgresql": "work", "sqlite": "main"}.get(fresh_database.name, engine.url.database)
+    if fresh_database.name == "postgresql":
+        with engine.begin() as connection:
+            connection.execute(sa.schema.CreateSchema(schema))
+    names = ("--prefix", "shop_", "--schema", schema)
+    built("0.1").sqlqueue("install", "--apply", *names, url=url)
+    built("0.1").python("-c", FILL_ELSEWHERE, url, schema)
+    TODAY.sqlqueue("migrate", *names, url=url)
+    with Queue(url, prefix="shop_", schema=schema) as queue:
+        with queue.begin() as session:
+            assert not queue.once(session, "welcome")
+            queue.job(name="job")(lambda: None).push(session)
+        worker = Worker(queue, stop_when_empty=True)
+        assert (worker.run(), +worker.summary.counts) == (0, {"done": 2})
