@@ -8,10 +8,13 @@ import asyncio
 import threading
 from collections.abc import Iterator
 from datetime import date
+from pathlib import Path
 from typing import Any
 
+import flask
 import pytest
 import sqlalchemy as sa
+from flask_sqlalchemy import SQLAlchemy
 from sqlalchemy import Engine, create_engine
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
@@ -429,3 +432,79 @@ async def test_the_commit_of_an_async_connection_runs_handlers_on_its_loop_also_
             await look.push_async(connection)
     await engine.dispose()
     assert seen == [(asyncio.get_running_loop(), 1)]
+
+
+def test_flask_sqlalchemy_on_a_connection_that_is_never_committed(seen):
+    app = flask.Flask(__name__)
+    app.config["SQLALCHEMY_DATABASE_URI"] = "sqlite://"
+    db = SQLAlchemy(app, session_options={"join_transaction_mode": "create_savepoint"})
+    with app.app_context(), Queue(engine := use_begin_recipe(db.engine), session_factory=db.session) as queue:
+        queue.metadata.create_all(engine)
+
+        @queue.job(name="look")
+        def look(session: Session):
+            seen.append(session.connection())
+
+        with engine.connect() as connection, queue.inline():
+            connection.begin()
+            db.engines[None] = connection
+            look.push(db.session)
+            db.session.commit()
+    engine.dispose()
+    assert seen == [connection]
+
+
+@pytest.mark.databases("sqlite")
+def test_another_database_of_the_same_name_is_left_alone(engine, queue, note, seen, tmp_path_factory):
+    with queue.begin() as session:
+        note.push(session, "of the developer")
+    other = create_engine(f"sqlite:///{tmp_path_factory.mktemp('other') / Path(engine.url.database).name}", poolclass=sa.NullPool)
+    queue.metadata.create_all(other)
+    with queue.inline(), Session(other) as session, session.begin():
+        note.push(session, "of the test")
+    assert seen == ["of the test"]
+
+
+def test_two_databases_in_memory_are_not_the_same(seen):
+    engine = create_engine("sqlite://")
+    with Queue(create_engine("sqlite://")) as queue:
+        queue.metadata.create_all(engine)
+        with queue.inline(), engine.begin() as connection:
+            queue.job(name="note")(lambda: seen.append(1)).push(connection)
+    engine.dispose()
+    assert seen == [1]
+
+
+@pytest.mark.usefixtures("queue")
+def test_a_queue_without_a_database_runs_the_jobs_of_a_session_on_a_connection(savepoints, seen):
+    queue = Queue()
+    note = queue.job(name="note")(lambda: seen.append(1))
+
+    @queue.job(name="forward")
+    def forward(connection: sa.Connection):
+        note.push(connection)
+
+    with queue.inline(), savepoints.connect() as connection, Session(connection, join_transaction_mode="create_savepoint") as session:
+        note.push(session)
+        session.commit()
+        assert seen == [1]
+        connection.begin()
+        forward.push(session)
+        session.commit()
+        assert seen == [1, 1]
+
+
+@pytest.mark.parametrize("joined", [True, False])
+def test_a_handler_may_leave_the_scoped_session_in_a_transaction(savepoints, queue, seen, joined):
+    count = sa.text("SELECT count(*) FROM sqlqueue_jobs")
+    with savepoints.connect() as connection:
+        if joined:
+            connection.begin()
+        session = scoped_session(sessionmaker(connection if joined else savepoints, join_transaction_mode="create_savepoint"))
+        read = queue.job(name="read")(lambda: seen.append(session.scalar(count)))
+        with queue.inline():
+            for _ in range(2):
+                read.options(unique="key").push(session)
+                session.commit()
+                session.remove()
+        assert (seen, connection.scalar(count)) == ([1, 1], 0)

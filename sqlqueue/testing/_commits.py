@@ -43,10 +43,10 @@ class Commits:
     Follows transactions until it is closed. A Session counts as committed when it says so, even on a connection that never commits.
 
     Args:
-        run: gets the callbacks of a transaction after its commit.
+        run: gets the callbacks of a transaction after its commit, and its Session.
     """
 
-    def __init__(self, run: Callable[[list[Action]], None]) -> None:
+    def __init__(self, run: Callable[[list[Action], Session | None], None]) -> None:
         self._run = run
         self._guard = threading.RLock()
         self._open: dict[sa.Connection, _Transaction] = {}
@@ -126,7 +126,8 @@ class Commits:
         self._open.pop(connection, None)
 
     def _on_commit(self, connection: sa.Connection) -> None:
-        self._run([one.committed for one in self._open.pop(connection).pending if one.committed is not None])
+        transaction = self._open.pop(connection)
+        self._run([one.committed for one in transaction.pending if one.committed is not None], transaction.session)
 
     def _on_begin(self, session: Session, transaction: SessionTransaction, connection: sa.Connection) -> None:
         if transaction.parent is None:

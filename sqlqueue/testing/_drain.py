@@ -199,6 +199,7 @@ class _Worker:
         running.emit_progress = listeners.progress_of(delivery, self._name)
         listeners.emit(JobProcessing, delivery, worker=self._name)
         outcome = run_delivery(self._queue, running, caught=raised.append, in_session=self._run_in_session)
+        self._after_handler()
         if self._died:
             return run(DIED, "before its transaction was committed")
         error = raised[-1] if raised and outcome.status in (Status.FAILED, Status.RETRYING) else None
@@ -219,6 +220,11 @@ class _Worker:
             self._follow_up(batches=[delivery.batch])
         listeners.emit_outcome(delivery, self._name, outcome, lost=stale)
         return run(Status.LOST, f"its lease had ended: {outcome.status}", error) if stale else run(outcome.status, outcome.note, error)
+
+    def _after_handler(self) -> None:
+        """
+        Called between the run of a job and its settlement.
+        """
 
     def _renew(self, job: RunningJob) -> bool:
         said = {} if job.progress is None else {job.delivery.id: job.progress}
@@ -246,13 +252,20 @@ class InlineWorker(_Worker):
 
     Args:
         skip: the ids of jobs to leave alone. Those that stay in the table after their run are added.
+        session: the one that has just committed. Handlers may get it from a scoped_session.
     """
 
     ignores_limits = True
 
-    def __init__(self, queue: Queue, transactions: Transactions, skip: set[int]) -> None:
+    def __init__(self, queue: Queue, transactions: Transactions, skip: set[int], session: Session | None) -> None:
         super().__init__(queue, transactions, (), check_lease(None))
         self._skip = skip
+        self._session = session
+
+    def _after_handler(self) -> None:
+        # A transaction that the handler has left open would lock the settlement out on SQLite, or undo it with its savepoint.
+        if self._session is not None and self._session.in_transaction():
+            self._session.rollback()
 
     def work(self, delivery: Delivery) -> JobRun:
         run = super().work(delivery)

@@ -10,22 +10,24 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from functools import cache, partial
-from pathlib import PurePath
 
 import sqlalchemy as sa
+from sqlalchemy.orm import Session
 
 from .._database import now
+from .._database.addresses import is_same_database
 from .._execution.greenlets import await_only, can_await
 from .._options import stored_once_key
 from .._producer.pusher import Recipient
-from .._producer.sessions import producer_connection
+from .._producer.sessions import jobs_bind, producer_connection
 from .._queue import Queue
 from .._store.unique_keys import is_taken
+from ..errors import NotTransactional
 from ._commits import Commits
-from ._drain import InlineWorker, transactions_on
+from ._drain import InlineWorker, Target, transactions_on
 from ._records import JobRun, Recorded
 from ._without_tables import WithoutTables
 
@@ -72,12 +74,15 @@ class _Inline:
         self._commits = Commits(self._run)
         self._without_tables = WithoutTables(queue, self._commits, runs._records.append)
         self._has_tables: set[sa.Engine] = set()
+        self._outer_connections: set[sa.Connection] = set()
         self._left_alone: set[int] = set()
         """Jobs in the table that were there before the block, or have had their one run."""
         self._once_keys: dict[str, float] = {}
         """When each expires, by the monotonic clock."""
         self._steps: deque[Callable[[], object]] = deque()
         self._running = threading.Lock()
+        self._session: Session | None = None
+        """Whose commit is running the jobs."""
         # The same object for each push, so that one drain serves them all.
         self._drain_on = cache(lambda outer: partial(self._drain, outer))
 
@@ -103,16 +108,19 @@ class _Inline:
 
     def _outer_connection(self, session: object, connection: sa.Connection) -> sa.Connection | None:
         """
-        The connection, if a session is bound to it. Its transaction may outlast the session's.
+        The connection, if a session is or was bound to it. Its transaction may outlast the session's.
         """
         own = self._commits.session_of(session, connection)
-        return connection if own is not None and own.bind is connection else None
+        with suppress(NotTransactional, sa.exc.UnboundExecutionError):  # a session with several binds has lent one connection
+            if own is not None and (own.bind is connection or jobs_bind(own, self._tables) is connection):
+                self._outer_connections.add(connection)
+        return connection if connection in self._outer_connections else None
 
     def _uses_tables(self, session: object, connection: sa.Connection) -> bool:
         """
         Whether jobs are written on this connection: it has the tables, and a drain would find them.
         """
-        if self._outer_connection(session, connection) is None and not _is_same_database(self._queue._database.source, connection.engine):
+        if self._outer_connection(session, connection) is None and not is_same_database(self._queue._database.source, connection.engine):
             return False
         if connection.engine not in self._has_tables:
             jobs = self._tables.jobs
@@ -124,7 +132,7 @@ class _Inline:
             self._has_tables.add(connection.engine)
         return True
 
-    def _run(self, steps: list[Callable[[], object]]) -> None:
+    def _run(self, steps: list[Callable[[], object]], session: Session | None) -> None:
         """
         Run what a commit has asked for. If jobs are running already, their caller does it afterwards.
         """
@@ -133,6 +141,7 @@ class _Inline:
             await_only(asyncio.sleep(POLL_INTERVAL))
         while self._steps and self._running.acquire(blocking=False):
             token = _is_inside.set(True)
+            self._session = session
             try:
                 self._run_generations()
             except Exception as error:  # the code under test has committed and must not see this
@@ -152,20 +161,17 @@ class _Inline:
 
     def _drain(self, outer: sa.Connection | None) -> None:
         jobs = self._tables.jobs
-        with transactions_on(self._queue, outer if outer is not None and outer.in_transaction() else None, "inline") as transactions:
+        on: Target = outer
+        if outer is not None and not (self._session is not None and outer.in_transaction()):  # it has really committed
+            on = None if is_same_database(self._queue._database.source, outer.engine) else outer.engine
+        with transactions_on(self._queue, on, "inline") as transactions:
             is_new = jobs.c.reserved_until.is_(None) & (jobs.c.attempts == 0) & jobs.c.id.not_in(self._left_alone)
             end_delays = sa.update(jobs).where(is_new, jobs.c.available_at > now()).values(available_at=now())
             transactions.run(lambda connection: connection.execute(end_delays))
-            runs = InlineWorker(self._queue, transactions, self._left_alone).drain()
+            runs = InlineWorker(self._queue, transactions, self._left_alone, self._session).drain()
         self._runs._records += runs
         if runs:  # the next link of a chain may have a delay
             self._steps.append(self._drain_on(outer))
-
-
-def _is_same_database(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> bool:
-    # By name only: drivers, users, host names and the folders of relative paths may differ.
-    url = source.url if isinstance(source, sa.Engine) else source
-    return url is not None and PurePath(url.database or "").name == PurePath(engine.url.database or "").name
 
 
 @contextmanager
