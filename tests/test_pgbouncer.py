@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
 import sqlalchemy as sa
 from click.testing import CliRunner
@@ -46,6 +47,21 @@ def pooler(server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator
     settings.read_string(block_of_manual("ini", "[pgbouncer]"))
     with pooler_before(server.database(tmp_path_factory.mktemp("pooler")), settings["pgbouncer"]) as pooler:
         yield pooler
+
+
+def revive(pooler: PgBouncer) -> None:
+    if not pooler.running:
+        print(f"PgBouncer has died:\n{pooler.last_words()}")
+        pooler.start()
+
+
+@pytest.fixture(autouse=True)
+def revived_afterwards(request: pytest.FixtureRequest) -> Iterator[None]:
+    """A crash of the shared pooler must not fail the following tests."""
+    pooler = request.getfixturevalue("pooler") if "pooler" in request.fixturenames else None
+    yield
+    if pooler is not None:
+        revive(pooler)
 
 
 @pytest.fixture
@@ -119,8 +135,13 @@ def restart(pooler: PgBouncer, name: str) -> None:
 
 
 def kill_sessions(pooler: PgBouncer, name: str) -> None:
-    pooler.order(f"KILL {name}")
-    pooler.order(f"RESUME {name}")
+    try:
+        pooler.order(f"KILL {name}")
+        pooler.order(f"RESUME {name}")
+        pooler.order("SHOW VERSION")
+    except psycopg.OperationalError:  # PgBouncer 1.18 has crashed here under load, which also ends all sessions
+        eventually(lambda: not pooler.running, "the command failed because PgBouncer died")
+        revive(pooler)
 
 
 def reconnect(pooler: PgBouncer, name: str) -> None:

@@ -1026,6 +1026,7 @@ def test_a_job_whose_row_its_handler_has_locked_is_not_handed_back(
         gate.pass_through()
 
     queue.job(name="tested")(handler)
+    pool, threads = consumer_of(queue).engine.pool, set(threading.enumerate())
     try:
         cut_short(queue, gate)
         assert "(tested) is left behind, as if its worker had died" in caplog.text
@@ -1034,7 +1035,8 @@ def test_a_job_whose_row_its_handler_has_locked_is_not_handed_back(
     finally:
         gate.open()
         eventually(lambda: not engine.pool.checkedout(), "the handler's thread ends")  # type: ignore[attr-defined]
-        eventually(lambda: "sqlqueue-settle" not in {thread.name for thread in threading.enumerate()})
+        eventually(lambda: set(threading.enumerate()) <= threads, "the worker's threads end")
+        pool.dispose()  # the settler returns its connection after the worker has disposed of this pool
     assert effects() == ["written"]
     assert jobs(observer, queue) == []
 
