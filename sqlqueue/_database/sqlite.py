@@ -64,7 +64,7 @@ class SQLite(Database):
 
     def check_transactional(self, connection: sa.Connection) -> None:
         driver = _driver(connection)
-        mode = getattr(driver, "autocommit", -1)  # -1, also before Python 3.12: the driver begins transactions by itself
+        mode = _autocommit_mode(connection)  # -1, also before Python 3.12: the driver begins transactions by itself
         manual = driver.isolation_level is None and mode == -1  # it does not: a BEGIN recipe does, or nobody
         if mode is True or (manual and not driver.in_transaction):
             raise NotTransactional(
@@ -135,6 +135,17 @@ class SQLite(Database):
 def _driver(connection: sa.Connection) -> Any:
     driver = driver_connection(connection)
     return getattr(driver, "_conn", driver)  # aiosqlite wraps the real one
+
+
+def _autocommit_mode(connection: sa.Connection) -> Any:
+    driver = _driver(connection)
+    try:
+        return getattr(driver, "autocommit", -1)
+    except sqlite3.ProgrammingError:
+        if not connection.dialect.is_async:
+            raise
+    # With check_same_thread, the default in memory, only aiosqlite's thread may read it. aiosqlite has no public way to ask.
+    return connection.connection.run_async(lambda wrapper: wrapper._execute(getattr, driver, "autocommit"))
 
 
 def _later(microseconds: str) -> str:
