@@ -174,6 +174,26 @@ async def test_handlers_share_the_engine_of_the_application_and_nothing_is_lost(
             connection.execute(WRITES.delete())
 
 
+async def test_a_plain_handler_that_starts_its_own_loop_gets_no_connection_of_another(shop):
+    opened_on, used_on = {}, []
+    sa.event.listen(shop.engine.sync_engine, "connect", lambda driver, _: opened_on.update({driver: asyncio.get_running_loop()}))
+    sa.event.listen(shop.engine.sync_engine, "checkout", lambda driver, *_: used_on.append(opened_on[driver] is asyncio.get_running_loop()))
+    sa.event.listen(shop.engine.sync_engine, "close", lambda driver, _: opened_on.pop(driver))
+
+    async def receipt(number):
+        async with shop.sessions.begin() as session:
+            await session.execute(write("receipt", number))
+
+    @shop.job(max_attempts=1)
+    def plain(number: int):
+        asyncio.run(receipt(number))
+
+    await shop.push(*map(plain.bind, range(3)))
+    assert await shop.work(concurrency=1) == {"done": 3}
+    assert (shop.stored("receipt"), used_on) == ([0, 1, 2], [True] * 4)
+    assert set(opened_on.values()) == {asyncio.get_running_loop()}
+
+
 @pytest.mark.databases("postgresql")
 async def test_on_the_loop_of_a_worker_one_lost_connection_replaces_all_of_the_pool(shop, observer):
     @shop.job()

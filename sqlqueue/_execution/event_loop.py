@@ -16,7 +16,7 @@ from typing import Any, TypeAlias
 from .._logs import log
 from .blocking_calls import BlockingCalls
 from .lifespan import Lifespan, LifespanFactory
-from .loop_pools import LoopPools
+from .loop_pools import use_separate_pools
 
 __all__ = ["HandlerLoop", "current_task_canceller", "is_cancelled_with_host"]
 
@@ -91,9 +91,8 @@ class HandlerLoop:
     # --- in the thread of the loop
 
     def _run_loop(self, started: Future[asyncio.AbstractEventLoop]) -> None:
-        pools = LoopPools()
         try:
-            pools.activate()
+            use_separate_pools()
             with asyncio.Runner() as runner:
                 started.set_result(loop := runner.get_loop())
                 while not self._closed.is_set():
@@ -101,7 +100,6 @@ class HandlerLoop:
                         loop.run_forever()
                     except BaseException as error:  # a task that a handler has started may raise SystemExit: the loop goes on
                         log.error("a task that a job has left on the event loop raised %s", type(error).__name__)
-                loop.run_until_complete(pools.close())
         except BaseException as error:
             if not started.done():
                 started.set_exception(error)

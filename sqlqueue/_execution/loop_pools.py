@@ -1,27 +1,37 @@
 """
-Separate connection pools for the event loops that sqlqueue starts.
+Separate connection pools for the event loops in a worker's threads: its own, and those that plain handlers start.
 
 An async connection belongs to the loop that opened it, but a pool hands it to any loop. asyncpg then leaves it inside a transaction, and
 the application's later commits are lost. Handlers may use any engine, and SQLAlchemy has no event before a pool waits or pings. So the
-pool class is wrapped: on one of our loops, calls go to a copy of the pool. Everywhere else they pass through.
+pool class is wrapped: on such a loop, calls go to a copy of the pool. Everywhere else they pass through.
 """
 
 from __future__ import annotations
 
+import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from functools import cache, wraps
 from typing import Any
 from weakref import WeakSet
 
 from sqlalchemy.pool import AsyncAdaptedQueuePool, Pool
 
-from .greenlets import greenlet_spawn
+from .greenlets import await_only, can_await, greenlet_spawn
 
-__all__ = ["LoopPools"]
+__all__ = ["use_separate_pools"]
 
 _current = threading.local()
 _wrapping = threading.Lock()
+
+
+def use_separate_pools() -> None:
+    """
+    From now on, give each event loop of this thread its own copies of the pools.
+    """
+    with _wrapping:
+        _wrap_pool_class()
+    _current.by_loop = {}
 
 
 class LoopPools:
@@ -31,14 +41,8 @@ class LoopPools:
 
     def __init__(self) -> None:
         self._originals: WeakSet[Pool] = WeakSet()
-
-    def activate(self) -> None:
-        """
-        Use the copies for the rest of this thread's life.
-        """
-        with _wrapping:
-            _wrap_pool_class()
-        _current.pools = self
+        self._closer = self._close_at_shutdown()
+        await_only(anext(self._closer))
 
     def copy_of(self, pool: Pool) -> Pool:
         copies = _copies(pool)
@@ -48,12 +52,31 @@ class LoopPools:
             self._originals.add(pool)
         return copies[self]
 
-    async def close(self) -> None:
+    def forget(self) -> list[Pool]:
         """
-        Close the connections while their loop still runs.
+        Detach the copies from their originals, and return them.
         """
-        for pool in list(self._originals):
-            await greenlet_spawn(_copies(pool).pop(self).dispose)
+        return [_copies(pool).pop(self) for pool in list(self._originals) if self in _copies(pool)]
+
+    async def _close_at_shutdown(self) -> AsyncIterator[None]:
+        # A generator, because asyncio finalizes it while its loop can still close the connections.
+        try:
+            yield
+        finally:
+            for copy in self.forget():
+                await greenlet_spawn(copy.dispose)
+
+
+def _pools_of_this_loop() -> LoopPools | None:
+    by_loop: dict[asyncio.AbstractEventLoop, LoopPools] | None = getattr(_current, "by_loop", None)
+    if by_loop is None or not can_await():
+        return None
+    loop = asyncio.get_running_loop()
+    if loop not in by_loop:
+        for closed in [other for other in by_loop if other.is_closed()]:
+            by_loop.pop(closed).forget()
+        by_loop[loop] = LoopPools()
+    return by_loop[loop]
 
 
 def _copies(pool: Pool) -> dict[LoopPools, Pool]:
@@ -74,7 +97,7 @@ def _wrap_pool_class() -> None:
 def _redirected(method: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(method)
     def call(pool: Pool, *args: Any, **kwargs: Any) -> Any:
-        pools: LoopPools | None = getattr(_current, "pools", None)
+        pools = _pools_of_this_loop()
         return method(pool if pools is None else pools.copy_of(pool), *args, **kwargs)
 
     return call

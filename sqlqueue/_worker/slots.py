@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._context import RunningJob
 from .._execution.event_loop import HandlerLoop, current_task_canceller
+from .._execution.loop_pools import use_separate_pools
 from .._execution.runner import emit_attempted, is_async, run_delivery, run_delivery_async
 from .._execution.timeouts import Timeouts
 from .._logs import log
@@ -114,6 +115,7 @@ class Slots:
         """
         Be a slot until `close` is called.
         """
+        use_separate_pools()  # a plain handler may call asyncio.run()
         while (waiting := self._waiting.get()) is not None:
             held, start_by = waiting
             if time.monotonic() > start_by:
