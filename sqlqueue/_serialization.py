@@ -189,10 +189,13 @@ def from_json(text: object) -> dict[str, JSON]:
     Raises:
         ArgumentError: not the text of a JSON object.
     """
-    payload = None
-    with suppress(TypeError, ValueError, RecursionError):
-        payload = _DECODER.decode(text)  # type: ignore[arg-type]  # which is a TypeError
-    if type(payload) is not dict:
+    # This runs for every job. decode() would spend most of its time looking for whitespace with regular expressions.
+    stripped = text.strip(" \t\n\r") if isinstance(text, str) else ""
+    try:
+        payload, end = _DECODER.raw_decode(stripped)
+    except (ValueError, RecursionError):
+        payload, end = None, 0
+    if type(payload) is not dict or end != len(stripped):
         # Not inside of a handler: a JSONDecodeError holds the whole text, and must not be chained.
         raise ArgumentError("payload is not a JSON object")
     return payload

@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import IntEnum
+from functools import lru_cache
 from typing import Any
 
 import sqlalchemy as sa
@@ -317,7 +318,7 @@ def judge(
         attempt=row.attempts + 1,
         max_attempts=row.max_attempts,
         token=lease.token,
-        lease_until=now + timedelta(seconds=lease.seconds),
+        lease_until=_lease_end(now, lease.seconds),
         headers=headers,
         deadline=deadline,
         unique=row.unique_key is not None,
@@ -332,6 +333,11 @@ def judge(
         _claimed=lease.began,
         _lease=lease.seconds,
     )
+
+
+@lru_cache(maxsize=8)  # the same for all rows of a claim
+def _lease_end(now: datetime, seconds: float) -> datetime:
+    return now + timedelta(seconds=seconds)
 
 
 def _find_damage(row: ClaimedRow, lane: Lane) -> str | None:

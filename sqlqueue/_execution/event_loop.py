@@ -62,8 +62,9 @@ class HandlerLoop:
         """
         Start a task with a copy of the current context variables, and call `ended` on the loop when it has ended.
         """
-        with self._guard:
-            self._loop = self._loop or (self._start_thread() if self._host is None else self._host.get_loop())
+        if self._loop is None:
+            with self._guard:
+                self._loop = self._loop or (self._start_thread() if self._host is None else self._host.get_loop())
         self._loop.call_soon_threadsafe(self._create, work, ended)
 
     def close(self, timeout: float | None = None) -> None:

@@ -81,8 +81,10 @@ class Slots:
         self._average: float | None = None
         self._last_start = 0.0
         self._loop = loop
-        self._places = threading.Semaphore(worker.async_concurrency - worker.concurrency)
-        """For async jobs that run without a slot."""
+        self._places: stdlib_queue.SimpleQueue[None] = stdlib_queue.SimpleQueue()
+        """A semaphore for async jobs that run without a slot. threading.Semaphore is written in Python, and is slow for every job."""
+        for _ in range(worker.async_concurrency - worker.concurrency):
+            self._places.put(None)
 
     @property
     def prefetch(self) -> int:
@@ -250,7 +252,7 @@ class Slots:
                     await run_delivery_async(worker.queue, held, ended=outcomes.append, **options)
 
         def end(task: Any) -> None:
-            self._places.release()
+            self._places.put(None)
             held.on_connected()  # it may have ended without a connection
             if not task.cancelled() and (error := task.exception()) is not None:
                 self._fail(error)
@@ -261,4 +263,4 @@ class Slots:
             loop.start(run, end)
             if connected is not None:
                 connected.wait()
-            self._places.acquire()
+            self._places.get()
