@@ -250,9 +250,10 @@ def test_flask_sqlalchemy_pushes_unless_some_models_have_another_database(
     assert job_ids(observer, queue) == [pushed.id]
 
     app, db = application(archive=str(elsewhere.url))
-    type("Archived", (db.Model,), {"__bind_key__": "archive", "id": db.Column(db.Integer, primary_key=True)})
+    # Kept in a variable: SQLAlchemy holds mapped classes weakly.
+    archived = type("Archived", (db.Model,), {"__bind_key__": "archive", "id": db.Column(db.Integer, primary_key=True)})
     with app.app_context():
-        with pytest.raises(NotTransactional, match="Archived") as caught:
+        with pytest.raises(NotTransactional, match=archived.__name__) as caught:
             send_invoice.push(db.session, 1)
         assert repr(db.engines["archive"]) in str(caught.value)
         assert repr(db.engine) in str(caught.value)
