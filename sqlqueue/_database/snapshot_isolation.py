@@ -30,7 +30,7 @@ def without_snapshot_isolation(connection: sa.Connection) -> Iterator[None]:
     if not getattr(connection.dialect, "is_mariadb", False) or connection.info.get(IS_ON) is False:
         yield
         return
-    listen_once(connection.dialect, "do_execute", _execute)
+    listen_once(connection.dialect, "do_execute", _execute_one)
     listen_once(connection.dialect, "do_executemany", _execute_many)
     token = _exempt.set(connection)
     try:
@@ -61,7 +61,7 @@ def _needs_exemption(cursor: Any, statement: str, context: Any) -> bool:
     return bool(info[IS_ON])
 
 
-def _execute(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:
+def _execute_one(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:
     if not _needs_exemption(cursor, statement, context):
         return False
     context.dialect.do_execute(cursor, f"SET STATEMENT innodb_snapshot_isolation = OFF FOR {statement}", parameters, context)
