@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from alembic import context
 from alembic.util import CommandError
 
-from sqlqueue._schema import build_tables
+from sqlqueue._database.schema import build_tables
 
 metadata = sa.MetaData()
 build_tables(metadata)

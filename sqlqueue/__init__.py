@@ -10,21 +10,21 @@ from typing import TYPE_CHECKING, Any
 from ._version import __version__
 
 if TYPE_CHECKING:
-    from ._backoff import Exponential, Fixed, Steps
-    from ._context import JobContext, Progress, current_job
-    from ._failure import Reason
-    from ._job import BoundJob, Delivery, Job, Pushed
-    from ._options import Key
-    from ._outcomes import Discard, Fail, Release
+    from ._admin.failed_queries import FailedGroup, FailedJob
+    from ._admin.job_queries import JobInfo, QueueStats
+    from ._admin.workers import WorkerInfo
+    from ._jobs.backoff import Exponential, Fixed, Steps
+    from ._jobs.context import JobContext, Progress, current_job
+    from ._jobs.failure import Reason
+    from ._jobs.job import BoundJob, Delivery, Job, Pushed
+    from ._jobs.options import Key
+    from ._jobs.outcomes import Discard, Fail, Release
+    from ._jobs.serialization import Sensitive
+    from ._jobs.workflows import Batch, Chain, batch, chain
     from ._queue import Queue
-    from ._serialization import Sensitive
-    from ._store.failed_jobs import FailedGroup, FailedJob
-    from ._store.schedules import ScheduleInfo
-    from ._store.stats import JobInfo, QueueStats
-    from ._store.workers import WorkerInfo
-    from ._store.workflows import BatchInfo
+    from ._schedules.statements import ScheduleInfo
     from ._worker import Worker
-    from ._workflows import Batch, Chain, batch, chain
+    from ._workflows.batches import BatchInfo
     from .errors import (
         ArgumentError,
         JobTimeout,
@@ -86,21 +86,21 @@ __all__ = [
 # The module of each name, which is imported when the name is first used. So the program can set its signal handlers before it loads
 # SQLAlchemy. As the first process of a container it would ignore a SIGTERM until then.
 _HOMES = {
-    "._backoff": ("Exponential", "Fixed", "Steps"),
-    "._store.failed_jobs": ("FailedGroup", "FailedJob"),
-    "._store.schedules": ("ScheduleInfo",),
-    "._store.stats": ("JobInfo", "QueueStats"),
-    "._store.workers": ("WorkerInfo",),
-    "._store.workflows": ("BatchInfo",),
-    "._workflows": ("Batch", "Chain", "batch", "chain"),
-    "._failure": ("Reason",),
-    "._context": ("JobContext", "Progress", "current_job"),
-    "._job": ("BoundJob", "Delivery", "Job", "Pushed"),
-    "._outcomes": ("Discard", "Fail", "Release"),
-    "._options": ("Key",),
+    "._admin.failed_queries": ("FailedGroup", "FailedJob"),
+    "._admin.job_queries": ("JobInfo", "QueueStats"),
+    "._admin.workers": ("WorkerInfo",),
+    "._jobs.backoff": ("Exponential", "Fixed", "Steps"),
+    "._jobs.context": ("JobContext", "Progress", "current_job"),
+    "._jobs.failure": ("Reason",),
+    "._jobs.job": ("BoundJob", "Delivery", "Job", "Pushed"),
+    "._jobs.options": ("Key",),
+    "._jobs.outcomes": ("Discard", "Fail", "Release"),
+    "._jobs.serialization": ("Sensitive",),
+    "._jobs.workflows": ("Batch", "Chain", "batch", "chain"),
     "._queue": ("Queue",),
-    "._serialization": ("Sensitive",),
+    "._schedules.statements": ("ScheduleInfo",),
     "._worker": ("Worker",),
+    "._workflows.batches": ("BatchInfo",),
     ".errors": (
         "ArgumentError",
         "JobTimeout",

@@ -48,7 +48,7 @@ def leave_tables(context: AutogenContext, upgrade: UpgradeOps) -> Any:
     from alembic.util import PriorityDispatchResult
     from sqlalchemy import MetaData
 
-    from ._schema import build_tables
+    from ._database.schema import build_tables
     from .migrations import find_version
 
     assert context.connection is not None

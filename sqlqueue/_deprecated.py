@@ -107,7 +107,7 @@ class QueueNames:
 
         @_replaced_by("the backoff policy itself, which is callable")
         def backoff(self, name: str, attempt: int) -> float:
-            return _module("_backoff").delay_after(self._registry.backoff(name), attempt)
+            return _module("_jobs.backoff").delay_after(self._registry.backoff(name), attempt)
 
         def __dir__(self) -> list[str]:
             return [name for name in super().__dir__() if name.startswith("_") or name not in vars(QueueNames)]
@@ -125,8 +125,8 @@ class HeadersNames:
 
         def read(self, function: F) -> F:
             warn("queue.headers.read", "a middleware that reads context.headers")
-            _module("_event_bus").plain_function(function, "headers.read")
-            self._readers = (*self._readers, _module("_middleware").Around(lambda context: _reading(function, dict(context.headers))))
+            _module("_jobs.event_bus").plain_function(function, "headers.read")
+            self._readers = (*self._readers, _module("_jobs.middleware").Around(lambda context: _reading(function, dict(context.headers))))
             return function
 
 
@@ -140,7 +140,7 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
         entering.__enter__()
         manager = entering
     except BaseException as error:
-        _module("_event_bus").complain("headers.read", function, error)
+        _module("_jobs.event_bus").complain("headers.read", function, error)
     try:
         yield
     except BaseException as error:
@@ -152,7 +152,9 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
                 manager.__exit__(*((None, None, None) if failure is None else (type(failure), failure, failure.__traceback__)))
         except BaseException as error:
             if error is not failure:  # only its class is logged: it may quote the job's error, and so a sensitive argument
-                _module("_logs").log.error("headers.read, %s, raised %s", getattr(function, "__qualname__", "it"), type(error).__name__)
+                _module("_jobs.logs").log.error(
+                    "headers.read, %s, raised %s", getattr(function, "__qualname__", "it"), type(error).__name__
+                )
 
 
 # --- sqlqueue.install

@@ -16,21 +16,24 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session
 
-from ._backoff import Backoff
-from ._consumer.batches import Batches
-from ._consumer.controls import Controls
-from ._consumer.database import QueueDatabase, SessionFactory
+from ._admin.batches import Batches
+from ._admin.controls import Controls
+from ._admin.failed_jobs import FailedJobs
+from ._admin.job_queries import JobInfo, QueueStats
+from ._admin.reports import Reports
+from ._admin.workers import WorkerInfo
 from ._consumer.deliveries import Deliveries
-from ._consumer.failed_jobs import FailedJobs
-from ._consumer.reports import Reports
-from ._consumer.schedules import Schedules
-from ._context import JobContext, Middleware
-from ._decorators import JobDecorator, Plain, S, SubscriberDecorator, TakesContextAndValue, TakesValue, Unclear, V_contra
+from ._database.queue_database import QueueDatabase, SessionFactory
+from ._database.schema import build_tables
+from ._database.sessions import AnySession, session_first
 from ._deprecated import QueueNames
-from ._event_bus import Listeners, plain_function
-from ._headers import Headers
-from ._job import BoundJob, Delivery, Job, JobFunction, Pushed, default_name
-from ._options import (
+from ._jobs.backoff import Backoff
+from ._jobs.context import JobContext, Middleware
+from ._jobs.decorators import JobDecorator, Plain, S, SubscriberDecorator, TakesContextAndValue, TakesValue, Unclear, V_contra
+from ._jobs.event_bus import Listeners, plain_function
+from ._jobs.headers import Headers
+from ._jobs.job import BoundJob, Delivery, Job, JobFunction, Pushed, default_name
+from ._jobs.options import (
     DEFAULT_ATTEMPTS,
     DEFAULT_BACKOFF,
     DEFAULT_QUEUE,
@@ -42,15 +45,12 @@ from ._options import (
     check_queue_name,
     read_options,
 )
+from ._jobs.registry import Registry, check_event
+from ._jobs.serialization import JSON
+from ._jobs.workflows import Batch, Chain, checked_part
 from ._producer.pusher import Pusher
-from ._producer.sessions import AnySession, session_first
-from ._registry import Registry, check_event
-from ._schedules import cron_schedule, interval_schedule
-from ._schema import build_tables
-from ._serialization import JSON
-from ._store.stats import JobInfo, QueueStats
-from ._store.workers import WorkerInfo
-from ._workflows import Batch, Chain, checked_part
+from ._schedules.rules import cron_schedule, interval_schedule
+from ._schedules.schedules import Schedules
 from .errors import OptionError, RegistrationError
 from .events import Event
 
@@ -59,7 +59,7 @@ if TYPE_CHECKING:
 
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 
-    from ._producer.sessions import AnyAsyncSession
+    from ._database.sessions import AnyAsyncSession
     from .testing import Drained, InlineRuns, Pushes
 
 __all__ = ["Queue"]

@@ -30,7 +30,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from ._failure import Reason
+from ._jobs.failure import Reason
 
 __all__ = [
     "DeliveryEvent",

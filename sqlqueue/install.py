@@ -20,9 +20,9 @@ from alembic.util import rev_id
 
 from . import migrations
 from ._database import OFFLINE_URLS, schema_of
+from ._database.schema import Tables
 from ._deprecated import Operations, RevisionAsPath, create_tables, render_ddl, render_operations, tables_exist
 from ._queue import Queue
-from ._schema import Tables
 from .errors import OptionError, SqlQueueError, UnusableDatabase
 
 __all__ = ["InstallError", "Revision", "migrate", "render_sql", "write_revision"]

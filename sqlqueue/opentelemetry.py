@@ -12,10 +12,10 @@ from typing import Any
 from opentelemetry import propagate, trace
 from opentelemetry.trace import SpanKind, StatusCode
 
-from ._context import JobContext
-from ._failure import shortened
-from ._middleware import Around
-from ._outcomes import Discard, Release
+from ._jobs.context import JobContext
+from ._jobs.failure import shortened
+from ._jobs.middleware import Around
+from ._jobs.outcomes import Discard, Release
 from ._queue import Queue
 from ._version import __version__
 

@@ -19,21 +19,21 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import ClaimFilter
-from .._event_bus import Listeners
-from .._failure import Failure, Reason, one_line
-from .._job import Delivery
-from .._logs import log, log_ended
-from .._outcomes import Status
-from .._schema import Tables, in_utc
-from .._serialization import from_json
-from .._store.leases import ClaimedRow, Lane, Lease, lease_due, put_back
-from .._store.ordered_jobs import take_turns
-from .._store.settlements import GROUP, Failing, delete_jobs, move_to_failed
-from .._store.unique_keys import free_keys, free_keys_at_start
-from .._store.workflows import stopped_batches
+from .._database.schema import Tables, in_utc
+from .._jobs.event_bus import Listeners
+from .._jobs.failure import Failure, Reason, one_line
+from .._jobs.job import Delivery
+from .._jobs.logs import log, log_ended
+from .._jobs.outcomes import Status
+from .._jobs.serialization import from_json
+from .._unique.taking import free_keys, free_keys_at_start
+from .._waiting.turns import take_turns
+from .._workflows.batches import stopped_batches
 from ..errors import ArgumentError
 from ..events import JobFailed
 from .lanes import KnownLanes
+from .leases import ClaimedRow, Lane, Lease, lease_due, put_back
+from .settlements import GROUP, Failing, delete_jobs, move_to_failed
 
 __all__ = [
     "LOCKED_KEY_PAUSE",

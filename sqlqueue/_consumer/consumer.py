@@ -20,22 +20,22 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
-from .._context import Progress
 from .._database import ClaimFilter, ErrorKind, database_of, first_line, is_failover, kind_of, now
-from .._event_bus import Listeners
-from .._job import Delivery
-from .._logs import log
-from .._outcomes import RETURNED
-from .._schema import Tables, in_utc
-from .._store.controls import list_controls, paused_queues
-from .._store.leases import ClaimedRow, Lane, Lease, first_due, lease_due, lost_leases, put_back, renew
-from .._store.settlements import GROUP, Results, Settlement, settle
-from .._store.unique_keys import LONGEST_AGO, SWEPT, delete_expired, expired_keys
+from .._database.controls import list_controls, paused_queues
+from .._database.schema import Tables, in_utc
+from .._database.transactions import Transactions
+from .._jobs.context import Progress
+from .._jobs.event_bus import Listeners
+from .._jobs.job import Delivery
+from .._jobs.logs import log
+from .._jobs.outcomes import RETURNED
+from .._lifecycle.follow_up import Run, follow_up
+from .._unique.taking import LONGEST_AGO, SWEPT, delete_expired, expired_keys
 from ..errors import SqlQueueError
 from .claims import Claim, ClaimRequest, judge, quarantine_of, report
-from .follow_up import Run, follow_up
 from .lanes import LaneCache
-from .transactions import Transactions
+from .leases import ClaimedRow, Lane, Lease, first_due, lease_due, lost_leases, put_back, renew
+from .settlements import GROUP, Results, Settlement, settle
 
 __all__ = ["Consumer", "KeyStore", "host_name"]
 

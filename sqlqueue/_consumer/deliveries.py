@@ -9,21 +9,21 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-from .._backoff import seconds
 from .._database import database_of
-from .._event_bus import Listeners
-from .._failure import NOT_RECORDED, Failure
-from .._job import Delivery
-from .._options import check_integer, check_queue_name
-from .._outcomes import DONE, Outcome, Status, fail_if_too_late
-from .._registry import Registry
-from .._store.leases import lease_end
-from .._store.settlements import Settlement
+from .._database.queue_database import QueueDatabase
+from .._jobs.backoff import seconds
+from .._jobs.event_bus import Listeners
+from .._jobs.failure import NOT_RECORDED, Failure
+from .._jobs.job import Delivery
+from .._jobs.options import check_integer, check_queue_name
+from .._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
+from .._jobs.registry import Registry
+from .._lifecycle.follow_up import follow_up
 from ..errors import LockTimeout, OptionError, SqlQueueError, StaleDelivery
 from .claims import ClaimRequest
 from .consumer import host_name
-from .database import QueueDatabase
-from .follow_up import follow_up
+from .leases import lease_end
+from .settlements import Settlement
 
 __all__ = ["DEFAULT_LEASE", "Deliveries", "check_lease", "check_queues"]
 

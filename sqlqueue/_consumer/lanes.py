@@ -16,8 +16,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._schema import Tables
-from .._store.leases import Lane, find_lanes
+from .._database.schema import Tables
+from .leases import Lane, find_lanes
 
 __all__ = ["KnownLanes", "LaneCache"]
 

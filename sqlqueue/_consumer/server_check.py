@@ -10,8 +10,8 @@ import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
 from .._database import ClaimFilter, ErrorKind, database_of, first_line, kind_of
-from .._schema import Tables
-from .._store.leases import Lease, lease_due
+from .._database.schema import Tables
+from .leases import Lease, lease_due
 
 __all__ = ["find_obstacle"]
 

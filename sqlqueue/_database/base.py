@@ -18,9 +18,9 @@ from typing import Any, ClassVar, Protocol, TypeAlias
 import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
-from .._schema import Query, Tables, built_once
 from ..errors import NotTransactional
 from .failover import follow_failovers
+from .schema import Query, Tables, built_once
 
 __all__ = [
     "CLAIMED",

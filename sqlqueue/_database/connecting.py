@@ -16,7 +16,7 @@ from sqlalchemy import event
 from sqlalchemy.engine import Engine
 from sqlalchemy.exc import MissingGreenlet
 
-from .._logs import log
+from .._jobs.logs import log
 from ..errors import NotConfigured
 from .base import Connect, Database, Untranslatable
 

@@ -27,7 +27,7 @@ from .mysql import MySQL
 from .postgresql import PostgreSQL, prepare_nothing_behind_a_pooler
 from .sqlite import SQLite
 
-__all__ = ["consumer_engine", "consumer_url", "database_label", "database_of", "missing_file", "producer_engine"]
+__all__ = ["PRODUCER_WAIT", "consumer_engine", "consumer_url", "database_label", "database_of", "missing_file", "producer_engine"]
 
 DATABASES: dict[str, Database] = {"postgresql": PostgreSQL(), "mysql": MySQL(), "mariadb": MySQL(), "sqlite": SQLite()}
 PRODUCER_WAIT = 30  # seconds. On SQLite the write lock goes to one of those that wait, not to the first.

@@ -17,8 +17,8 @@ from sqlalchemy.engine import Dialect
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 
-from .._schema import INNODB, Instant, Tables, built_once
 from ..errors import UnusableDatabase
+from .schema import INNODB, Instant, Tables, built_once
 
 __all__ = ["after", "before", "insert_rows", "json_table_problem", "now", "now_read", "on_conflict"]
 

@@ -21,7 +21,6 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.dml import ReturningInsert
 from sqlalchemy.sql.functions import FunctionElement
 
-from .._schema import EARLIEST, LATEST, Tables
 from .base import (
     CLAIMED,
     CONNECT_TIMEOUT,
@@ -41,6 +40,7 @@ from .expressions import on_conflict
 from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener, channel_of
+from .schema import EARLIEST, LATEST, Tables
 
 if TYPE_CHECKING:
     import socket

@@ -17,10 +17,10 @@ from sqlalchemy import event
 from sqlalchemy.dialects import sqlite
 from sqlalchemy.engine import Engine
 
-from .._schema import Query, Tables
 from ..errors import NotTransactional
 from .base import CLAIMED, LOCK_WAIT, ClaimFilter, Database, Listener, driver_connection, find_lanes_by_recursion, table_name, text
 from .expressions import on_conflict
+from .schema import Query, Tables
 
 __all__ = ["READS", "SQLite"]
 

@@ -11,8 +11,8 @@ from contextlib import closing
 from functools import partial
 from typing import Any
 
-from .._context import CallNext, JobContext, Layer
-from .._middleware import call_layer, call_layer_async, is_async_layer
+from .._jobs.context import CallNext, JobContext, Layer
+from .._jobs.middleware import call_layer, call_layer_async, is_async_layer
 from .blocking_calls import BlockingCalls
 from .event_loop import HandlerLoop
 

@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 
-from .._consumer.database import QueueDatabase
+from .._database.queue_database import QueueDatabase
 from .greenlets import await_only
 from .session_scopes import registered
 

@@ -17,15 +17,15 @@ from typing import Any
 
 from sqlalchemy import Pool, event
 
-from .._backoff import delay_after, seconds
-from .._context import CallNext, Layer, RunningJob, make_current
 from .._database.invalidation import release_locks
-from .._event_bus import Listeners
-from .._failure import Failure, Reason, chain, forget_variables, one_line, shortened
-from .._job import Delivery
-from .._logs import log
-from .._middleware import raise_outcome, wrap
-from .._outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
+from .._jobs.backoff import delay_after, seconds
+from .._jobs.context import CallNext, Layer, RunningJob, make_current
+from .._jobs.event_bus import Listeners
+from .._jobs.failure import Failure, Reason, chain, forget_variables, one_line, shortened
+from .._jobs.job import Delivery
+from .._jobs.logs import log
+from .._jobs.middleware import raise_outcome, wrap
+from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
 from .._queue import Queue
 from ..errors import JobTimeout, UnknownJob
 from ..events import JobAttempted, JobTimedOut

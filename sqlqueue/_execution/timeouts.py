@@ -16,11 +16,11 @@ from itertools import islice
 from types import FrameType
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from .._logs import log
+from .._jobs.logs import log
 from ..errors import JobTimeout
 
 if TYPE_CHECKING:
-    from .._job import Delivery
+    from .._jobs.job import Delivery
 
 __all__ = ["AsyncWatch", "ThreadWatch", "Timeouts", "Watch"]
 

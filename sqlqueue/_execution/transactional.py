@@ -15,15 +15,15 @@ from weakref import WeakKeyDictionary
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from .._consumer.database import QueueDatabase
-from .._context import RunningJob
+from .._consumer.settlements import complete_own, lock_delivery, needs_lock
 from .._database import database_of, failover_during, is_temporary
-from .._failure import NOT_RECORDED
-from .._job import Delivery
-from .._outcomes import Discard, Fail, NotStarted, Release
-from .._producer.sessions import producer_connection
-from .._schema import Tables
-from .._store.settlements import complete_own, lock_delivery, needs_lock
+from .._database.queue_database import QueueDatabase
+from .._database.schema import Tables
+from .._database.sessions import producer_connection
+from .._jobs.context import RunningJob
+from .._jobs.failure import NOT_RECORDED
+from .._jobs.job import Delivery
+from .._jobs.outcomes import Discard, Fail, NotStarted, Release
 from ..errors import NotTransactional, StaleDelivery
 from .greenlets import await_only
 from .handler_sessions import HandlerSession, SessionType, open_session

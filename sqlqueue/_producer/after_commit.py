@@ -18,8 +18,8 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
-from .._logs import log
-from .._schema import Tables
+from .._database.schema import Tables
+from .._jobs.logs import log
 
 __all__ = ["LocalWakeups", "OpenTransaction", "follow_transaction", "open_transaction"]
 

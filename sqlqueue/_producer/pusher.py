@@ -16,26 +16,26 @@ import sqlalchemy as sa
 from sqlalchemy.exc import StatementError
 from sqlalchemy.orm import Session, scoped_session
 
-from .._backoff import seconds
 from .._database import database_of
-from .._event_bus import Listeners
-from .._headers import Headers
-from .._job import BoundJob, Pushed
-from .._options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name, former_once_key, stored_once_key
-from .._registry import Registry
-from .._schema import Tables
-from .._serialization import check_json, is_event_class, to_json
-from .._store.jobs import insert_job, insert_jobs, insert_keyed_job, microseconds
-from .._store.unique_keys import is_taken, take_once
-from .._store.workflows import Change, Written, append_changes, write_workflows
-from .._workflows import Workflow, jobs_in, replace_jobs, starting
+from .._database.schema import Tables
+from .._database.sessions import AnySession, check_async, check_session, producer_connection
+from .._jobs.backoff import seconds
+from .._jobs.event_bus import Listeners
+from .._jobs.headers import Headers
+from .._jobs.job import BoundJob, Pushed
+from .._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name, former_once_key, stored_once_key
+from .._jobs.registry import Registry
+from .._jobs.serialization import check_json, is_event_class, to_json
+from .._jobs.workflows import Workflow, jobs_in, replace_jobs, starting
+from .._lifecycle.rows import insert_job, insert_jobs, insert_keyed_job, microseconds
+from .._unique.taking import is_taken, take_once
+from .._workflows.batches import Change, Written, append_changes, write_workflows
 from ..errors import ArgumentError, UnknownJob
 from ..events import Event, JobCommitted, JobPushed, JobPushing
 from .after_commit import LocalWakeups, OpenTransaction, follow_transaction, open_transaction
-from .sessions import AnySession, check_async, check_session, producer_connection
 
 if TYPE_CHECKING:
-    from .sessions import AnyAsyncSession
+    from .._database.sessions import AnyAsyncSession
 
 __all__ = ["Interceptor", "Pusher", "Recipient"]
 

@@ -15,10 +15,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from .._consumer.claims import ClaimRequest
-from .._context import RunningJob
+from .._consumer.settlements import Settlement
 from .._database import database_of
-from .._outcomes import RETURNED, Outcome, Status
-from .._store.settlements import Settlement
+from .._jobs.context import RunningJob
+from .._jobs.outcomes import RETURNED, Outcome, Status
 from ..events import WorkerLooping
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor

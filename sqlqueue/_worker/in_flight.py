@@ -7,10 +7,10 @@ from __future__ import annotations
 import threading
 from collections import Counter
 
+from .._admin.history import Ended
 from .._consumer.claims import Quarantine, quarantine_of
-from .._context import RunningJob
-from .._outcomes import Outcome, Status
-from .._store.history import Ended
+from .._jobs.context import RunningJob
+from .._jobs.outcomes import Outcome, Status
 
 __all__ = ["InFlight"]
 

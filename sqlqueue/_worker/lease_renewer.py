@@ -9,9 +9,9 @@ import time
 from typing import TYPE_CHECKING
 
 from .._consumer.claims import WAITING_LEASE
-from .._context import RunningJob
-from .._logs import log
-from .._store.settlements import GROUP
+from .._consumer.settlements import GROUP
+from .._jobs.context import RunningJob
+from .._jobs.logs import log
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor, first_line
 

@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 
-from .._consumer.follow_up import follow_up_all
-from .._logs import log
-from .._store.controls import delete_old_controls
-from .._store.history import delete_old_history, write_history
-from .._store.schedules import delete_old_schedules
-from .._store.unique_keys import LONGEST_AGO
-from .._store.workers import delete_dead_workers, deregister_worker, register_worker, write_heartbeat
-from .._store.workflows import delete_old_batches
+from .._admin.history import delete_old_history, write_history
+from .._admin.workers import delete_dead_workers, deregister_worker, register_worker, write_heartbeat
+from .._database.controls import delete_old_controls
+from .._jobs.logs import log
+from .._lifecycle.follow_up import follow_up_all
+from .._schedules.scheduler import Scheduler
+from .._schedules.statements import delete_old_schedules
+from .._unique.taking import LONGEST_AGO
+from .._workflows.batches import delete_old_batches
 from .in_flight import InFlight
 from .outages import REMINDER, first_line
-from .scheduler import Scheduler
 from .steering import Steering
 from .wakeups import ChangeListener
 

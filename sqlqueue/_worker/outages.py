@@ -14,7 +14,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
 from .._database import ErrorKind, first_line, kind_of
-from .._logs import log
+from .._jobs.logs import log
 from ..errors import UnusableDatabase
 
 __all__ = ["DATABASE_ERRORS", "HOW_TO_MIGRATE", "LONGEST_OUTAGE", "REMINDER", "OutageMonitor", "error_kind", "first_line", "unusable"]

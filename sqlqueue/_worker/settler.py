@@ -13,12 +13,12 @@ from collections.abc import Iterable
 from queue import Empty
 from typing import TYPE_CHECKING, Any
 
-from .._consumer.follow_up import follow_up
-from .._context import CANCELLED, RunningJob
+from .._consumer.settlements import GROUP, LEAVING, Results, Settlement
 from .._database import ErrorKind
-from .._logs import job_log, log, log_ended
-from .._outcomes import Outcome, Status
-from .._store.settlements import GROUP, LEAVING, Results, Settlement
+from .._jobs.context import CANCELLED, RunningJob
+from .._jobs.logs import job_log, log, log_ended
+from .._jobs.outcomes import Outcome, Status
+from .._lifecycle.follow_up import follow_up
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor, error_kind, first_line
 from .wakeups import Wakeup

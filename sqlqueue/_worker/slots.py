@@ -13,13 +13,13 @@ from collections.abc import Callable
 from queue import Empty
 from typing import TYPE_CHECKING, Any
 
-from .._context import RunningJob
 from .._execution.event_loop import HandlerLoop, current_task_canceller
 from .._execution.loop_pools import use_separate_pools
 from .._execution.runner import emit_attempted, is_async, run_delivery, run_delivery_async
 from .._execution.timeouts import Timeouts
-from .._logs import log
-from .._outcomes import RETURNED, Outcome
+from .._jobs.context import RunningJob
+from .._jobs.logs import log
+from .._jobs.outcomes import RETURNED, Outcome
 from ..events import JobProcessing, JobProgressed
 from .in_flight import InFlight
 from .lease_renewer import LeaseRenewer

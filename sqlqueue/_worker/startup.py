@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 
 from .. import migrations
-from .._consumer.database import QueueDatabase
 from .._consumer.server_check import find_obstacle
 from .._database import database_label, kind_of, schema_of
-from .._job import Job
-from .._logs import log
-from .._schema import Tables
+from .._database.queue_database import QueueDatabase
+from .._database.schema import Tables
+from .._jobs.job import Job
+from .._jobs.logs import log
 from .._version import __version__
 from ..errors import UnusableDatabase
 from ..events import WorkerStarting

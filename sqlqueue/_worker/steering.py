@@ -7,8 +7,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from .._store.controls import CANCEL, RESTART, list_controls, paused_queues
-from .._store.workflows import stopped_batches
+from .._database.controls import CANCEL, RESTART, list_controls, paused_queues
+from .._workflows.batches import stopped_batches
 from .in_flight import InFlight
 
 if TYPE_CHECKING:

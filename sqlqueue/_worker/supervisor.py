@@ -16,12 +16,12 @@ from collections.abc import Callable
 from queue import Empty
 from typing import TYPE_CHECKING
 
-from .._context import RunningJob
 from .._execution.event_loop import HandlerLoop
 from .._execution.timeouts import Timeouts
-from .._job import Delivery
-from .._logs import log
-from .._outcomes import Outcome, Status
+from .._jobs.context import RunningJob
+from .._jobs.job import Delivery
+from .._jobs.logs import log
+from .._jobs.outcomes import Outcome, Status
 from ..events import WorkerInterrupted, WorkerStopping
 from .claimer import MAX_JOBS, Claimer
 from .in_flight import InFlight

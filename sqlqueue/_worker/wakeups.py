@@ -10,11 +10,11 @@ import time
 import weakref
 from typing import TYPE_CHECKING
 
+from .._admin.workers import set_asleep
 from .._consumer.claims import ClaimRequest
 from .._database import CannotListen, Listener, database_of
-from .._job import Delivery
-from .._logs import log
-from .._store.workers import set_asleep
+from .._jobs.job import Delivery
+from .._jobs.logs import log
 from .outages import OutageMonitor, first_line
 
 if TYPE_CHECKING:

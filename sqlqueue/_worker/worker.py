@@ -17,13 +17,13 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 
-from .._backoff import seconds
 from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_lease, check_queues
 from .._execution.blocking_calls import BlockingCalls
-from .._logs import log
-from .._options import check_integer
-from .._outcomes import Status
+from .._jobs.backoff import seconds
+from .._jobs.logs import log
+from .._jobs.options import check_integer
+from .._jobs.outcomes import Status
 from .._queue import Queue
 from ..errors import OptionError
 from ..events import WorkerEvent

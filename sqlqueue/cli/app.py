@@ -34,6 +34,7 @@ __all__ = [
     "find_queue",
     "main",
     "open_queue",
+    "setting",
     "takes_app",
     "takes_database",
     "user_code",

@@ -10,7 +10,7 @@ from dataclasses import asdict
 import click
 
 from .._queue import Queue
-from .._store.workflows import BatchInfo
+from .._workflows.batches import BatchInfo
 from .app import Failure, main, open_queue, takes_database
 from .output import cut, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
 

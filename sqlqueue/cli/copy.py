@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import click
 
-from .._consumer.copying import copy_queue
+from .._admin.copying import copy_queue
 from .._queue import Queue
 from .app import configure, find_queue, main, takes_database
 from .output import plural

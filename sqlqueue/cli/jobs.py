@@ -15,13 +15,13 @@ from typing import Any
 
 import click
 
+from .._admin.failed_jobs import FailedJobs
+from .._admin.job_queries import STATES, QueueStats
 from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_queues
-from .._consumer.failed_jobs import FailedJobs
-from .._failure import Reason
+from .._jobs.failure import Reason
+from .._jobs.serialization import JSON, from_json
 from .._queue import Queue
-from .._serialization import JSON, from_json
-from .._store.stats import STATES, QueueStats
 from ..errors import ArgumentError, LockTimeout, UnknownJob
 from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, user_code, with_options
 from .output import (

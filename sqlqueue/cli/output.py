@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 
 import click
 
-from .._context import Progress
+from .._jobs.context import Progress
 
 __all__ = [
     "cut",

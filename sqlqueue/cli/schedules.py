@@ -8,7 +8,7 @@ from dataclasses import asdict
 
 import click
 
-from .._store.schedules import ScheduleInfo
+from .._schedules.statements import ScheduleInfo
 from .app import Failure, main, open_queue, takes_database
 from .output import cut, format_time, print_json, print_lines, table, terminal_width
 

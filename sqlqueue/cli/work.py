@@ -15,7 +15,7 @@ from typing import Any
 
 import click
 
-from .._logs import log
+from .._jobs.logs import log
 from .._queue import Queue
 from .._worker import Worker
 from .app import WrongUsage, main, open_queue, takes_app, user_code

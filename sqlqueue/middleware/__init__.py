@@ -26,7 +26,7 @@ it, as with `Key(…)`. Without a key every job has its own. A job that has to w
 
 from __future__ import annotations
 
-from .._context import CallNext, Middleware
+from .._jobs.context import CallNext, Middleware
 from .concurrency import WithoutOverlapping
 from .exceptions import FailOn, SkipIf, ThrottlesExceptions
 from .rate_limit import RateLimited

@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
 
-from .._backoff import seconds
-from .._context import JobContext, RunningJob, Store
-from .._logs import log
-from .._options import Key, check_key
-from .._outcomes import Release
-from .._store.limits import SUFFIX, Blocked, Holder, free_place, take_place
+from .._jobs.backoff import seconds
+from .._jobs.context import JobContext, RunningJob, Store
+from .._jobs.logs import log
+from .._jobs.options import Key, check_key
+from .._jobs.outcomes import Release
+from .._waiting.limits import SUFFIX, Blocked, Holder, free_place, take_place
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["ConcurrencyLimit", "WithoutOverlapping"]

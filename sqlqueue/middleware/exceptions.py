@@ -11,15 +11,15 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from .._backoff import seconds
-from .._context import JobContext, RunningJob, Store
-from .._failure import words_of
-from .._logs import log
-from .._middleware import Around
-from .._options import Key, check_integer, check_key
-from .._outcomes import Discard, Fail, NotStarted, Release
-from .._store.rates import closed_for, forget_exceptions, note_exception
+from .._jobs.backoff import seconds
+from .._jobs.context import JobContext, RunningJob, Store
+from .._jobs.failure import words_of
+from .._jobs.logs import log
+from .._jobs.middleware import Around
+from .._jobs.options import Key, check_integer, check_key
+from .._jobs.outcomes import Discard, Fail, NotStarted, Release
 from ..errors import OptionError
+from ._rates import closed_for, forget_exceptions, note_exception
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["FailOn", "SkipIf", "ThrottlesExceptions"]

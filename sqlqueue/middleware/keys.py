@@ -15,13 +15,13 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
 from .._consumer.claims import LOCKED_KEY_PAUSE
-from .._context import JobContext, RunningJob, Store, running_job
 from .._database import ErrorKind, kind_of
-from .._logs import log
-from .._middleware import Around
-from .._options import Key, shared_key
-from .._outcomes import Release
-from .._store.unique_keys import start
+from .._jobs.context import JobContext, RunningJob, Store, running_job
+from .._jobs.logs import log
+from .._jobs.middleware import Around
+from .._jobs.options import Key, shared_key
+from .._jobs.outcomes import Release
+from .._unique.taking import start
 
 __all__ = ["LONGEST", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "released_in_trouble"]
 

@@ -12,12 +12,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 
-from .._backoff import seconds
-from .._context import JobContext, RunningJob, Store
-from .._options import Key, check_integer, check_key
-from .._outcomes import Release
-from .._store.rates import Permit, Rate, take_permits
+from .._jobs.backoff import seconds
+from .._jobs.context import JobContext, RunningJob, Store
+from .._jobs.options import Key, check_integer, check_key
+from .._jobs.outcomes import Release
 from ..errors import OptionError
+from ._rates import Permit, Rate, take_permits
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["RateLimited"]

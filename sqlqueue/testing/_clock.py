@@ -7,15 +7,15 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from .._backoff import seconds as duration
+from .._admin.job_queries import move_back
+from .._jobs.backoff import seconds as duration
 from .._queue import Queue
-from .._store.stats import move_back
 from ._drain import Target, call_async, transactions_on
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-    from .._producer.sessions import AnyAsyncSession
+    from .._database.sessions import AnyAsyncSession
 
 __all__ = ["Clock"]
 

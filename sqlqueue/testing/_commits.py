@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
-from .._producer.sessions import sync_session
+from .._database.sessions import sync_session
 
 __all__ = ["Commits"]
 

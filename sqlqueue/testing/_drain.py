@@ -19,23 +19,23 @@ from sqlalchemy.orm import Session, scoped_session
 
 from .._consumer.claims import Claim, ClaimRequest, report
 from .._consumer.consumer import Consumer, KeyStore, host_name
-from .._consumer.database import QueueDatabase
 from .._consumer.deliveries import check_lease, check_queues
-from .._consumer.follow_up import follow_up
 from .._consumer.lanes import KnownLanes
-from .._context import RunningJob
+from .._consumer.leases import find_lanes, renew
+from .._consumer.settlements import LEAVING, Settlement, settle
 from .._database import database_of
+from .._database.queue_database import QueueDatabase
+from .._database.sessions import AnySession, check_async, producer_connection
 from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._execution.handler_sessions import SessionType
 from .._execution.runner import emit_attempted, run_delivery
 from .._execution.transactional import Work, run_in_session
-from .._job import Delivery, Job
-from .._options import check_integer
-from .._outcomes import Status
-from .._producer.sessions import AnySession, check_async, producer_connection
+from .._jobs.context import RunningJob
+from .._jobs.job import Delivery, Job
+from .._jobs.options import check_integer
+from .._jobs.outcomes import Status
+from .._lifecycle.follow_up import follow_up
 from .._queue import Queue
-from .._store.leases import find_lanes, renew
-from .._store.settlements import LEAVING, Settlement, settle
 from ..errors import LockTimeout, OptionError
 from ..events import JobProcessing
 from ._joined_sessions import joined_to
@@ -44,7 +44,7 @@ from ._records import Arguments, JobRun, Recorded, arguments_of
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-    from .._producer.sessions import AnyAsyncSession
+    from .._database.sessions import AnyAsyncSession
 
 __all__ = [
     "Death",

@@ -11,17 +11,17 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
 
-from .._job import BoundJob, Job, Pushed
-from .._options import NO_PUSH_OPTIONS, PushOptions
+from .._database.sessions import sync_session
+from .._jobs.job import BoundJob, Job, Pushed
+from .._jobs.options import NO_PUSH_OPTIONS, PushOptions
+from .._jobs.registry import Registry
+from .._jobs.serialization import from_json
+from .._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
 from .._producer.after_commit import follow_transaction
-from .._producer.sessions import sync_session
 from .._queue import Queue
-from .._registry import Registry
-from .._serialization import from_json
-from .._workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
 from ._records import PushedJob, Recorded, arguments_of
 
-__all__ = ["Pushes", "fake"]
+__all__ = ["IDS", "Pushes", "fake"]
 
 IDS = itertools.count(1)
 MOST_LISTED = 20

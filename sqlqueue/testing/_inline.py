@@ -19,12 +19,12 @@ from sqlalchemy.orm import Session
 
 from .._database import now
 from .._database.addresses import is_same_database
+from .._database.sessions import jobs_bind, producer_connection
 from .._execution.greenlets import await_only, can_await
-from .._options import stored_once_key
+from .._jobs.options import stored_once_key
 from .._producer.pusher import Recipient
-from .._producer.sessions import jobs_bind, producer_connection
 from .._queue import Queue
-from .._store.unique_keys import is_taken
+from .._unique.taking import is_taken
 from ..errors import NotTransactional
 from ._commits import Commits
 from ._drain import InlineWorker, Target, transactions_on

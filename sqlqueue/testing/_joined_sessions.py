@@ -11,12 +11,12 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 
-from .._consumer.database import QueueDatabase, is_async_instance
-from .._context import RunningJob
+from .._consumer.settlements import complete_own
+from .._database.queue_database import QueueDatabase, is_async_instance
 from .._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
 from .._execution.session_scopes import registered
 from .._execution.transactional import InSession, Work
-from .._store.settlements import complete_own
+from .._jobs.context import RunningJob
 from ..errors import NotTransactional, StaleDelivery
 
 __all__ = ["joined_to"]

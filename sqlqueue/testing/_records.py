@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, ClassVar, TypeVar, overload
 
-from .._failure import Reason
-from .._options import Key
-from .._registry import Registry
+from .._jobs.failure import Reason
+from .._jobs.options import Key
+from .._jobs.registry import Registry
 from ..errors import SqlQueueError
 
 __all__ = ["Arguments", "JobRun", "PushedJob", "Recorded", "arguments_of"]

@@ -11,17 +11,17 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from .._consumer.consumer import host_name
-from .._consumer.database import QueueDatabase
-from .._context import RunningJob
+from .._database.queue_database import QueueDatabase
+from .._database.sessions import producer_connection
 from .._execution.handler_sessions import SessionType, open_session
 from .._execution.runner import emit_attempted, run_delivery
 from .._execution.transactional import Work
-from .._job import BoundJob, Delivery, Pushed
-from .._outcomes import Status
-from .._producer.sessions import producer_connection
+from .._jobs.context import RunningJob
+from .._jobs.job import BoundJob, Delivery, Pushed
+from .._jobs.outcomes import Status
+from .._jobs.serialization import from_json
+from .._jobs.workflows import Workflow
 from .._queue import Queue
-from .._serialization import from_json
-from .._workflows import Workflow
 from ..errors import NotConfigured
 from ..events import JobProcessing
 from ._commits import Commits

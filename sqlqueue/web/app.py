@@ -21,7 +21,7 @@ from starlette.responses import HTMLResponse, PlainTextResponse, RedirectRespons
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
-from .._logs import log
+from .._jobs.logs import log
 from .._queue import Queue
 from ..errors import OptionError, SqlQueueError
 from . import changes, pages

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, TypeAlias
 
-from .._logs import log
+from .._jobs.logs import log
 from .._queue import Queue
 from ..errors import OptionError
 

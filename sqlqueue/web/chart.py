@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 
 from markupsafe import Markup
 
-from .._store.history import Period
+from .._admin.history import Period
 
 __all__ = ["chart"]
 

@@ -11,11 +11,11 @@ from typing import Any, TypeAlias
 
 from starlette.requests import Request
 
-from .._failure import Reason
-from .._options import Key
+from .._admin.failed_queries import newest_since
+from .._admin.job_queries import STATES, read_headers
+from .._jobs.failure import Reason
+from .._jobs.options import Key
 from .._queue import Queue
-from .._store.failed_jobs import newest_since
-from .._store.stats import STATES, read_headers
 from ..errors import ArgumentError, UnknownJob
 from .chart import chart
 

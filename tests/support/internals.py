@@ -14,17 +14,17 @@ from typing import Any
 
 import pytest
 
-from sqlqueue import Delivery, JobContext, Queue, Worker, _serialization
-from sqlqueue._backoff import Backoff, delay_after, seconds
+from sqlqueue import Delivery, JobContext, Queue, Worker
+from sqlqueue._admin import failed_queries as failed_jobs
+from sqlqueue._admin.workers import register_worker
 from sqlqueue._consumer import claims as consumer_claims
-from sqlqueue._consumer import consumer, lanes, transactions
+from sqlqueue._consumer import consumer, lanes, leases
 from sqlqueue._consumer import deliveries as operations
 from sqlqueue._consumer.claims import ClaimRequest, Quarantine, judge, quarantine_of
 from sqlqueue._consumer.consumer import Consumer, KeyStore
-from sqlqueue._consumer.follow_up import follow_up_all
 from sqlqueue._consumer.lanes import LaneCache
-from sqlqueue._consumer.transactions import TRIES
-from sqlqueue._context import RunningJob, running_job
+from sqlqueue._consumer.leases import ClaimedRow, Lane, Lease
+from sqlqueue._consumer.settlements import GROUP, Results, Settlement, complete_own, lock_delivery
 from sqlqueue._database import (
     OFFLINE_URLS,
     READS,
@@ -42,43 +42,46 @@ from sqlqueue._database import (
     now,
     postgresql,
     sqlite,
+    transactions,
 )
 from sqlqueue._database import Database as ServerKind
 from sqlqueue._database import engines as database_engines
 from sqlqueue._database.base import LOCK_WAIT
-from sqlqueue._event_bus import Listeners
+from sqlqueue._database.schema import INNODB, POSTGRESQL_STORAGE, Instant, Tables, build_tables
+from sqlqueue._database.transactions import TRIES
 from sqlqueue._execution import timeouts
 from sqlqueue._execution.blocking_calls import MOST_THREADS, BlockingCalls
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.runner import run_delivery
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
-from sqlqueue._failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
-from sqlqueue._options import DEFAULT_ATTEMPTS, PushOptions
-from sqlqueue._outcomes import DONE, RETURNED, Outcome, Status
+from sqlqueue._jobs import serialization as _serialization
+from sqlqueue._jobs.backoff import Backoff, delay_after, seconds
+from sqlqueue._jobs.context import RunningJob, running_job
+from sqlqueue._jobs.event_bus import Listeners
+from sqlqueue._jobs.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
+from sqlqueue._jobs.options import DEFAULT_ATTEMPTS, PushOptions
+from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status
+from sqlqueue._jobs.registry import Registry
+from sqlqueue._jobs.serialization import JSON, check_json, from_json, to_json
+from sqlqueue._jobs.signature import Signature
+from sqlqueue._lifecycle import rows as store_jobs
+from sqlqueue._lifecycle.follow_up import follow_up_all
 from sqlqueue._producer import after_commit
-from sqlqueue._registry import Registry
-from sqlqueue._schedules import cron_schedule
-from sqlqueue._schema import INNODB, POSTGRESQL_STORAGE, Instant, Tables, build_tables
-from sqlqueue._serialization import JSON, check_json, from_json, to_json
-from sqlqueue._signature import Signature
-from sqlqueue._store import failed_jobs, leases, unique_keys
-from sqlqueue._store import jobs as store_jobs
-from sqlqueue._store.leases import ClaimedRow, Lane, Lease
-from sqlqueue._store.limits import Blocked, Holder, free_place, park, take_place
-from sqlqueue._store.rates import Permit, Rate, closed_for, note_exception, take_permits
-from sqlqueue._store.settlements import GROUP, Results, Settlement, complete_own, lock_delivery
-from sqlqueue._store.unique_keys import LONGEST_AGO, UNTIL_STARTED, start
-from sqlqueue._store.workers import register_worker
+from sqlqueue._schedules.rules import cron_schedule
+from sqlqueue._schedules.scheduler import Scheduler
+from sqlqueue._unique import taking as unique_keys
+from sqlqueue._unique.taking import LONGEST_AGO, UNTIL_STARTED, start
+from sqlqueue._waiting.limits import Blocked, Holder, free_place, park, take_place
 from sqlqueue._worker import Summary, maintenance, outages, steering, wakeups
 from sqlqueue._worker import claimer as claiming
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.claimer import Claimer, memory_in_use
 from sqlqueue._worker.outages import LONGEST_OUTAGE
-from sqlqueue._worker.scheduler import Scheduler
 from sqlqueue._worker.slots import MOST_PREFETCHED
 from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import ChangeListener, Wakeup
+from sqlqueue.middleware._rates import Permit, Rate, closed_for, note_exception, take_permits
 
 __all__ = [
     "DEFAULT_ATTEMPTS",

@@ -1,0 +1,3 @@
+"""
+What operators do: reports, failed jobs, pausing, cancelling and copying.
+"""

@@ -1,0 +1,99 @@
+"""
+`queue.batches`: how far batches are, and changing them while they run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from .._database.queue_database import QueueDatabase
+from .._database.sessions import AnySession
+from .._jobs.context import current_job
+from .._jobs.options import check_id, check_integer
+from .._jobs.workflows import Workflow, batch
+from .._producer.pusher import Pusher
+from .._workflows import batches as workflows
+from .._workflows.batches import BatchInfo
+from ..errors import OptionError
+
+if TYPE_CHECKING:
+    from .._database.sessions import AnyAsyncSession
+
+__all__ = ["Batches"]
+
+
+class Batches:
+    """
+    Read, extend, cancel and forget batches. An `id` is the one that the push of the batch returned.
+    """
+
+    def __init__(self, database: QueueDatabase, pusher: Pusher) -> None:
+        self._database = database
+        self._pusher = pusher
+
+    def get(self, id: int) -> BatchInfo | None:
+        """
+        One batch, or None. A batch is kept for 30 days after it has finished.
+        """
+        tables = self._database.tables
+        where = tables.batches.c.id == check_id(id)
+        return next(iter(self._database.consumer.read(lambda connection: workflows.list_batches(connection, tables, where, limit=1))), None)
+
+    async def get_async(self, id: int) -> BatchInfo | None:
+        """
+        `get` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.get, id)
+
+    def list(self, *, unfinished: bool = False, limit: int = 50) -> list[BatchInfo]:
+        """
+        The newest batches first, at most `limit`.
+
+        Args:
+            unfinished: only those with members that have not ended.
+        """
+        check_integer(limit, "limit")
+        tables = self._database.tables
+        where = (tables.batches.c.finished_at.is_(None),) if unfinished else ()
+        return self._database.consumer.read(lambda connection: workflows.list_batches(connection, tables, *where, limit=limit))
+
+    def add(self, session: AnySession, id: int | None, jobs: Iterable[Workflow], /) -> int:
+        """
+        Add members to a batch, from a job that is a member itself. Returns how many were written.
+
+        Only such a job can do it: as long as it runs, the batch has not finished.
+
+        Raises:
+            OptionError: this code does not run in a member of the batch.
+
+        Example:
+            `queue.batches.add(session, current_job().batch, [import_page.bind(page) for page in pages])`
+        """
+        members = batch(jobs).members
+        running = current_job()
+        if running is None or id is None or running.batch != id:
+            raise OptionError(f"only a running member can add jobs to a batch, and this code does not run in a member of batch {id}")
+        return self._pusher.push_workflows(session, members, id).count
+
+    async def add_async(self, session: AnyAsyncSession, id: int | None, jobs: Iterable[Workflow], /) -> int:
+        """
+        `add` for an AsyncSession or AsyncConnection.
+        """
+        return await self._pusher.run_sync(session, "add", lambda sync: self.add(sync, id, jobs))
+
+    def cancel(self, id: int) -> bool:
+        """
+        Start no more members of a batch, nor of the batches in it. Running ones go on, and waiting ones are skipped when a worker comes to
+        them. Returns False if the batch has finished or is cancelled already.
+
+        `on_finish` is pushed when none is left, `on_success` and the links behind the batch are not.
+        """
+        return self._database.consumer.write(lambda connection: workflows.cancel_batch(connection, self._database.tables, check_id(id)))
+
+    def forget(self, id: int) -> bool:
+        """
+        Delete the record of a batch that has finished. Returns False if there is none.
+        """
+        return self._database.consumer.write(lambda connection: workflows.forget_batch(connection, self._database.tables, check_id(id)))

@@ -1,0 +1,179 @@
+"""
+`queue.failed`: the jobs that ended for good without being done.
+"""
+
+from __future__ import annotations
+
+import builtins
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, TypedDict
+
+from .._consumer.consumer import Consumer
+from .._database.schema import Tables
+from .._jobs.failure import Reason
+from .._jobs.options import check_integer, check_job_name, check_queue_name
+from ..errors import OptionError
+from . import failed_queries as driver
+from .failed_queries import FailedGroup, FailedJob
+
+if TYPE_CHECKING:
+    from typing import Unpack
+
+__all__ = ["FailedFilters", "FailedJobs"]
+
+Ids = int | Iterable[int]
+LARGEST_ID = 2**63 - 1  # no job has a larger one, and some drivers fail over it
+
+
+class FailedFilters(TypedDict, total=False):
+    """
+    Which failed jobs: those for which all that is given is true.
+    """
+
+    queue: str | None
+    name: str | None
+    reason: Reason | str | None
+    since: datetime | None
+    """It failed at this time or later. With a time zone."""
+    before: datetime | None
+    """It failed earlier."""
+    error: str | None
+    """A part of the error's class or message."""
+    error_class: str | None
+    """Exactly this class. An empty text for jobs without one."""
+
+
+class FailedJobs:
+    """
+    Read, retry and forget failed jobs.
+
+    All methods take the same filters: `queue`, `name`, `reason`, `since`, `before`, `error` and `error_class`. A job is found if all that
+    are given fit. The times are datetimes with a time zone. `error` is a part of the error's class or message, and `error_class` the whole
+    class. An `id` is the one that the push returned. Methods take one or several.
+    """
+
+    def __init__(self, consumer: Callable[[], Consumer], tables: Tables) -> None:
+        self._consumer = consumer
+        self._tables = tables
+
+    def list(self, *, limit: int = 50, **filters: Unpack[FailedFilters]) -> builtins.list[FailedJob]:
+        """
+        The newest first, at most `limit`.
+        """
+        where = self._matching(filters)
+        check_integer(limit, "limit")
+        return self._consumer().read(lambda connection: driver.list_failed(connection, self._tables, where, limit=limit))
+
+    def groups(self, *, limit: int = 50, **filters: Unpack[FailedFilters]) -> builtins.list[FailedGroup]:
+        """
+        Count the failed jobs by name, reason and error, the most frequent first, at most `limit` groups.
+        """
+        where = self._matching(filters)
+        check_integer(limit, "limit")
+        return self._consumer().read(lambda connection: driver.group_failed(connection, self._tables, where, limit=limit))
+
+    def get(self, id: int) -> FailedJob | None:
+        """
+        One failed job with its traceback, or None.
+        """
+        if not (known := _existing(id)):
+            return None
+        return self._consumer().read(lambda connection: driver.get_failed(connection, self._tables, known[0]))
+
+    def count(self, queue: str | None = None, /, *, limit: int | None = None, **filters: Unpack[FailedFilters]) -> int:
+        """
+        How many there are, counted no further than to `limit`.
+        """
+        where = self._matching({"queue": queue, **filters} if queue is not None else filters)
+        return self._consumer().read(lambda connection: driver.count_failed(connection, self._tables, where, limit=limit))
+
+    def retry(self, *, id: Ids | None = None, all: bool = False, rate: float | None = None, **filters: Unpack[FailedFilters]) -> int:
+        """
+        Put failed jobs back on their queues, each in a transaction of its own. Returns how many.
+
+        A retried job starts over under its own id: no attempts used, due now, its deadline as far away as it was from the
+        push. It holds its unique key again only if no other job has taken it meanwhile.
+
+        Args:
+            rate: at most so many a second, for a partner that has just come back.
+
+        Raises:
+            OptionError: not exactly one of `id`, filters and `all`.
+        """
+        if rate is not None and not (isinstance(rate, int | float) and rate > 0):
+            raise OptionError("rate must be a number above 0")
+        retried = 0
+        for group in self._selected(id, all, filters):
+            for number in group:
+                if rate is not None and retried:
+                    time.sleep(1 / rate)
+                retried += self._consumer().write(
+                    lambda connection, number=number: driver.retry_failed(connection, self._tables, number)  # type: ignore[misc]
+                )
+        return retried
+
+    def forget(self, *, id: Ids | None = None, all: bool = False, **filters: Unpack[FailedFilters]) -> int:
+        """
+        Delete failed jobs. Returns how many.
+
+        Raises:
+            OptionError: not exactly one of `id`, filters and `all`.
+        """
+        forgotten = 0
+        for group in self._selected(id, all, filters):
+            forgotten += self._consumer().write(
+                lambda connection, group=group: driver.forget_failed(connection, self._tables, group)  # type: ignore[misc]
+            )
+        return forgotten
+
+    def _matching(self, filters: FailedFilters) -> driver.Conditions:
+        checks: dict[str, Callable[[Any], Any]] = {"queue": check_queue_name, "name": check_job_name, "reason": _reason}
+        checks |= {"since": lambda moment: _aware("since", moment), "before": lambda moment: _aware("before", moment)}
+        checks |= {"error": str, "error_class": str}
+        if unknown := filters.keys() - checks:
+            raise OptionError(f"failed jobs have no filter {min(unknown)}; there are: {', '.join(checks)}")
+        return driver.matching(self._tables, **{name: checks[name](value) for name, value in filters.items() if value is not None})
+
+    def _selected(self, id: Ids | None, all: bool, filters: FailedFilters) -> Iterator[Sequence[int]]:
+        """
+        Ids in groups, in ascending order, so that two calls at the same time do not lock each other out.
+        """
+        where = self._matching(filters)
+        if [id is not None, bool(where), all].count(True) != 1:
+            raise OptionError("give exactly one of: id; filters such as queue, name and before; all=True")
+        return driver.groups(_existing(id)) if id is not None else self._by_filter(where)
+
+    def _by_filter(self, where: driver.Conditions) -> Iterator[Sequence[int]]:
+        above = 0
+        while group := self._consumer().read(
+            lambda connection, above=above: driver.select_failed(connection, self._tables, where, above=above)  # type: ignore[misc]
+        ):
+            yield group
+            above = group[-1]
+
+
+def _reason(reason: str) -> str:
+    if reason not in tuple(Reason):
+        raise OptionError(f"reason must be one of {', '.join(Reason)}, got {reason!r}")
+    return reason
+
+
+def _aware(name: str, moment: object) -> datetime:
+    if not isinstance(moment, datetime):
+        raise OptionError(f"{name} must be a datetime with a time zone, got {type(moment).__name__}")
+    if moment.utcoffset() is None:
+        raise OptionError(f"{name} must have a time zone")
+    return moment
+
+
+def _existing(id: Any) -> Sequence[int]:
+    """
+    The ids in ascending order, without those that no job can have.
+    """
+    ids = set(id) if isinstance(id, Iterable) and not isinstance(id, str | bytes) else {id}
+    for number in ids:
+        if type(number) is not int:
+            raise OptionError(f"id must be an integer or several, got {type(number).__name__}")
+    return sorted(number for number in ids if 0 < number <= LARGEST_ID)

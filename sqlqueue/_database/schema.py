@@ -1,0 +1,477 @@
+"""
+The tables: the one source of truth that `create_all`, the emitted migration and the snapshots are made from.
+
+Types that differ between databases are variants here, so that no other module needs to know. Every variant names MySQL *and*
+MariaDB: under a `mariadb+pymysql://` URL SQLAlchemy does not look at the variants for MySQL.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from functools import lru_cache, partial, wraps
+from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
+
+import sqlalchemy as sa
+from sqlalchemy.dialects import mysql, postgresql
+from sqlalchemy.engine import Dialect
+from sqlalchemy.ext.compiler import compiles
+from sqlalchemy.sql.functions import FunctionElement
+from sqlalchemy.types import TypeDecorator, TypeEngine
+
+from .. import migrations
+from ..errors import OptionError
+
+__all__ = ["EARLIEST", "INNODB", "LATEST", "POSTGRESQL_STORAGE", "Instant", "Query", "Tables", "build_tables", "built_once", "in_utc"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+Query: TypeAlias = "sa.Select[*tuple[Any, ...]]"
+"""
+A SELECT of any columns.
+"""
+
+INNODB = ("mysql", "mariadb")
+
+NAME_LENGTH = 190  # what older InnoDB can index in utf8mb4; ours are ASCII, yet a job's name should fit wherever it is copied to
+QUEUE_LENGTH = 80
+TOKEN_LENGTH = 64
+
+EARLIEST = datetime(1000, 1, 2, tzinfo=UTC)  # MySQL and MariaDB know no year before 1000
+LATEST = datetime.max.replace(tzinfo=UTC)
+"""What is read where a row has a moment that no datetime can hold, as PostgreSQL's infinity."""
+
+# A claim rewrites the row it takes: room on the page lets the new version of each stay beside the old one, and vacuum must come
+# while the dead rows are a part of the backlog, not a part of all that has ever passed through.
+POSTGRESQL_STORAGE = ", ".join(
+    (
+        "fillfactor = 50",
+        "autovacuum_vacuum_scale_factor = 0.02",
+        "autovacuum_vacuum_threshold = 500",
+        "autovacuum_analyze_scale_factor = 0.05",
+        "autovacuum_vacuum_cost_delay = 0",
+    )
+)
+
+
+class Instant(TypeDecorator[datetime]):
+    """
+    A moment in UTC: aware datetimes in Python, whatever the database calls it.
+
+    PostgreSQL stores `timestamptz`, MySQL and MariaDB `DATETIME(6)` in UTC, and SQLite text that sorts by time. The clock in `_database`
+    has the same format.
+    """
+
+    impl = sa.DateTime
+    cache_ok = True
+
+    def load_dialect_impl(self, dialect: Dialect) -> TypeEngine[Any]:
+        if dialect.name in INNODB:
+            return dialect.type_descriptor(mysql.DATETIME(fsp=6))
+        if dialect.name == "postgresql":
+            return dialect.type_descriptor(postgresql.TIMESTAMP(timezone=True))
+        return dialect.type_descriptor(sa.DateTime())
+
+    def process_bind_param(self, value: datetime | None, dialect: Dialect) -> datetime | None:
+        if value is None:
+            return None
+        if value.tzinfo is None:
+            raise OptionError("a naive datetime cannot be stored: give it a time zone")
+        utc = value.astimezone(UTC)
+        # Drivers of MySQL and MariaDB disagree about offsets. A UTC value without one has one meaning.
+        return utc if dialect.name == "postgresql" else utc.replace(tzinfo=None)
+
+    def column_expression(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[Any]:
+        return _readable(column)
+
+    def result_processor(self, dialect: Dialect, coltype: object) -> Callable[[Any], datetime | None]:
+        # Instead of the dialect's own: that of SQLite raises for a text that is no moment.
+        return lambda value: None if value is None else in_utc(value)
+
+    def __repr__(self) -> str:
+        return "DateTime(timezone=True)"
+
+    def __reduce__(self) -> tuple[Callable[[], Instant], tuple[()]]:
+        return _instant, ()  # pickle would look for the class in its `__module__`, see below
+
+
+class _InnodbInstant(Instant):
+    """
+    The same on MySQL and MariaDB.
+    """
+
+    impl = mysql.DATETIME
+
+    def __repr__(self) -> str:
+        return "DATETIME(fsp=6)"
+
+
+# Alembic writes a column's type into a migration by its module and its repr: there, these are SQLAlchemy's types that they stand for.
+Instant.__module__ = "sqlalchemy.types"
+_InnodbInstant.__module__ = "sqlalchemy.dialects.mysql"
+
+
+def _instant() -> Instant:
+    """
+    The type of a column that holds a moment.
+    """
+    return Instant().with_variant(_InnodbInstant(fsp=6), *INNODB)
+
+
+class _readable(FunctionElement[datetime]):
+    """
+    A moment, or the nearest that a datetime can hold where the driver raises for others: one such row would stop all readers.
+    """
+
+    name = "sqlqueue_readable"
+    inherit_cache = True
+
+    def __init__(self, moment: sa.ColumnElement[Any]) -> None:
+        super().__init__(moment)
+        self.type = moment.type
+
+
+@compiles(_readable)
+def _(element: _readable, compiler: Any, **options: Any) -> str:
+    return str(compiler.process(element.clauses, **options))
+
+
+@compiles(_readable, "postgresql")
+def _(element: _readable, compiler: Any, **options: Any) -> str:
+    moment = compiler.process(element.clauses, **options)
+    first, last = (f"TIMESTAMPTZ '{limit.isoformat()}'" for limit in (EARLIEST, LATEST))
+    return f"CASE WHEN {moment} < {first} THEN {first} WHEN {moment} > {last} THEN {last} ELSE {moment} END"
+
+
+def in_utc(moment: Any) -> datetime:
+    """
+    Convert a moment from the driver to an aware datetime. It may be naive, or text on SQLite. Text that is no moment becomes the earliest
+    or the latest moment, depending on where it sorts.
+    """
+    try:
+        known = moment if isinstance(moment, datetime) else datetime.fromisoformat(moment)
+        return known.replace(tzinfo=UTC) if known.tzinfo is None else known.astimezone(UTC)
+    except (OverflowError, TypeError, ValueError):
+        return EARLIEST if str(moment) < "9" else LATEST
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Tables:
+    """
+    The tables of one queue. Compared and hashed by identity.
+    """
+
+    metadata: sa.MetaData
+    jobs: sa.Table
+    failed: sa.Table
+    keys: sa.Table
+    workers: sa.Table
+    controls: sa.Table
+    turns: sa.Table
+    batches: sa.Table
+    batch_changes: sa.Table
+    schedules: sa.Table
+    history: sa.Table
+    ready_index: str
+    ordered_index: str
+    built: dict[Callable[..., Any], Callable[..., Any]] = field(default_factory=dict, repr=False)
+    """What `built_once` has built for them."""
+
+    @property
+    def all(self) -> tuple[sa.Table, ...]:
+        """
+        Every table, in an order in which they can be created.
+        """
+        tables = (self.jobs, self.failed, self.keys, self.workers, self.controls, self.turns, self.batches, self.batch_changes)
+        return (*tables, self.schedules, self.history)
+
+
+def built_once(build: Callable[Concatenate[Tables, P], T]) -> Callable[Concatenate[Tables, P], T]:
+    """
+    Build a statement only once for each queue's tables, and forget it with them: tests make a queue each.
+    """
+
+    @wraps(build)
+    def find(tables: Tables, /, *terms: P.args, **options: P.kwargs) -> T:
+        known = tables.built.get(build)
+        if known is None:  # at most so many: the terms may name the dialect of an engine that nobody uses any more
+            known = tables.built.setdefault(build, lru_cache(maxsize=64)(partial(build, tables)))
+        found: T = known(*terms, **options)
+        return found
+
+    return find
+
+
+def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: str | None = None) -> Tables:
+    """
+    Add the queue's tables to `metadata` and return them.
+
+    Raises:
+        OptionError: the prefix or the schema is not a name that every database can carry.
+    """
+    _check_name("prefix", prefix, 30)
+    if schema is not None:
+        _check_name("schema", schema, 63)
+        if not schema:
+            raise OptionError("schema must not be empty: leave it out for the database's default")
+    ready, ordered = f"{prefix}jobs_ready", f"{prefix}jobs_ordered"
+    jobs = _table(
+        metadata,
+        f"{prefix}jobs",
+        schema,
+        _job_columns(),
+        [(ready, READY_COLUMNS), (ordered, ("ordered_by", "id"))],
+        sqlite_autoincrement=True,
+    )
+    if not sa.event.contains(jobs, "after_create", _set_storage):
+        sa.event.listen(jobs, "after_create", _set_storage)
+    controls = _table(metadata, f"{prefix}controls", schema, _control_columns(), [])
+    if not sa.event.contains(controls, "after_create", _record_version):
+        sa.event.listen(controls, "after_create", _record_version)
+    return Tables(
+        metadata=metadata,
+        jobs=jobs,
+        failed=_table(
+            metadata,
+            f"{prefix}failed_jobs",
+            schema,
+            _failed_columns(),
+            [
+                (f"{prefix}failed_jobs_failed_at", ("failed_at",)),
+                (f"{prefix}failed_jobs_queue", ("queue", "failed_at")),
+                (f"{prefix}failed_jobs_batch", ("batch_id",)),
+            ],
+        ),
+        keys=_table(metadata, f"{prefix}keys", schema, _key_columns(), [(f"{prefix}keys_expires_at", ("expires_at",))]),
+        workers=_table(metadata, f"{prefix}workers", schema, _worker_columns(), []),
+        controls=controls,
+        turns=_table(metadata, f"{prefix}turns", schema, _turn_columns(), []),
+        batches=_table(metadata, f"{prefix}batches", schema, _batch_columns(), [(f"{prefix}batches_batch", ("batch_id",))]),
+        batch_changes=_table(
+            metadata, f"{prefix}batch_changes", schema, _batch_change_columns(), [(f"{prefix}batch_changes_batch", ("batch_id",))]
+        ),
+        schedules=_table(metadata, f"{prefix}schedules", schema, _schedule_columns(), []),
+        history=_table(metadata, f"{prefix}history", schema, _history_columns(), [(f"{prefix}history_ended_at", ("ended_at",))]),
+        ready_index=ready,
+        ordered_index=ordered,
+    )
+
+
+# Ready jobs of one lane (queue, priority) are one range of this index, in the order in which they are due.
+READY_COLUMNS = ("queue", "priority", "available_at", "id")
+
+
+def _check_name(option: str, value: str, length: int) -> None:
+    if not isinstance(value, str) or len(value) > length or not re.fullmatch(r"[A-Za-z0-9_ -]*", value):
+        raise OptionError(f"{option} must be at most {length} letters, digits, spaces, hyphens and underscores, got {value!r}")
+
+
+def _table(
+    metadata: sa.MetaData,
+    name: str,
+    schema: str | None,
+    columns: list[sa.Column[Any]],
+    indexes: list[tuple[str, tuple[str, ...]]],
+    **options: Any,
+) -> sa.Table:
+    known = metadata.tables.get(name if schema is None else f"{schema}.{name}")
+    if known is not None:  # a second queue over the same metadata shares the tables
+        return known
+    # Error texts hold any character, whatever the database's own default is.
+    for database in INNODB:
+        options |= {f"{database}_engine": "InnoDB", f"{database}_charset": "utf8mb4", f"{database}_collate": "utf8mb4_bin"}
+    table = sa.Table(name, metadata, *columns, schema=schema, **options)
+    for index_name, index_columns in indexes:
+        # PostgreSQL and SQLite can leave rows out of an index. So jobs without a batch or an order have no entry there.
+        rare = table.c[index_columns[0]] if table.c[index_columns[0]].nullable else None
+        partial: dict[str, Any] = {} if rare is None else dict.fromkeys(("postgresql_where", "sqlite_where"), rare.is_not(None))
+        sa.Index(index_name, *(table.c[column] for column in index_columns), **partial)
+    return table
+
+
+def _record_version(controls: sa.Table, connection: sa.Connection, **_: Any) -> None:
+    """
+    Say which version `create_all` has made.
+    """
+    prefix = controls.name.removesuffix("controls")
+    migrations.record_version(
+        connection.execute, connection.dialect.name, migrations.VERSION, prefix, connection.schema_for_object(controls)
+    )
+
+
+def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:
+    """
+    Leave room for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every supported SQLAlchemy.
+    """
+    if connection.dialect.name != "postgresql":
+        return
+    quote, schema = connection.dialect.identifier_preparer.quote, connection.schema_for_object(jobs)
+    table, index = (".".join(quote(part) for part in (schema, name) if part) for name in (jobs.name, f"{jobs.name}_pkey"))
+    # IF EXISTS: the application's naming convention may have given the index another name.
+    for statement in (f"ALTER TABLE {table} SET ({POSTGRESQL_STORAGE})", f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)"):
+        connection.execute(sa.DDL(statement))  # type: ignore[no-untyped-call,unused-ignore]  # SQLAlchemy's
+
+
+def _ascii(length: int) -> sa.String:
+    """
+    Text compared byte for byte. The other collations of MySQL and MariaDB fold case or ignore trailing spaces.
+    """
+    return sa.String(length).with_variant(mysql.VARCHAR(length, charset="ascii", collation="ascii_bin"), *INNODB)
+
+
+def _text() -> sa.Text:
+    """
+    Text of any length: a plain TEXT holds 64 KiB on MySQL and MariaDB, and cuts silently where strict mode is off.
+    """
+    return sa.Text().with_variant(mysql.LONGTEXT(), *INNODB)
+
+
+def _id() -> sa.BigInteger:
+    return sa.BigInteger().with_variant(sa.Integer(), "sqlite")
+
+
+def _described_job() -> list[sa.Column[Any]]:
+    """
+    The columns that describe a job. Both tables of jobs have them.
+    """
+    return [
+        sa.Column("queue", _ascii(QUEUE_LENGTH), nullable=False),
+        sa.Column("name", _ascii(NAME_LENGTH), nullable=False),
+        sa.Column("payload", _text(), nullable=False),
+        sa.Column("priority", sa.Integer(), nullable=False),
+        sa.Column("ordered_by", _ascii(NAME_LENGTH)),
+        sa.Column("attempts", sa.Integer(), nullable=False),
+        sa.Column("max_attempts", sa.Integer(), nullable=False),
+        sa.Column("unique_key", _ascii(NAME_LENGTH)),
+        sa.Column("due_at", _instant(), nullable=False),
+        sa.Column("deadline", _instant()),
+        sa.Column("headers", _text()),
+        sa.Column("chain", _text()),
+        sa.Column("batch_id", sa.BigInteger()),
+        sa.Column("created_at", _instant(), nullable=False),
+    ]
+
+
+def _job_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("id", _id(), primary_key=True, autoincrement=True),
+        *_described_job(),
+        sa.Column("available_at", _instant(), nullable=False),
+        sa.Column("reserved_until", _instant()),
+        sa.Column("reserved_by", _ascii(NAME_LENGTH)),
+        sa.Column("reserved_token", _ascii(TOKEN_LENGTH)),
+        sa.Column("last_error", _text()),
+        sa.Column("progress", _text()),
+    ]
+
+
+def _failed_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("id", _id(), primary_key=True, autoincrement=False),
+        *_described_job(),
+        sa.Column("reason", _ascii(64), nullable=False),
+        sa.Column("error_class", sa.String(255)),
+        sa.Column("error_message", _text()),
+        sa.Column("traceback", _text()),
+        sa.Column("token", _ascii(TOKEN_LENGTH)),
+        sa.Column("worker", _ascii(NAME_LENGTH)),
+        sa.Column("failed_at", _instant(), nullable=False),
+    ]
+
+
+def _key_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("key", _ascii(NAME_LENGTH), primary_key=True),
+        sa.Column("job_id", sa.BigInteger()),
+        sa.Column("owner", _ascii(TOKEN_LENGTH)),
+        sa.Column("count", sa.Integer()),
+        sa.Column("expires_at", _instant()),
+    ]
+
+
+def _worker_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("id", _ascii(NAME_LENGTH), primary_key=True),
+        sa.Column("queues", _text(), nullable=False),
+        sa.Column("version", _ascii(64), nullable=False),
+        sa.Column("since", _instant(), nullable=False),
+        sa.Column("heartbeat", _instant(), nullable=False),
+        sa.Column("asleep", sa.Boolean(), nullable=False),
+        sa.Column("ended", sa.BigInteger(), nullable=False),
+        sa.Column("running", _text()),
+    ]
+
+
+def _control_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("name", _ascii(NAME_LENGTH), primary_key=True),
+        sa.Column("value", _text()),
+        sa.Column("created_at", _instant(), nullable=False),
+    ]
+
+
+def _turn_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("key", _ascii(NAME_LENGTH), primary_key=True),
+        sa.Column("job_id", sa.BigInteger(), nullable=False),
+        sa.Column("has_waiting", sa.Boolean(), nullable=False),
+    ]
+
+
+def _schedule_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("name", _ascii(NAME_LENGTH), primary_key=True),
+        sa.Column("rule", sa.String(NAME_LENGTH), nullable=False),
+        sa.Column("next_at", _instant(), nullable=False),
+        sa.Column("last_at", _instant()),
+        sa.Column("last_job_id", sa.BigInteger()),
+        sa.Column("paused", sa.Boolean(), nullable=False),
+        sa.Column("seen_at", _instant(), nullable=False),
+    ]
+
+
+def _history_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("id", _id(), primary_key=True, autoincrement=True),
+        sa.Column("ended_at", _instant(), nullable=False),
+        sa.Column("queue", _ascii(QUEUE_LENGTH), nullable=False),
+        sa.Column("done", sa.Integer(), nullable=False),
+        sa.Column("failed", sa.Integer(), nullable=False),
+        sa.Column("retried", sa.Integer(), nullable=False),
+    ]
+
+
+def _batch_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("id", _id(), primary_key=True, autoincrement=True),
+        sa.Column("name", sa.String(NAME_LENGTH), nullable=False),
+        sa.Column("total", sa.Integer(), nullable=False),
+        sa.Column("pending", sa.Integer(), nullable=False),
+        sa.Column("failed", sa.Integer(), nullable=False),
+        sa.Column("skipped", sa.Integer(), nullable=False),
+        sa.Column("stop_on_failure", sa.Boolean(), nullable=False),
+        sa.Column("on_success", _text()),
+        sa.Column("on_failure", _text()),
+        sa.Column("on_finish", _text()),
+        sa.Column("chain", _text()),
+        sa.Column("batch_id", sa.BigInteger()),
+        sa.Column("created_at", _instant(), nullable=False),
+        sa.Column("cancelled_at", _instant()),
+        sa.Column("stopped_at", _instant()),
+        sa.Column("finished_at", _instant()),
+        sa.Column("succeeded_at", _instant()),
+    ]
+
+
+def _batch_change_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("id", _id(), primary_key=True, autoincrement=True),
+        sa.Column("batch_id", sa.BigInteger(), nullable=False),
+        sa.Column("total", sa.Integer(), nullable=False),
+        sa.Column("pending", sa.Integer(), nullable=False),
+        sa.Column("failed", sa.Integer(), nullable=False),
+        sa.Column("skipped", sa.Integer(), nullable=False),
+    ]

@@ -1,0 +1,169 @@
+"""
+From the session that a caller gives us to the connection on which the push belongs.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import wraps
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy.orm.mapper import _all_registries
+
+from ..errors import NotTransactional
+from . import database_of
+from .schema import Tables, built_once
+
+if TYPE_CHECKING:
+    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
+
+    AnyAsyncSession: TypeAlias = AsyncSession | AsyncConnection | async_scoped_session[Any]
+
+__all__ = ["AnySession", "check_async", "check_session", "jobs_bind", "producer_connection", "session_first", "sync_session"]
+
+AnySession: TypeAlias = "Session | scoped_session[Any] | sa.Connection"
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def producer_connection(session: object, tables: Tables, method: str) -> sa.Connection:
+    """
+    The caller's connection, in the caller's transaction.
+
+    Raises:
+        TypeError: not a session or connection, or one for the asynchronous twin of `method`.
+        NotTransactional: what is written there would not commit and roll back with the caller's work.
+    """
+    own: Any = session() if isinstance(session, scoped_session) else session
+    check_session(own, method)
+    # The bind is passed on, as a router that is asked again may answer at random.
+    connection: sa.Connection = own if isinstance(own, sa.Connection) else own.connection(bind_arguments={"bind": jobs_bind(own, tables)})
+    if connection.in_transaction():
+        database_of(connection.dialect).check_transactional(connection)
+        return connection
+    begun = connection.begin()  # as its first statement would; a BEGIN recipe has to run before the driver is asked
+    try:
+        database_of(connection.dialect).check_transactional(connection)
+    except NotTransactional:
+        begun.rollback()  # leave it as it came
+        raise
+    return connection
+
+
+def jobs_bind(session: Session, tables: Tables) -> sa.Engine | sa.Connection:
+    """
+    The Engine or Connection to which a session writes jobs.
+
+    Raises:
+        NotTransactional: the other work of the session goes elsewhere.
+    """
+    sharding = sys.modules.get("sqlalchemy.ext.horizontal_shard")
+    if sharding is not None and isinstance(session, sharding.ShardedSession):
+        raise NotTransactional(
+            "a ShardedSession has a transaction in each shard; "
+            "push on the connection of your work: session.connection(bind_arguments={'shard_id': …})"
+        )
+    has_router = getattr(session.get_bind, "__func__", None) is not Session.get_bind
+    public: Any = getattr(session, "binds", None)  # since SQLAlchemy 2.1
+    binds: Mapping[Any, Any] = getattr(session, "_Session__binds", {}) if public is None else public
+    if session.bind is not None and not binds and not has_router:
+        return session.bind
+    # Asked with an UPDATE and as in a flush. By either of them routers that send reads to a replica know a write.
+    flushing, session._flushing = session._flushing, True
+    try:
+        target = session.get_bind(clause=_update(tables))
+        others = _binds_of_classes(session) if has_router else [*binds.items(), ("other work", session.bind or target)]
+    finally:
+        session._flushing = flushing
+    for work, bind in others:
+        # Compared by identity: a Session gives an Engine with execution options a connection of its own.
+        if bind is not target:
+            raise NotTransactional(
+                f"this Session sends table {tables.jobs.name} to {target.engine!r}, but "
+                f"{getattr(work, '__name__', work)} to {bind.engine!r}: "
+                "two transactions could not commit together. Use a Session with one engine, "
+                "or push on the connection of your work: session.connection(…)"
+            )
+    return target
+
+
+def _binds_of_classes(session: Session) -> list[tuple[Any, Any]]:
+    """
+    Ask a session with a router of its own, as Flask-SQLAlchemy's, where it writes each class.
+    """
+    found: list[tuple[Any, Any]] = []
+    for mapper in (mapper for registry in _all_registries() for mapper in registry.mappers):
+        with suppress(Exception):  # it does not know a class that is for other sessions
+            found.append((mapper.class_, session.get_bind(mapper, clause=sa.update(mapper.local_table))))  # type: ignore[arg-type]
+    return found
+
+
+@built_once
+def _update(tables: Tables) -> sa.Update:
+    return sa.update(tables.jobs)
+
+
+def check_session(session: object, method: str) -> None:
+    """
+    Raises:
+        TypeError: `method`, which may be asynchronous, does not take this first.
+    """
+    if method.endswith("_async"):
+        check_async(session, method.removesuffix("_async"))
+    elif not isinstance(session, Session | scoped_session | sa.Connection):
+        if _is_async(session):
+            raise TypeError(f"{method} takes a Session or Connection; for an {type(session).__name__} await {method}_async")
+        raise TypeError(f"{method} takes a Session, scoped_session or Connection first, got {type(session).__name__}")
+
+
+def check_async(session: object, method: str) -> Any:
+    """
+    Raises:
+        TypeError: not an AsyncSession or AsyncConnection.
+    """
+    if _is_async(session):
+        return session if hasattr(session, "run_sync") else session()  # type: ignore[operator]  # a scoped one
+    if isinstance(session, Session | scoped_session | sa.Connection):
+        raise TypeError(f"{method}_async takes an AsyncSession or AsyncConnection; for a {type(session).__name__} call {method}")
+    raise TypeError(f"{method}_async takes an AsyncSession or AsyncConnection first, got {type(session).__name__}")
+
+
+def session_first(method: F) -> F:
+    """
+    Check the session of a queue's method before Python counts the arguments. A caller who has forgotten the session would be told that
+    the last argument is missing.
+    """
+
+    @wraps(method)
+    def checked(queue: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if args:
+            queue._pusher.check_session(args[0], method.__name__)
+        return method(queue, *args, **kwargs)
+
+    return cast(F, checked)
+
+
+def sync_session(session: object) -> Session | None:
+    """
+    The Session behind any kind of session. Returns None for a Connection or a mock.
+    """
+    own: Any = session
+    extension = sys.modules.get("sqlalchemy.ext.asyncio")
+    # By type: a mock claims to be an instance of what it stands for.
+    if issubclass(type(own), scoped_session) or (extension is not None and issubclass(type(own), extension.async_scoped_session)):
+        own = own()
+    if extension is not None and issubclass(type(own), extension.AsyncSession):
+        own = own.sync_session
+    return own if issubclass(type(own), Session) else None
+
+
+def _is_async(session: object) -> bool:
+    # Importing the extension fails without greenlet. An application that has such a session has imported it.
+    extension = sys.modules.get("sqlalchemy.ext.asyncio")
+    if extension is None:
+        return False
+    return isinstance(session, extension.AsyncSession | extension.AsyncConnection | extension.async_scoped_session)

@@ -1,0 +1,3 @@
+"""
+Values that need no database: jobs, options, arguments, contexts, outcomes and the registry.
+"""

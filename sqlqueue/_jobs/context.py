@@ -1,0 +1,355 @@
+"""
+The state of one run of a job, as its worker and its handler know it.
+"""
+
+from __future__ import annotations
+
+import contextvars
+import math
+import time
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
+
+from .logs import log
+
+if TYPE_CHECKING:
+    from .job import Delivery
+    from .outcomes import Outcome
+
+__all__ = [
+    "CANCELLED",
+    "CallNext",
+    "JobContext",
+    "Layer",
+    "Middleware",
+    "Progress",
+    "RunningJob",
+    "Store",
+    "current_job",
+    "make_current",
+    "running_job",
+]
+
+T = TypeVar("T")
+CANCELLED = "it was cancelled"
+NOTE_LENGTH = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """
+    How far a running job is, as its handler has said.
+    """
+
+    done: float
+    total: float | None = None
+    note: str = ""
+
+    @property
+    def percent(self) -> int | None:
+        """
+        None if the total is not known.
+        """
+        return int(100 * self.done / self.total) if self.total else None
+
+
+class Store(Protocol):
+    """
+    Short transactions beside the handler's.
+    """
+
+    def read(self, operation: Callable[[Any, Any], T], /) -> T:
+        """
+        Run `operation(connection, tables)` in a transaction that reads.
+        """
+
+    def write(self, operation: Callable[[Any, Any], T], /) -> T:
+        """
+        Run `operation(connection, tables)` in a transaction, again after a conflict.
+        """
+
+
+@dataclass(slots=True, eq=False)
+class RunningJob:
+    """
+    A job that this process holds, from its claim until its outcome is written.
+    """
+
+    delivery: Delivery
+    confirmed: float
+    """When we last knew that the lease was ours, by the monotonic clock."""
+    lease_seconds: float = math.inf
+    """How long the lease lasts from then on."""
+    renew: Callable[[RunningJob], bool] = lambda job: False
+    """Extends the lease now. Returns False if it is lost."""
+    store: Store | None = None
+    """Where built-in middleware keeps what all workers have to know. None where nothing may be written."""
+    arguments: Callable[[], Mapping[str, Any]] = dict
+    """Returns the restored arguments."""
+    started: float | None = None
+    took: float = 0.0
+    outcome: Outcome | None = None
+    is_async: bool = False
+    """It runs on the event loop, without a slot."""
+    in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] | None = None
+    """Makes a blocking call in a thread, for the middleware of an async handler. None for a plain handler."""
+    on_loop: Callable[[Awaitable[Any]], Any] | None = None
+    """Awaits something on an event loop in another thread, for the middleware of a plain handler."""
+    lost: bool = False
+    """Another worker may have it by now."""
+    lost_because: str | None = None
+    is_withdrawn: bool = False
+    """Its queue was paused or its batch has stopped since the claim. A handler that is already running continues."""
+    interrupt: Callable[[], object] = lambda: None
+    """Cancels an async handler."""
+    on_connected: Callable[[], object] = lambda: None
+    """Called when a transactional handler has got its connection."""
+    saw_lost: bool = False
+    """The handler has asked whether the lease is lost, and the last answer was yes."""
+    has_lock: Callable[[], bool] = lambda: False
+    """Whether the handler's own transaction has locked the job's row. Then nobody else can take it, whatever the lease says."""
+    ignores_limits: bool = False
+    """Rate limits, concurrency limits and circuit breakers let it pass, as in `queue.inline()`."""
+    has_place: bool = False
+    """It holds one of the places of a concurrency limit, as long as its lease has never ended."""
+    event_emitted: bool = False
+    """Listeners have been told how it ended."""
+    progress: Progress | None = None
+    """What the handler has said last."""
+    written_progress: Progress | None = None
+    """What of it stands in the database."""
+    emit_progress: Callable[[Progress], object] = lambda progress: None
+    """Tells listeners of it."""
+
+    @property
+    def lease(self) -> tuple[int, str]:
+        return self.delivery.id, self.delivery.token
+
+    @property
+    def label(self) -> tuple[int, str]:
+        """
+        Id and name, for the log.
+        """
+        return self.delivery.id, self.delivery.name
+
+    @property
+    def lease_left(self) -> float:
+        """
+        Seconds until the lease ends, as far as we know without asking the database.
+        """
+        return self.confirmed + self.lease_seconds - time.monotonic()
+
+    @property
+    def may_start(self) -> bool:
+        """
+        Whether the claim still stands. The job may have waited since, or the process may have been frozen.
+
+        A job past its deadline is only returned. The next claim fails it, by the database's clock.
+        """
+        return not (self.lost or self.is_withdrawn or self.lease_left < 0 or self.delivery._expires_within(0))
+
+    @property
+    def is_running(self) -> bool:
+        return self.started is not None and self.outcome is None
+
+    def make_context(self) -> JobContext:
+        """
+        Return what the handler can know about this run.
+        """
+        delivery = self.delivery
+        return JobContext(
+            id=delivery.id,
+            name=delivery.name,
+            queue=delivery.queue,
+            attempt=delivery.attempt,
+            max_attempts=delivery.max_attempts,
+            headers=delivery.headers,
+            deadline=delivery.deadline,
+            _job=self,
+        )
+
+    def confirm(self, asked: float, lease_seconds: float) -> None:
+        """
+        Note a renewal: the lease was ours at the moment `asked`, and lasts so long from then on.
+        """
+        if self.has_place and asked > self.confirmed + self.lease_seconds:
+            self.mark_lost("its lease had ended, and another job may have taken its place of a limit")
+        self.confirmed, self.lease_seconds = asked, lease_seconds
+        # A job that had a place of a concurrency limit stays lost: another job may have taken the place.
+        if self.lost and self.outcome is None and not self.has_place:
+            self.lost, self.lost_because = False, None
+            log.warning("job %d (%s) is still ours, and goes on: its lease is renewed", *self.label)
+
+    def mark_lost(self, why: str) -> None:
+        """
+        Note that another worker may have the job.
+        """
+        if self.outcome is None and not self.lost:
+            self.lost, self.lost_because = True, why
+            log.warning("job %d (%s) may run elsewhere now: %s", *self.label, why)
+
+    def cancel(self) -> None:
+        """
+        Tell the handler that the job was cancelled. It is in the failed table already.
+        """
+        if self.outcome is None and self.lost_because != CANCELLED:
+            self.lost, self.lost_because = True, CANCELLED
+            log.warning("job %d (%s) is cancelled", *self.label)
+            self.interrupt()
+
+
+@dataclass(slots=True, init=False)
+class JobContext:
+    """
+    The run of a job, as its handler knows it. Ask for it by annotating the first parameter: `context: JobContext`.
+    """
+
+    id: int
+    name: str
+    queue: str
+    attempt: int
+    max_attempts: int
+    headers: Mapping[str, str] = field(default_factory=dict, repr=False)
+    deadline: datetime | None = None
+    _job: RunningJob | None = field(default=None, repr=False, compare=False)
+    """None if the job was called directly, without a worker."""
+    _lost: bool = field(default=False, init=False, repr=False, compare=False)
+
+    def __init__(
+        self,
+        *,
+        id: int,
+        name: str,
+        queue: str,
+        attempt: int,
+        max_attempts: int,
+        headers: Mapping[str, str] | None = None,
+        deadline: datetime | None = None,
+        lost: bool = False,
+        _job: RunningJob | None = None,
+    ) -> None:
+        """
+        Workers make contexts. A test can make one to call a handler with, also one that is `lost`.
+        """
+        self.id, self.name, self.queue = id, name, queue
+        self.attempt, self.max_attempts = attempt, max_attempts
+        self.headers = {} if headers is None else headers
+        self.deadline = deadline
+        self._lost, self._job = lost, _job
+
+    @property
+    def lost(self) -> bool:
+        """
+        True while the lease is gone, or may be: stop, another worker may run the job. The job runs again in any case, even if the
+        handler returns after it has seen this.
+        """
+        if self._job is None:
+            return self._lost
+        if _current.get() is self:
+            self._job.saw_lost = self._job.lost
+        return self._job.lost
+
+    @lost.setter
+    def lost(self, value: bool) -> None:
+        self._lost = value
+        if self._job is not None:
+            self._job.lost = value
+
+    @property
+    def lost_because(self) -> str | None:
+        """
+        Why the lease is lost, for people. `"it was cancelled"` after a call of `queue.cancel`.
+        """
+        return None if self._job is None else self._job.lost_because
+
+    @property
+    def batch(self) -> int | None:
+        """
+        The id of the batch that the job is a member of, for `queue.batches`. None if it is in none.
+        """
+        return None if self._job is None else self._job.delivery.batch
+
+    @property
+    def arguments(self) -> Mapping[str, Any]:
+        """
+        The job's arguments by name, as the handler gets them, with defaults for those that were left out. Read only.
+        """
+        return MappingProxyType({} if self._job is None else dict(self._job.arguments()))
+
+    def progress(self, done: float, total: float | None = None, note: str = "") -> None:
+        """
+        Say how far a long job is, for `queue.get`, `sqlqueue jobs show` and the event `JobProgressed`.
+
+        You can call this for every row: it writes nothing itself. The worker writes what was said last every few seconds, when it renews
+        leases.
+
+        Args:
+            done: how much is done, in any unit.
+            total: how much there is to do, if that is known.
+            note: a short text for people.
+
+        Example:
+            `context.progress(40, 100, "rows read")`
+        """
+        said = Progress(done, total, " ".join(str(note).split())[:NOTE_LENGTH])
+        if self._job is not None and said != self._job.progress:
+            self._job.progress = said
+            self._job.emit_progress(said)
+
+    def renew(self) -> bool:
+        """
+        Extend the lease now, in addition to what the worker does by itself. Returns False if the job is not ours any more: then stop.
+
+        This waits for the database. In an async handler await `renew_async`.
+        """
+        if self._job is None:
+            raise RuntimeError("this job does not run under a lease: it was called directly")
+        renewed = self._job.has_lock() or self._job.renew(self._job)
+        self._job.saw_lost = not renewed
+        return renewed
+
+    async def renew_async(self) -> bool:
+        """
+        `renew` for async handlers: the event loop goes on meanwhile.
+        """
+        import asyncio
+
+        in_thread = None if self._job is None else self._job.in_thread
+        return bool(await (in_thread or asyncio.to_thread)(self.renew))
+
+
+CallNext: TypeAlias = Callable[[], Any]
+Layer: TypeAlias = Callable[[JobContext, CallNext], Any]
+"""
+Runs around a handler. `call_next()` runs the rest, once, and returns what the handler returned. In an `async def` it is awaited.
+"""
+Middleware: TypeAlias = Layer | Callable[[JobContext], Iterator[None]]
+"""
+A layer; or a generator function that yields once, where the handler runs.
+"""
+
+_current: contextvars.ContextVar[JobContext | None] = contextvars.ContextVar("sqlqueue_current_job", default=None)
+
+
+def current_job() -> JobContext | None:
+    """
+    The context of the job that this code runs in, or None outside a worker.
+    """
+    return _current.get()
+
+
+def running_job(context: JobContext) -> RunningJob | None:
+    """
+    Return the internal state of the run that a context belongs to. None if the job was called directly, without a worker.
+    """
+    return context._job
+
+
+def make_current(context: JobContext) -> None:
+    """
+    Make `context` the current job, for the rest of a copy of the context variables that is thrown away after the run.
+    """
+    _current.set(context)

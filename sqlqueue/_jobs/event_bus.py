@@ -1,0 +1,163 @@
+"""
+The listeners of a queue, and how events reach them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import threading
+import time
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
+
+from .. import events
+from ..errors import RegistrationError
+from ..events import Event, JobDiscarded, JobFailed, JobProcessed, JobProgressed, JobReleased, JobRetrying, JobSettlementLost
+from .context import Progress
+from .failure import LONGEST_CHAIN, Failure, one_line
+from .job import Delivery
+from .logs import log
+from .outcomes import Outcome, Status
+
+__all__ = ["Listeners", "complain", "plain_function"]
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+Listener = Callable[[Any], object]
+LONG = 1.0
+KINDS = tuple(kind for name in events.__all__ if not (kind := getattr(events, name)).__subclasses__())
+
+
+class Listeners:
+    """
+    Functions by the events that they are called for.
+    """
+
+    def __init__(self) -> None:
+        self.kinds: dict[type[Event], tuple[Listener, ...]] = {}
+        """Empty as long as nobody listens."""
+        self._guard = threading.Lock()
+
+    def add(self, kinds: Iterable[Any], listener: Listener) -> None:
+        """
+        Call a function for these events, and for those below them: once each, however often it is added.
+        """
+        wanted = {one for kind in kinds for one in _below(kind)}
+        with self._guard:
+            self.kinds = self.kinds | {
+                kind: (*known, listener) for kind in KINDS if kind in wanted and listener not in (known := self.kinds.get(kind, ()))
+            }
+
+    def remove(self, listener: Listener) -> None:
+        """
+        Call a function for no event any more.
+        """
+        with self._guard:
+            left = {kind: tuple(one for one in known if one != listener) for kind, known in self.kinds.items()}
+            self.kinds = {kind: known for kind, known in left.items() if known}
+
+    def emit(self, kind: type[Event], delivery: Delivery | None = None, /, *, failure: Failure | None = None, **fields: Any) -> None:
+        """
+        Make an event and call its listeners, in the order in which they were registered. Errors of a listener are logged.
+
+        Args:
+            delivery: what the event is about. Its fields are filled in, and so are those of a failure.
+        """
+        listeners = self.kinds.get(kind)
+        if not listeners:
+            return
+        if delivery is not None:
+            fields |= {name: getattr(delivery, name) for name in ("id", "name", "queue", "attempt", "max_attempts")}
+            fields["headers"] = dict(delivery.headers)  # a copy: the handler reads the other one
+        if failure is not None:
+            fields |= {"error_class": failure.error_class, "message": failure.message, "traceback": failure.traceback}
+        event = kind(**fields)
+        for listener in listeners:
+            began = time.monotonic()
+            try:
+                listener(event)
+            except BaseException as error:  # sys.exit() of a listener ends the listener
+                complain(f"a listener to {kind.__name__}", listener, error)
+            if (took := time.monotonic() - began) > LONG:
+                log.warning("%s took %.1f s for a %s: everything else in its thread waited", name_of(listener), took, kind.__name__)
+
+    def progress_of(self, delivery: Delivery, worker: str) -> Callable[[Progress], object]:
+        """
+        Return what emits the progress of a delivery.
+        """
+        return lambda said: self.emit(JobProgressed, delivery, worker=worker, done=said.done, total=said.total, note=said.note)
+
+    def emit_outcome(self, delivery: Delivery, worker: str, outcome: Outcome, *, lost: bool = False) -> None:
+        """
+        Emit the final event of a delivery, once its outcome is written. A delivery that was returned before it had started has none.
+
+        Args:
+            lost: the outcome could not be written, because the job is not this delivery's any more.
+        """
+        if lost:
+            self.emit(JobSettlementLost, delivery, worker=worker, status=str(outcome.status))
+            return
+        match outcome.status:
+            case Status.DONE:
+                self.emit(JobProcessed, delivery, worker=worker)
+            case Status.DISCARDED:
+                self.emit(JobDiscarded, delivery, worker=worker)
+            case Status.RELEASED:
+                self.emit(JobReleased, delivery, worker=worker, delay=outcome.delay)
+            case Status.RETRYING if outcome.failure is None:
+                self.emit(JobReleased, delivery, worker=worker, delay=outcome.delay)
+            case Status.RETRYING:
+                self.emit(JobRetrying, delivery, worker=worker, delay=outcome.delay, failure=outcome.failure)
+            case Status.FAILED if outcome.failure is not None:
+                self.emit(JobFailed, delivery, worker=worker, reason=outcome.failure.reason, failure=outcome.failure)
+
+
+def plain_function(function: F, what: str) -> F:
+    """
+    Raises:
+        RegistrationError: it cannot be called, or would have to be awaited.
+    """
+    if not callable(function):
+        raise RegistrationError(f"{what} is a function, got {type(function).__name__}")
+    for one in (function, getattr(function, "__call__", None)):  # noqa: B004  # not a test for callability
+        if inspect.iscoroutinefunction(one) or inspect.isasyncgenfunction(one):
+            raise RegistrationError(f"{what} is a plain function: nobody would await {name_of(function)}")
+    return function
+
+
+def complain(what: str, function: object, error: BaseException, *, with_message: bool = True) -> None:
+    """
+    Log what a function of the application has raised that must not disturb anything.
+    """
+    _leave_out_context(error)
+    failure = Failure.from_exception(error, with_message=with_message)
+    log.error("%s, %s, has raised, which changes nothing: %s", what, name_of(function), one_line(failure.last_error))
+    log.debug("%s", failure.traceback)
+
+
+def _leave_out_context(error: BaseException) -> None:
+    """
+    Leave out the error that was being handled when the function was called. Python adds it to what is raised meanwhile.
+    """
+    link: BaseException | None = error
+    with contextlib.suppress(BaseException):  # a stranger's attributes may do anything
+        for _ in range(LONGEST_CHAIN):
+            if link is None:
+                return
+            link.__suppress_context__ = True
+            link = link.__cause__
+
+
+def name_of(function: object) -> str:
+    """
+    A function's name, for people.
+    """
+    return str(getattr(function, "__qualname__", None) or type(function).__qualname__)
+
+
+def _below(kind: Any) -> list[type[Event]]:
+    if not (isinstance(kind, type) and issubclass(kind, Event)):
+        given = kind.__name__ if isinstance(kind, type) else type(kind).__name__
+        raise RegistrationError(f"a listener listens to event classes of sqlqueue.events, not to {given}")
+    return [one for one in KINDS if issubclass(one, kind)]

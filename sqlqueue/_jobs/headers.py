@@ -1,0 +1,71 @@
+"""
+`queue.headers`: functions that fill in the headers of each job at its push.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TypeVar
+
+from .._deprecated import HeadersNames
+from .event_bus import complain, plain_function
+from .options import PushOptions
+
+__all__ = ["Headers"]
+
+Fill = Callable[[str], Mapping[str, str] | None]
+F = TypeVar("F", bound=Fill)
+
+
+class Headers(HeadersNames):
+    """
+    Headers are texts by name that are stored with each job: for trace contexts and tenants. Middleware reads them at the run.
+
+    Example:
+        ```python
+        tenant = ContextVar("tenant", default="")
+
+        @queue.headers.fill
+        def add_tenant(name: str) -> dict[str, str]:
+            return {"tenant": tenant.get()}
+
+        def as_tenant(context: JobContext) -> Iterator[None]:
+            tenant.set(context.headers.get("tenant", ""))
+            yield
+
+        queue = Queue(middleware=[as_tenant])
+        ```
+    """
+
+    def __init__(self) -> None:
+        self.functions: tuple[Fill, ...] = ()
+
+    def fill(self, function: F) -> F:
+        """
+        Register a function that is called at each push with the job's name. `push_many` and `publish` call it once for all jobs
+        that have the name and the options in common.
+
+        It returns headers, or None. Those of a later function win over those of an earlier one. Those of the push itself win over all. If
+        the function raises, or does not return headers, that is logged and the push goes on without them.
+        """
+        self.functions = (*self.functions, plain_function(function, "headers.fill"))
+        return function
+
+    def filled(self, name: str, given: Mapping[str, str] | None) -> Mapping[str, str]:
+        """
+        The headers of a push to which these were given.
+        """
+        own = given or {}
+        headers = own
+        for fill in self.functions:
+            try:
+                more = fill(name)
+                if more is not None:
+                    headers = _checked({**headers, **_checked(more), **own})
+            except BaseException as error:  # telemetry must not stop a business transaction
+                complain("headers.fill", fill, error)
+        return headers
+
+
+def _checked(headers: object) -> Mapping[str, str]:
+    return PushOptions.of({"headers": headers}).headers or {}

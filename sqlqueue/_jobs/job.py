@@ -1,0 +1,270 @@
+"""
+A job in Python: registered, bound to its arguments, pushed and delivered.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import update_wrapper
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
+
+from ..errors import ArgumentError, RegistrationError
+from .context import JobContext
+from .options import NO_PUSH_OPTIONS, HandlerOptions, PushOptions, PushOptionValues, stored_key
+from .serialization import to_json
+from .signature import Signature
+
+if TYPE_CHECKING:
+    from typing import Unpack
+
+    from .._database.sessions import AnyAsyncSession, AnySession
+    from .._producer.pusher import Pusher
+
+P = ParamSpec("P")
+Called = ParamSpec("Called")
+R_co = TypeVar("R_co", covariant=True)
+JSON = Any
+
+
+@dataclass(frozen=True, slots=True)
+class Pushed:
+    """
+    The result of a push.
+    """
+
+    id: int
+    """The id of the new job, or of the job that holds the unique key."""
+    created: bool
+    """False when another job holds the unique key. Then nothing was written, or with `on_conflict="replace"` that job was changed."""
+
+
+@dataclass(frozen=True, slots=True)
+class BoundJob:
+    """
+    A job with its arguments and options, checked and not pushed yet.
+    """
+
+    name: str
+    payload: str = field(repr=False)
+    options: PushOptions = field(repr=False)
+    """All options of the push, the queue's defaults included."""
+    pusher: Pusher = field(repr=False, compare=False)
+
+    def push(self, session: AnySession, /) -> Pushed:
+        """
+        Write the job in the caller's transaction.
+        """
+        return self.pusher.push(session, self)
+
+    async def push_async(self, session: AnyAsyncSession, /) -> Pushed:
+        """
+        `push` for an AsyncSession or AsyncConnection.
+        """
+        return await self.pusher.run_sync(session, "push", lambda sync: self.pusher.push(sync, self))
+
+    @property
+    def key(self) -> str | None:
+        """
+        The unique key as it is stored. For `unique=True` it is made of the arguments: equal arguments have the same key.
+        """
+        unique = self.options.unique
+        if unique is True:
+            unique = self.pusher.registry.arguments_key(self.name, self.payload)
+        return stored_key(unique, self.name) if unique else None
+
+
+class Job(Generic[P, R_co]):
+    """
+    A registered function. To call it runs the function here and now. To push it asks for a run by a worker.
+
+    A transactional handler that is called uses the session that it is given, and commits nothing.
+
+    Example:
+        ```python
+        @queue.job(max_attempts=3)
+        def send_invoice(invoice_id: int) -> None: ...
+
+        with Session(engine) as session, session.begin():
+            send_invoice.push(session, 42)
+        ```
+    """
+
+    def __init__(self, pusher: Pusher, function: Callable[..., R_co], name: str, row: PushOptions, code: HandlerOptions) -> None:
+        self.name = name
+        self.function = function
+        self.signature: Signature = Signature(function, context_type=JobContext)
+        self.code = code
+        self.decorated = row
+        self._pusher = pusher
+        self._given = NO_PUSH_OPTIONS
+        self._resolved: tuple[object, PushOptions] = (None, NO_PUSH_OPTIONS)
+        update_wrapper(self, function)
+
+    def __repr__(self) -> str:
+        return f"<Job {self.name}>"
+
+    def __reduce__(self) -> str:
+        # As a function: by the place where another process finds it, so that it is the job of that process's queue.
+        return str(getattr(self, "__qualname__", self.name))
+
+    if not TYPE_CHECKING:  # or type checkers would accept every name
+
+        def __getattr__(self, name: str) -> Any:
+            hint = ": use push(session, …)" if name in ("apply_async", "delay", "enqueue", "send") else ""
+            raise AttributeError(f"a job has no attribute {name}{hint}", name=name, obj=self)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> R_co:
+        if self.signature.takes_context and not (args and isinstance(args[0], JobContext)):
+            return self.function(JobContext(id=0, name=self.name, queue="", attempt=1, max_attempts=1), *args, **kwargs)
+        return self.function(*args, **kwargs)
+
+    def options(self, **options: Unpack[PushOptionValues]) -> Self:
+        """
+        This job with other options, for one push or many.
+
+        Args:
+            queue: the queue's name.
+            priority: -100 to 100. Higher runs first.
+            delay: seconds or a timedelta from the push until the job is due.
+            available_at: the time at which the job is due, with a time zone. Instead of a delay.
+            unique: a key that at most one waiting or running job holds. A text is a key of this job, `Key(…)` one that jobs share, and
+                True makes a key of the arguments.
+            unique_until: `"finished"`, or `"started"` to free the key when the handler starts (or when `Queue.claim` returns the job).
+                Then a push while the job runs makes another job. A job that has started and is retried has no key any more.
+            unique_for: seconds or a timedelta from the push for which the key stays taken, even if the job is done before.
+            on_conflict: `"keep"` the job that holds the key, or `"replace"` it. A waiting job is changed into this one and keeps its id.
+                If it has started, this job waits behind it and takes the key.
+            max_attempts: how often the job may be started, the first time included.
+            deadline: a time with a time zone, or seconds from the push, after which the job is not started any more.
+            headers: texts by name that are stored with the job.
+            ordered_by: a text. Jobs with the same one run one at a time, in the order of their pushes.
+
+        Raises:
+            OptionError: an option is not valid. Options that contradict each other are found at the push.
+
+        Example:
+            `send_invoice.options(delay=60, unique=f"invoice:{number}").push(session, number)`
+        """
+        copy = object.__new__(type(self))
+        copy.__dict__.update(self.__dict__)
+        copy._given = PushOptions.of(options).with_defaults(self._given)
+        copy._resolved = (None, NO_PUSH_OPTIONS)
+        return copy
+
+    def bind(self, /, *args: P.args, **kwargs: P.kwargs) -> BoundJob:
+        """
+        The job with these arguments, for `Queue.push_many` or a later push.
+
+        Raises:
+            ArgumentError: the arguments do not fit, or JSON cannot carry them.
+        """
+        payload = to_json(self.signature.encode(args, kwargs))
+        routing, options = self._resolved
+        if routing is not self._pusher.registry.routing:
+            routing = self._pusher.registry.routing  # before the options: a route that comes meanwhile is found next time
+            options = self._pusher.registry.push_options(self.name, self._given)
+            self._resolved = routing, options
+        return BoundJob(self.name, payload, options, self._pusher)
+
+    def push(self, session: AnySession, /, *args: P.args, **kwargs: P.kwargs) -> Pushed:
+        """
+        Write the job in the transaction of `session` (a Session, scoped_session or Connection).
+
+        If the transaction commits, the job exists. If it rolls back, there never was a job. Nothing is flushed and no savepoint is
+        opened. An error of the database reaches you as it is.
+
+        Raises:
+            ArgumentError: the arguments do not fit, or JSON cannot carry them. Nothing was written.
+            NotTransactional: this connection would not commit the job together with your work.
+        """
+        try:
+            job = self.bind(*args, **kwargs)
+        except ArgumentError:
+            self._pusher.check_session(session, "push")  # if it was forgotten, the first argument has taken its place
+            raise
+        return self._pusher.push(session, job)
+
+    async def push_async(self, session: AnyAsyncSession, /, *args: P.args, **kwargs: P.kwargs) -> Pushed:
+        """
+        `push` for an AsyncSession or AsyncConnection.
+        """
+        self._pusher.check_session(session, "push_async")
+        return await self.bind(*args, **kwargs).push_async(session)
+
+
+class JobFunction(Job[P, R_co], Generic[P, R_co, Called]):
+    """
+    A job as the decorator returns it. Type checkers also know how it is called: a transactional one with a session.
+    """
+
+    def __call__(self, *args: Called.args, **kwargs: Called.kwargs) -> R_co:
+        return super().__call__(*args, **kwargs)
+
+
+def default_name(function: Callable[..., Any]) -> str:
+    """
+    The name of a job whose decorator gives none: the function's module and name.
+
+    Raises:
+        RegistrationError: another process would not find the function under this name.
+    """
+    module, qualname = getattr(function, "__module__", None), getattr(function, "__qualname__", None)
+    if module in (None, "__main__") or qualname is None or "<locals>" in qualname or "<lambda>" in qualname:
+        where = "in __main__" if module == "__main__" else "inside a function"
+        raise RegistrationError(f"a job defined {where} has no name that a worker would find: give it one with @queue.job(name=…)")
+    return f"{module}.{qualname}"
+
+
+@dataclass(slots=True)  # not frozen, which takes seven times as long to make; there are thousands a second
+class Delivery:
+    """
+    A claimed job: its row, the number of the attempt, and the token of the claim. Do not change it.
+    """
+
+    id: int
+    name: str
+    queue: str
+    payload: Mapping[str, JSON] = field(repr=False)
+    attempt: int
+    max_attempts: int
+    token: str = field(repr=False)
+    lease_until: datetime
+    headers: Mapping[str, str] = field(repr=False)
+    deadline: datetime | None = None
+    unique: bool = field(default=False, repr=False)
+    """Whether the job holds a unique key."""
+    reclaimed_from: str | None = None
+    """The worker whose lease on this job ended before it settled; None for a job that nobody had."""
+    held_until: datetime | None = None
+    """When that lease ended."""
+    until_started: bool = field(default=False, repr=False)
+    """Whether it holds that key only until its handler starts."""
+    batch: int | None = None
+    """The id of the batch that the job is a member of."""
+    _is_chained: bool = field(default=False, repr=False, compare=False)
+    """Whether other links of a chain follow."""
+    _ordered_by: str | None = field(default=None, repr=False, compare=False)
+    """Its `ordered_by`, as it is stored."""
+    _may_wait: bool = field(default=True, repr=False, compare=False)
+    """Whether a worker may keep it in memory until a slot is free: it is small, and has another attempt if the process dies."""
+    _last_error: str | None = field(default=None, repr=False, compare=False)
+    """What the last failed attempt said."""
+    _expires: float | None = field(default=None, repr=False, compare=False)
+    """When its deadline passes, by this process's monotonic clock: reckoned from the database's clock at the claim."""
+    _claimed: float = field(default=0.0, repr=False, compare=False)
+    """When its lease began at the earliest, by the same clock."""
+    _lease: float = field(default=0.0, repr=False, compare=False)
+    """How many seconds it lasts."""
+
+    @property
+    def last_attempt(self) -> bool:
+        return self.attempt >= self.max_attempts
+
+    def _expires_within(self, seconds: float) -> bool:
+        """
+        Whether its deadline passes in that time.
+        """
+        return self._expires is not None and self._expires <= time.monotonic() + seconds

@@ -1,0 +1,466 @@
+"""
+The options of a job: their names, what they take, and which one wins.
+
+`PushOptions` and `HandlerOptions` are the table of all options: each field names an option, its type and its check. The `TypedDict`
+classes say the same to type checkers, as the arguments that callers give.
+"""
+
+# ruff: noqa: RUF009  # `_option` makes a field
+
+from __future__ import annotations
+
+import hashlib
+import inspect
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, fields, replace
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
+
+from ..errors import OptionError
+from .backoff import Backoff, Exponential, seconds
+from .middleware import Around
+from .signature import signature_of
+
+if TYPE_CHECKING:
+    from .context import JobContext, Layer, Middleware
+
+__all__ = [
+    "DEFAULT_ATTEMPTS",
+    "DEFAULT_BACKOFF",
+    "DEFAULT_QUEUE",
+    "JOB_NAME",
+    "NO_HANDLER_OPTIONS",
+    "NO_PUSH_OPTIONS",
+    "HandlerOptions",
+    "JobOptionValues",
+    "Key",
+    "PushOptionValues",
+    "PushOptions",
+    "check_id",
+    "check_integer",
+    "check_job_name",
+    "check_key",
+    "check_middleware",
+    "check_queue_name",
+    "former_once_key",
+    "read_options",
+    "shared_key",
+    "stored_key",
+    "stored_once_key",
+    "stored_order",
+]
+
+JOB_NAME = re.compile(r"[A-Za-z0-9_.:-]{1,190}")
+QUEUE_NAME = re.compile(r"[A-Za-z0-9_-]{1,80}")
+MOST_ATTEMPTS = 1_000_000
+MOST_AT_ONCE = 1000  # a row each
+HEADERS_LENGTH = 16 * 1024
+SHORTEST_TIMEOUT = 0.001
+KEY_LENGTH = 190
+PLAIN_KEY = re.compile(r"[!-~]{1,190}")
+SURROGATE = re.compile("[\ud800-\udfff]")
+
+# Between these every database stores an instant, and every session reads it as a datetime, whatever its time zone is.
+EARLIEST, LATEST = datetime(1000, 1, 2, tzinfo=UTC), datetime(9000, 1, 1, tzinfo=UTC)
+
+INSTEAD = {
+    "countdown": "delay",
+    "eta": "available_at",
+    "expires": "deadline",
+    "max_retries": "max_attempts, which counts the first attempt too",
+    "time_limit": "timeout",
+    **dict.fromkeys(("catch_up", "every", "timezone"), "queue.schedule(…), which takes it"),
+}
+"""
+Options that other queues have, or another method, and what to use for them.
+"""
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Key:
+    """
+    A key that all jobs share: `unique=Key("stock:42")`, `limit_key=Key("printer")`. There a plain text is a key of one job's. At a
+    middleware a text is shared as well.
+    """
+
+    text: str
+
+
+# --- checks: each takes a value and the name of the option, and returns what is kept ----------------------------------
+
+
+def _refusal(name: str, wanted: str, value: object, kind: type | None = None) -> OptionError:
+    """
+    The error for a value. It says the value's type, unless that is the wanted one, but never the value.
+    """
+    return OptionError(f"{name} must be {wanted}" + ("" if isinstance(value, kind or ()) else f", got {type(value).__name__}"))
+
+
+def check_job_name(name: object, option: str = "name") -> str:
+    """
+    Raises:
+        OptionError: not a job name.
+    """
+    if not isinstance(name, str) or not JOB_NAME.fullmatch(name):
+        raise _refusal(option, "a name of 1 to 190 of the characters A-Z a-z 0-9 _ . : -", name, str)
+    return name
+
+
+def check_queue_name(name: object, option: str = "queue") -> str:
+    """
+    Raises:
+        OptionError: not a queue name.
+    """
+    if not isinstance(name, str) or not QUEUE_NAME.fullmatch(name):
+        raise _refusal(option, "a name of 1 to 80 of the characters A-Z a-z 0-9 _ -", name, str)
+    return name
+
+
+def check_integer(value: object, name: str, *, least: int = 1, most: int | None = None) -> int:
+    """
+    Raises:
+        OptionError: not an integer in these limits.
+    """
+    if not isinstance(value, int) or isinstance(value, bool) or value < least or (most is not None and value > most):
+        raise _refusal(name, f"an integer of at least {least}" if most is None else f"an integer between {least} and {most}", value, int)
+    return int(value)  # of an IntEnum, too
+
+
+def check_id(id: object) -> int:
+    """
+    Raises:
+        OptionError: not an integer.
+    """
+    if type(id) is not int:
+        raise _refusal("id", "an integer", id)
+    return id
+
+
+def _integer(least: int, most: int) -> Callable[[object, str], int]:
+    return partial(check_integer, least=least, most=most)
+
+
+def _choice(*choices: str) -> Callable[[object, str], str]:
+    def check(value: object, name: str) -> str:
+        if not isinstance(value, str) or value not in choices:
+            raise _refusal(name, " or ".join(f'"{choice}"' for choice in choices), value, str)
+        return value
+
+    return check
+
+
+def _check_instant(value: object, name: str) -> datetime:
+    if not isinstance(value, datetime) or value.utcoffset() is None:
+        raise _refusal(name, "a datetime with a time zone, for instance datetime.now(UTC)", value, datetime)
+    if not EARLIEST <= value <= LATEST:
+        raise OptionError(f"{name} must be between the years {EARLIEST.year} and {LATEST.year}")
+    return value
+
+
+def _check_deadline(value: object, name: str) -> datetime | float:
+    return _check_instant(value, name) if isinstance(value, datetime) else seconds(value, name)
+
+
+def _check_unique(value: object, name: str) -> object:
+    if not isinstance(value, bool):
+        _check_text(value.text if isinstance(value, Key) else value, name, "True, Key(…) or a text that is not empty")
+    return value
+
+
+def _check_text(text: object, name: str, wanted: str) -> str:
+    if not isinstance(text, str) or not text or SURROGATE.search(text):
+        raise _refusal(name, wanted, text, str)
+    return text
+
+
+def _check_headers(value: object, name: str) -> Mapping[str, str]:
+    texts: list[Any] = [text for item in value.items() for text in item] if isinstance(value, Mapping) else [None]
+    if not all(type(text) is str and not SURROGATE.search(text) for text in texts):
+        raise _refusal(name, "a mapping of text to text", value, Mapping)
+    if sum(len(text.encode()) for text in texts) > HEADERS_LENGTH:
+        raise OptionError(f"{name} must have at most {HEADERS_LENGTH} bytes")
+    return dict(value)  # type: ignore[call-overload, no-any-return]  # a Mapping
+
+
+def _check_backoff(value: Any, name: str) -> Any:
+    if not callable(value):
+        raise _refusal(name, "Fixed(…), Exponential(…), Steps(…) or a function of the attempt that returns seconds", value)
+    return value
+
+
+def _check_flag(value: object, name: str) -> bool:
+    if not isinstance(value, bool):
+        raise _refusal(name, "True or False", value)
+    return value
+
+
+def _check_aliases(value: object, name: str) -> tuple[str, ...]:
+    if isinstance(value, str) or not isinstance(value, Sequence):
+        raise _refusal(name, "a list of the names that the job has had", value)
+    return tuple(dict.fromkeys(check_job_name(one, name) for one in value))
+
+
+def check_middleware(value: object, name: str = "middleware") -> tuple[Layer, ...]:
+    """
+    Raises:
+        OptionError: not a list of callables `(context, call_next)`.
+    """
+    if not isinstance(value, list | tuple):
+        raise _refusal(name, "a list of callables (context, call_next)", value)
+    layers: list[Layer] = []
+    for place, one in enumerate(value):
+        if isinstance(one, type):
+            raise OptionError(f"{name}[{place}] must be an instance: {one.__name__} is a class, write {one.__name__}(…)")
+        if inspect.isgeneratorfunction(one) and _takes(one, 1):
+            layers.append(Around(one))
+        elif callable(one) and _takes(one, 2):
+            layers.append(one)
+        else:
+            raise _refusal(f"{name}[{place}]", "a callable that takes (context, call_next)", one)
+    return tuple(layers)
+
+
+def _takes(function: Callable[..., Any], arguments: int) -> bool:
+    try:
+        signature_of(function).bind(*[None] * arguments)
+    except TypeError:
+        return False
+    except ValueError:  # written in C, and has no signature
+        return True
+    return True
+
+
+def check_key(name: str, value: object) -> str | Key | Callable[[JobContext], str | int]:
+    """
+    Raises:
+        OptionError: neither a text, nor `Key(…)`, nor a callable.
+    """
+    if callable(value) and not isinstance(value, type):
+        return value
+    wanted = "a text that is not empty, Key(…) or a function of the context that returns a text"
+    _check_text(value.text if isinstance(value, Key) else value, name, wanted)
+    return value  # type: ignore[return-value]
+
+
+# --- the table --------------------------------------------------------------------------------------------------------
+
+
+def _option(check: Callable[[Any, str], object]) -> Any:
+    return field(default=None, metadata={"check": check})
+
+
+@dataclass(frozen=True, slots=True)
+class PushOptions:
+    """
+    The options that are written into the row when a job is pushed. None means that the option is not given here.
+    """
+
+    queue: str | None = _option(check_queue_name)
+    priority: int | None = _option(_integer(-100, 100))
+    delay: float | None = _option(seconds)
+    available_at: datetime | None = _option(_check_instant)
+    unique: str | Key | bool | None = _option(_check_unique)
+    unique_until: Literal["finished", "started"] | None = _option(_choice("finished", "started"))
+    unique_for: float | None = _option(seconds)
+    on_conflict: Literal["keep", "replace"] | None = _option(_choice("keep", "replace"))
+    max_attempts: int | None = _option(_integer(1, MOST_ATTEMPTS))
+    deadline: datetime | float | None = _option(_check_deadline)
+    headers: Mapping[str, str] | None = _option(_check_headers)
+    ordered_by: str | None = _option(lambda value, name: _check_text(value, name, "a text that is not empty"))
+
+    @classmethod
+    def of(cls, options: Mapping[str, Any]) -> PushOptions:
+        """
+        Check the options of one push.
+
+        Raises:
+            OptionError: an option is unknown, not valid, or contradicts another.
+        """
+        for name in options:
+            if name in _HANDLER_CHECKS:
+                raise OptionError(f"{name} is an option of the handler: set it in @queue.job(…) or queue.route(…)")
+        _refuse_unknown(options, _PUSH_CHECKS)
+        if options.get("delay") is not None and options.get("available_at") is not None:
+            raise OptionError("delay, available_at: give one of the two")
+        return cls(**_checked(options, _PUSH_CHECKS))
+
+    def with_defaults(self, defaults: PushOptions) -> PushOptions:
+        """
+        These options, and `defaults` for those that are not given.
+        """
+        if defaults is NO_PUSH_OPTIONS:
+            return self
+        if self.delay is not None or self.available_at is not None:  # both say when the job is due
+            defaults = replace(defaults, delay=None, available_at=None)
+        return _with_defaults(self, defaults, _PUSH_CHECKS)
+
+    def check_together(self) -> None:
+        """
+        Check the options that a push has in the end, wherever they were given.
+
+        Raises:
+            OptionError: an option has no effect beside the others, or would lose a job.
+        """
+        if self.unique is None:
+            for name in ("unique_until", "unique_for", "on_conflict"):
+                if getattr(self, name) is not None:
+                    raise OptionError(f"{name} needs a unique key: give unique=… as well")
+        elif self.unique and self.unique_for and self.on_conflict == "replace":
+            raise OptionError(
+                "unique_for, on_conflict: give one of the two. A key that is still taken when its job is done leaves nothing to replace, "
+                "and the new job would be lost"
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class HandlerOptions:
+    """
+    The options that a worker reads from its own code, not from the row. None means that the option is not given here.
+    """
+
+    backoff: Backoff | None = _option(_check_backoff)
+    on_worker_lost: Literal["retry", "fail"] | None = _option(_choice("retry", "fail"))
+    timeout: float | None = _option(lambda value, name: seconds(value, name, minimum=SHORTEST_TIMEOUT))
+    fail_on_timeout: bool | None = _option(_check_flag)
+    aliases: tuple[str, ...] | None = _option(_check_aliases)
+    middleware: tuple[Layer, ...] | None = _option(check_middleware)
+    limit: int | None = _option(_integer(1, MOST_AT_ONCE))
+    limit_key: str | Key | Callable[[JobContext], str | int] | None = _option(lambda value, name: check_key(name, value))
+
+    def with_defaults(self, defaults: HandlerOptions) -> HandlerOptions:
+        """
+        These options, and `defaults` for those that are not given.
+        """
+        return _with_defaults(self, defaults, _HANDLER_CHECKS)
+
+
+class PushOptionValues(TypedDict, total=False):
+    """
+    The options that a push takes.
+    """
+
+    queue: str
+    priority: int
+    delay: float | timedelta
+    available_at: datetime
+    unique: str | Key | bool
+    unique_until: Literal["finished", "started"]
+    unique_for: float | timedelta
+    on_conflict: Literal["keep", "replace"]
+    max_attempts: int
+    deadline: datetime | float | timedelta
+    headers: Mapping[str, str]
+    ordered_by: str
+
+
+class JobOptionValues(PushOptionValues, total=False):
+    """
+    The options that the decorator and `Queue.route` take.
+    """
+
+    backoff: Backoff
+    on_worker_lost: Literal["retry", "fail"]
+    timeout: float | timedelta
+    fail_on_timeout: bool
+    aliases: Sequence[str]
+    middleware: Sequence[Middleware]
+    limit: int
+    limit_key: str | Key | Callable[[JobContext], str | int]
+
+
+_Checks = Mapping[str, Callable[[Any, str], object]]
+_PUSH_CHECKS: _Checks = {one.name: one.metadata["check"] for one in fields(PushOptions)}
+_HANDLER_CHECKS: _Checks = {one.name: one.metadata["check"] for one in fields(HandlerOptions)}
+NO_PUSH_OPTIONS = PushOptions()
+NO_HANDLER_OPTIONS = HandlerOptions()
+DEFAULT_QUEUE = "default"
+DEFAULT_ATTEMPTS = 5
+DEFAULT_BACKOFF: Backoff = Exponential()
+
+
+def read_options(options: Mapping[str, Any]) -> tuple[PushOptions, HandlerOptions]:
+    """
+    Check the options of a decorator or a route.
+
+    Raises:
+        OptionError: an option is unknown, not valid, or contradicts another.
+    """
+    _refuse_unknown(options, {**_PUSH_CHECKS, **_HANDLER_CHECKS})
+    push = {name: value for name, value in options.items() if name in _PUSH_CHECKS}
+    return PushOptions.of(push), HandlerOptions(**_checked(options, _HANDLER_CHECKS))
+
+
+def _refuse_unknown(options: Mapping[str, Any], checks: _Checks) -> None:
+    if unknown := options.keys() - checks.keys():
+        name = min(unknown)
+        hint = f"use {INSTEAD[name]}" if name in INSTEAD else f"the options here are {', '.join(checks)}"
+        raise OptionError(f"{name}: there is no such option; {hint}")
+
+
+def _checked(options: Mapping[str, Any], checks: _Checks) -> dict[str, Any]:
+    return {name: checks[name](value, name) for name, value in options.items() if value is not None and name in checks}
+
+
+def _with_defaults(options: T, defaults: T, names: Iterable[str]) -> T:
+    given = {name: value for name in names if (value := getattr(options, name)) is not None}
+    return replace(defaults, **given) if given else defaults  # type: ignore[type-var]  # a dataclass
+
+
+# --- keys as they are stored ------------------------------------------------------------------------------------------
+
+
+def stored_key(unique: str | Key, name: str) -> str:
+    """
+    The text under which a unique key is stored: readable when it is short and printable, a digest otherwise.
+    """
+    owner, key = ("", unique.text) if isinstance(unique, Key) else (name, unique)
+    return shared_key("unique", owner, key)
+
+
+def stored_once_key(key: str) -> str:
+    """
+    The text under which the key of `Queue.once` is stored.
+
+    Raises:
+        OptionError: not a text, or an empty one.
+    """
+    return shared_key("once", "", _check_text(key, "key", "a text that is not empty"))
+
+
+def stored_order(ordered_by: str | None) -> str | None:
+    """
+    The text under which the key of jobs that run in order is stored.
+    """
+    if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith("sha256:")):
+        return ordered_by
+    return "sha256:" + hashlib.sha256(ordered_by.encode()).hexdigest()
+
+
+def former_once_key(key: str) -> str | None:
+    """
+    Where release 0.1 stored a key of `Queue.once`, if the migration could not rename it: it is hashed now, or was then.
+    """
+    if not stored_once_key(key).startswith("once:/sha256:"):
+        return None
+    if PLAIN_KEY.fullmatch(f"once:{key}") and not key.startswith("sha256:"):
+        return f"once={key}"
+    return "once:sha256:" + hashlib.sha256(f"once:{key}".encode()).hexdigest()
+
+
+def shared_key(kind: str, owner: str, key: str, *, spare: int = 0) -> str:
+    """
+    The name of a row in the table of keys.
+
+    Args:
+        kind: what the key is for.
+        owner: the job that the key belongs to. Empty for a key of all jobs.
+        spare: how many characters more are going to be appended.
+    """
+    whole = f"{kind}:{owner}/{key}"
+    if PLAIN_KEY.fullmatch(whole) and len(whole) + spare <= KEY_LENGTH and not key.startswith("sha256:"):
+        return whole
+    return f"{kind}:/sha256:" + hashlib.sha256(whole.encode()).hexdigest()

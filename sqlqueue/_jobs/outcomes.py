@@ -1,0 +1,110 @@
+"""
+How a run of a job ends: what a handler can say, and what is written, logged and emitted.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from .backoff import seconds
+from .failure import Failure, Reason, one_line
+
+if TYPE_CHECKING:
+    from .job import Delivery
+
+__all__ = ["DONE", "RETURNED", "SKIPPED", "Discard", "Fail", "NotStarted", "Outcome", "Release", "Status", "fail_if_too_late"]
+
+
+class Release(Exception):
+    """
+    Raise it (or return it) to put the job back on the queue without using an attempt. The writes of a transactional handler are
+    rolled back.
+
+    Args:
+        delay: seconds or a timedelta until the job is due again.
+    """
+
+    def __init__(self, delay: float | timedelta = 0) -> None:
+        self.delay: float = seconds(delay, "delay")
+        super().__init__(f"released by its handler for {self.delay:g} s")
+
+
+class Fail(Exception):
+    """
+    Raise it (or return it) to move the job to the failed table now, even if it has attempts left. The writes of a transactional
+    handler are rolled back.
+    """
+
+    def __init__(self, reason: str = "failed by its handler") -> None:
+        super().__init__(reason)
+
+
+class Discard(Exception):
+    """
+    Raise it (or return it) to delete the job. It counts neither as done nor as failed. The writes of a transactional handler are
+    rolled back.
+    """
+
+
+class NotStarted(Exception):
+    """
+    No transaction could be opened for the handler. It has done nothing, so the job is tried again.
+    """
+
+
+class Status(StrEnum):
+    """
+    How a delivery ended, in one word.
+    """
+
+    DONE = "done"
+    RETRYING = "retrying"
+    FAILED = "failed"
+    RELEASED = "released"
+    RETURNED = "returned"  # it had not started
+    DISCARDED = "discarded"
+    SKIPPED = "skipped"  # its batch was cancelled or stopped before it started
+    LOST = "lost"  # another claim has the job, so nothing was written
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """
+    How a delivery ended, and everything that has to be written, logged and emitted about it.
+    """
+
+    status: Status
+    delay: float = 0.0
+    """Seconds until the job is due again, if it is retried or released."""
+    failure: Failure | None = None
+    """What went wrong in a failed attempt."""
+    note: str = ""
+    """What the log says beside the status."""
+    error: BaseException | None = field(default=None, repr=False, compare=False)
+    """The exception, for the log. None if the job has a sensitive argument."""
+    timed_out: bool = False
+    """The timeout ended while the handler ran."""
+    committed: bool = False
+    """The transaction of a transactional handler has written it already."""
+
+
+DONE = Outcome(Status.DONE)
+RETURNED = Outcome(Status.RETURNED, note="not started")
+SKIPPED = Outcome(Status.SKIPPED)
+
+
+def fail_if_too_late(delivery: Delivery, outcome: Outcome) -> Outcome:
+    """
+    Return the outcome, or a failure if the job's deadline passes before it would be due again.
+    """
+    if outcome.status not in (Status.RETRYING, Status.RELEASED) or not delivery._expires_within(outcome.delay):
+        return outcome
+    text = "its deadline comes before the next attempt"
+    if outcome.failure is None:
+        last = f"; the last error was: {delivery._last_error}" if delivery._last_error else ""
+        return replace(outcome, status=Status.FAILED, failure=Failure(Reason.DEADLINE_EXCEEDED, None, text + last), note=text)
+    late = replace(outcome.failure, reason=Reason.DEADLINE_EXCEEDED)
+    return replace(outcome, status=Status.FAILED, failure=late, note=f"{text}: {one_line(late.last_error)}")

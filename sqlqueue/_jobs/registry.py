@@ -1,0 +1,375 @@
+"""
+The jobs of a queue, the routes that change their options, and the subscribers to its events.
+"""
+
+from __future__ import annotations
+
+import importlib
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from functools import lru_cache
+from typing import Any
+
+from .._schedules.rules import Schedule
+from ..errors import OptionError, RegistrationError, UnknownJob
+from .argument_keys import arguments_key
+from .backoff import Backoff
+from .context import Layer
+from .job import Job
+from .middleware import is_async_layer
+from .options import JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
+from .serialization import Serializer, UnsupportedAnnotation, is_event_class
+
+__all__ = ["Registry", "check_event"]
+
+Options = tuple[PushOptions, HandlerOptions]
+
+
+class Registry:
+    """
+    Finds jobs by name, and the options that they have now.
+
+    Args:
+        defaults: the options of pushes for which nothing else says more.
+        backoff: the policy of jobs that have none.
+    """
+
+    def __init__(
+        self,
+        imports: Iterable[str],
+        middleware: Sequence[Layer],
+        queue_middleware: Mapping[str, Sequence[Layer]],
+        defaults: PushOptions,
+        backoff: Backoff,
+    ) -> None:
+        self.middleware = middleware
+        """Around every handler of the queue."""
+        self.queue_middleware = queue_middleware
+        """Around the handlers of jobs that come from a queue, by its name."""
+        self.routing: object = object()
+        """Another object after every route. Options may be remembered as long as it is the same."""
+        self._handler_options: dict[str, HandlerOptions] = {}
+        """Remembered until a job or route is added. Then there is another dict."""
+        self._never_rerun: tuple[object, frozenset[str]] = (None, frozenset())
+        """What `not_repeated` has returned, and for which of these dicts."""
+        self._imports = tuple(imports)
+        self._imported = False
+        self._defaults = defaults
+        self._backoff = backoff
+        self._lock = threading.Lock()
+        self._jobs: dict[str, Job[..., Any]] = {}
+        self._routes: dict[str, Options] = {}
+        self._renamed: dict[str, str] = {}
+        """The present names of jobs, by the names that they have had."""
+        self._event_names: dict[type, str] = {}
+        self._subscribers: dict[str, dict[str, Job[..., Any]]] = {}
+        """Jobs by their names, by the name of the event that they subscribe to."""
+        self._late_checks: list[Callable[[], None]] = []
+        self.lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None
+        """What is open while async handlers run."""
+        self.schedules: Mapping[str, Schedule] = {}
+        """By their names."""
+
+    # --- jobs and routes --------------------------------------------------------------------------------------------------
+
+    def add(self, job: Job[..., Any]) -> None:
+        """
+        Raises:
+            RegistrationError: another function has the name, or an alias is another job's.
+            OptionError: an earlier route gives a key for a limit that the job does not have.
+        """
+        with self._lock:
+            known = self._jobs.get(job.name)
+            if known is not None and _place_of(known.function) != _place_of(job.function):
+                raise RegistrationError(f"two jobs are named {job.name}: {_place_of(known.function)} and {_place_of(job.function)}")
+            self._change({**self._jobs, job.name: job}, self._routes)
+
+    def route(self, name: str, row: PushOptions, code: HandlerOptions) -> None:
+        """
+        Let these options win over the decorator's. Options of an earlier route stay unless they are given again.
+
+        Raises:
+            RegistrationError: an alias is another job's.
+            OptionError: a key for a limit, and the job has no limit. For a job that is not registered yet it is raised by `add`.
+        """
+        check_job_name(name)
+        with self._lock:
+            old_row, old_code = self._routes.get(name, (NO_PUSH_OPTIONS, NO_HANDLER_OPTIONS))
+            self._change(self._jobs, {**self._routes, name: (row.with_defaults(old_row), code.with_defaults(old_code))})
+        self.routing = object()
+
+    def _change(self, jobs: dict[str, Job[..., Any]], routes: dict[str, Options]) -> None:
+        """
+        Replace jobs and routes, if they fit together.
+        """
+        renamed: dict[str, str] = {}
+        for name, job in jobs.items():
+            code = _merge(routes, job, name)
+            for alias in code.aliases or ():
+                owner = alias if alias in jobs else renamed.setdefault(alias, name)
+                if owner != name or alias == name:
+                    raise RegistrationError(f"{name}: the alias {alias} is the name of {'itself' if owner == name else f'the job {owner}'}")
+            for known_as in (name, *(code.aliases or ())):
+                merged = _merge(routes, job, known_as, name)
+                if merged.limit_key is not None and merged.limit is None:
+                    raise OptionError(f"limit_key: {known_as} has no limit; say with limit how many may run at once")
+        self._jobs, self._routes, self._renamed = jobs, routes, renamed
+        self._handler_options = {}
+
+    def find(self, name: str) -> Job[..., Any]:
+        """
+        The job that has this name, or has had it.
+
+        Raises:
+            UnknownJob: no job of this process has.
+        """
+        job = self._jobs.get(name) or self._jobs.get(self._renamed.get(name, name))
+        if job is None:
+            raise UnknownJob(
+                f"no job named {name} is registered in this process: import its module, as in Queue(imports=[…]), "
+                "or give a renamed job aliases=[…] with its old name"
+            )
+        return job
+
+    def arguments_key(self, name: str, payload: str, /) -> str:
+        """
+        The key of `unique=True`. Without the job's code, the types and defaults of its arguments are unknown.
+        """
+        try:
+            return self.find(name).signature.key_of(payload)
+        except (UnknownJob, RegistrationError):
+            return arguments_key(payload, {}, {})
+
+    def knows(self, name: str) -> bool:
+        """
+        Whether a job has this name, or has had it.
+        """
+        return name in self._jobs or name in self._renamed
+
+    def schedule(self, schedule: Schedule) -> None:
+        """
+        Raises:
+            RegistrationError: another schedule has the name.
+        """
+        with self._lock:
+            known = self.schedules.get(schedule.name)
+            if known is not None and known.rule != schedule.rule:
+                raise RegistrationError(f"two schedules are named {schedule.name}: {known.rule}, and {schedule.rule}")
+            self.schedules = {**self.schedules, schedule.name: schedule}
+
+    def stray_routes(self) -> list[str]:
+        """
+        The names that have a route and that no job has or has had.
+        """
+        return sorted(self._routes.keys() - self._jobs.keys() - self._renamed.keys())
+
+    # --- options ----------------------------------------------------------------------------------------------------------
+
+    def push_options(self, name: str, given: PushOptions) -> PushOptions:
+        """
+        All options of a push. Options of the push win over those of the route, then of the decorator, then of the queue.
+
+        Raises:
+            OptionError: they contradict each other.
+        """
+        options = self._merged(name, given)
+        options.check_together()
+        return options
+
+    def _merged(self, name: str, given: PushOptions) -> PushOptions:
+        current = self._renamed.get(name, name)
+        job = self._jobs.get(current)
+        for known_as in dict.fromkeys((name, current)):
+            if known_as in self._routes:
+                given = given.with_defaults(self._routes[known_as][0])
+        if job is not None:
+            given = given.with_defaults(job.decorated)
+        return given.with_defaults(self._defaults)
+
+    def code(self, name: str) -> HandlerOptions:
+        """
+        The handler's options for jobs of this name, whether the job is registered or not. The route wins over the decorator.
+        """
+        remembered = self._handler_options
+        found = remembered.get(name)
+        if found is None:
+            current = self._renamed.get(name, name)
+            found = _merge(self._routes, self._jobs.get(current), name, current)
+            if current in self._jobs:  # there may be any number of unknown names
+                remembered[name] = found
+        return found
+
+    def backoff(self, name: str) -> Backoff:
+        """
+        The backoff policy for jobs of this name.
+        """
+        return self.code(name).backoff or self._backoff
+
+    def not_repeated(self) -> frozenset[str]:
+        """
+        The names of the jobs that fail when their worker dies, former names included.
+        """
+        version, found = self._never_rerun
+        if version is not self._handler_options:
+            version = self._handler_options  # before the names: a job that is added meanwhile is found next time
+            names = {*self._jobs, *self._routes, *self._renamed}
+            found = frozenset(name for name in names if self.code(name).on_worker_lost == "fail")
+            self._never_rerun = version, found
+        return found
+
+    def queues(self) -> Mapping[str, list[str]]:
+        """
+        The names of the registered jobs, by the queue that they are pushed to.
+        """
+        found: dict[str, list[str]] = {}
+        for name in list(self._jobs):
+            found.setdefault(str(self._merged(name, NO_PUSH_OPTIONS).queue), []).append(name)
+        return found
+
+    def async_jobs(self, queues: Sequence[str] = ()) -> list[Job[..., Any]]:
+        """
+        The registered `async def` jobs that are pushed to these queues, or to any.
+        """
+        jobs = (self._jobs[name] for queue, names in self.queues().items() if not queues or queue in queues for name in names)
+        return [job for job in jobs if job.signature.is_async]
+
+    def needs_event_loop(self) -> bool:
+        """
+        Whether any handler or middleware is async.
+        """
+        groups = (self.middleware, *self.queue_middleware.values(), *(self.code(name).middleware or () for name in self._jobs))
+        return bool(self.async_jobs()) or any(is_async_layer(layer) for layers in groups for layer in layers)
+
+    # --- imports ----------------------------------------------------------------------------------------------------------
+
+    def import_all(self) -> None:
+        """
+        Import the queue's own modules, if that has not been done.
+
+        Raises:
+            ImportError: a module is missing. Whatever else an import raises reaches the caller, too.
+        """
+        if not self._imported:
+            for module in self._imports:
+                importlib.import_module(module)
+            self._imported = True
+
+    def load(self, modules: Iterable[str] = ()) -> None:
+        """
+        Import the queue's modules and these, and check what could not be checked before: annotations with names that were defined later.
+
+        Raises:
+            RegistrationError: an annotation cannot be resolved, or a job does not fit what it was registered for.
+            ImportError: a module is missing.
+        """
+        self.import_all()
+        for module in modules:
+            importlib.import_module(module)
+        for job in list(self._jobs.values()):
+            job.signature.resolve()
+        while self._late_checks:
+            self._late_checks[-1]()
+            self._late_checks.pop()
+
+    # --- events that are published ----------------------------------------------------------------------------------------
+
+    def name_event(self, kind: type, name: str) -> None:
+        """
+        Give an event class a name of its own.
+
+        Raises:
+            RegistrationError: not an event class, or one of the two is taken.
+            OptionError: not a valid name.
+        """
+        check_event(name)
+        check_event(kind)
+        with self._lock:
+            if self._event_names.get(kind, name) != name or _place_of(kind) in self._subscribers:
+                raise RegistrationError(f"{_place_of(kind)} is known as an event already, as {self.event_name(kind)}")
+            for other, taken in self._event_names.items():
+                if taken == name and _place_of(other) != _place_of(kind):
+                    raise RegistrationError(f"two events are named {name}: {_place_of(other)} and {_place_of(kind)}")
+            self._event_names[kind] = name
+
+    def event_name(self, kind: type) -> str:
+        """
+        The name of an event class: its module and name, unless it was given one.
+        """
+        return self._event_names.get(kind) or _place_of(kind)
+
+    def subscribe(self, event: type | str, job: Job[..., Any]) -> None:
+        """
+        Let a job be pushed for each event of this class or name.
+
+        Raises:
+            RegistrationError: its function does not take the event. If its annotation is not known yet, `load` raises it.
+        """
+        if job.signature.is_resolved:
+            _check_takes(job, event)
+        else:
+            self._late_checks.append(lambda: _check_takes(job, event))
+        with self._lock:
+            self._subscribers.setdefault(event if isinstance(event, str) else self.event_name(event), {})[job.name] = job
+
+    def payloads(self, event: object) -> Iterator[tuple[Job[..., Any], dict[str, Any]]]:
+        """
+        The subscribers to an event, in the order of their registration, each with the payload of its job.
+
+        Raises:
+            ArgumentError: JSON cannot carry the event, or a subscriber cannot read it.
+        """
+        kind: Any = type(event)
+        jobs = list(self._subscribers.get(self.event_name(kind), {}).values())
+        encoded = _serializer(kind).encode(event) if jobs else None
+        for job in jobs:
+            parameter, annotation = job.signature.sole_parameter()
+            payload = {parameter: encoded}
+            if annotation is not kind:  # a subscriber by name has a class of its own, which may have other fields
+                job.signature.decode(payload)
+            yield job, payload
+
+
+def _merge(routes: Mapping[str, Options], job: Job[..., Any] | None, *names: str) -> HandlerOptions:
+    """
+    The handler options of a job. Routes of the first name win over those of the second.
+    """
+    code = NO_HANDLER_OPTIONS if job is None else job.code
+    for name in reversed(list(dict.fromkeys(names))):
+        if name in routes:
+            code = routes[name][1].with_defaults(code)
+    return code
+
+
+@lru_cache(maxsize=256)
+def _serializer(kind: type) -> Serializer:
+    try:
+        return Serializer(kind.__qualname__, kind)
+    except (UnsupportedAnnotation, NameError) as error:
+        raise RegistrationError(f"{kind.__qualname__} cannot be an event: {error}") from None
+
+
+def check_event(event: object) -> None:
+    """
+    Raises:
+        RegistrationError: not an event class.
+        OptionError: not a valid name of an event.
+    """
+    if isinstance(event, str):
+        if not JOB_NAME.fullmatch(event):
+            raise OptionError("event must have a name of 1 to 190 of the characters A-Z a-z 0-9 _ . : -")
+    elif not is_event_class(event):
+        given = event.__name__ if isinstance(event, type) else f"a {type(event).__name__}"
+        raise RegistrationError(f"an event is a dataclass or pydantic model, not {given}")
+
+
+def _check_takes(job: Job[..., Any], event: type | str) -> None:
+    parameter, annotation = job.signature.sole_parameter()
+    wanted = event if isinstance(event, type) else annotation
+    if annotation is not wanted or not is_event_class(annotation):
+        expected = wanted.__name__ if is_event_class(wanted) else "a dataclass or pydantic model"
+        raise RegistrationError(f"{job.name}: parameter {parameter!r} has to be annotated as {expected}, the event that it subscribes to")
+
+
+def _place_of(thing: Any) -> str:
+    return f"{getattr(thing, '__module__', '?')}.{getattr(thing, '__qualname__', '?')}"

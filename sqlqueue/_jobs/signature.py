@@ -1,0 +1,281 @@
+"""
+How a job's function takes its arguments.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from inspect import Parameter
+from threading import RLock
+from typing import Any, Optional
+
+from ..errors import ArgumentError, RegistrationError
+from .argument_keys import arguments_key
+from .serialization import JSON, Serializer, UnsupportedAnnotation, evaluate, type_name, unwrap
+
+__all__ = ["Signature", "signature_of"]
+
+BY_POSITION = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+ASYNC_SESSIONS = {"AsyncSession": "sqlalchemy.ext.asyncio", "AsyncConnection": "sqlalchemy.ext.asyncio"}
+SESSIONS = {"Session": "sqlalchemy.orm", "Connection": "sqlalchemy.engine", **ASYNC_SESSIONS}
+
+
+class Signature:
+    """
+    The parameters of a job's function, which are read once. Annotations whose names are defined later are read at the first use.
+    """
+
+    is_async: bool
+    """Whether to call the function makes a coroutine."""
+    takes_context: bool
+    session_type: Any
+    """The class of the session or Connection that comes before the arguments. None if there is none."""
+
+    def __init__(self, function: Callable[..., Any], *, context_type: type) -> None:
+        self._function = function
+        self._context_type = context_type
+        self._name: str = getattr(function, "__qualname__", type_name(function))
+        self._lock = RLock()
+        self._serializers: dict[str, Serializer] = {}
+        self._check_function()
+        self.is_resolved: bool = False
+        """Whether every annotation has been read."""
+        self._read(is_final=False)
+
+    def __repr__(self) -> str:
+        return f"<Signature of {self._name}>"
+
+    @property
+    def names(self) -> frozenset[str]:
+        """
+        All arguments.
+        """
+        self.resolve()
+        return frozenset(self._serializers)
+
+    @property
+    def required(self) -> frozenset[str]:
+        """
+        The arguments that have no default.
+        """
+        return self._required
+
+    @property
+    def sensitive(self) -> frozenset[str]:
+        """
+        The parameters with ``Sensitive`` anywhere in their annotation.
+        """
+        self.resolve()
+        return self._sensitive
+
+    def resolve(self) -> None:
+        """
+        Read the annotations whose names were not defined when the function was registered.
+
+        Raises:
+            RegistrationError: a name is still not defined, or JSON cannot carry the values.
+        """
+        if not self.is_resolved:
+            with self._lock:
+                if not self.is_resolved:
+                    self._read(is_final=True)
+
+    def sole_parameter(self) -> tuple[str, Any]:
+        """
+        The name and the annotation of the one argument that has to be given, which subscribers to events have.
+
+        Raises:
+            RegistrationError: there is none, or there are others that have no default.
+        """
+        self.resolve()
+        if not self._positional or not self._required <= {self._positional[0]}:
+            raise RegistrationError(f"{self._name}: it has to take one argument, the event; others need a default")
+        parameter = next(one for one in self._read_parameters() if one.name == self._positional[0])
+        return parameter.name, unwrap(self._evaluate(parameter))
+
+    def encode(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, JSON]:
+        """
+        Turn the arguments of a call into a payload. Defaults are not stored.
+
+        Raises:
+            ArgumentError: they do not fit the function, or JSON cannot carry them.
+        """
+        if not self.is_resolved:
+            self.resolve()
+        if len(args) > len(self._positional):
+            raise ArgumentError(f"{self._name}() takes {len(self._positional)} positional arguments, {len(args)} were given")
+        given = dict(zip(self._positional, args, strict=False))
+        for name in kwargs:
+            if name in given:
+                raise ArgumentError(f"{self._name}() was given the argument {_shown(name)} twice")
+        given.update(kwargs)
+        self._check_names(given)
+        return {name: self._serializers[name].encode(value) for name, value in given.items()}
+
+    def decode(self, payload: Mapping[str, JSON]) -> dict[str, Any]:
+        """
+        The arguments for a call, by name.
+
+        Raises:
+            ArgumentError: the payload does not fit the function.
+        """
+        if not self.is_resolved:
+            self.resolve()
+        self._check_names(payload)
+        return {name: self._serializers[name].decode(value) for name, value in payload.items()}
+
+    def key_of(self, payload: str) -> str:
+        """
+        The key of `unique=True` for these arguments.
+        """
+        self.resolve()
+        return arguments_key(payload, self._serializers, self._defaults)
+
+    def complete(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+        """
+        The arguments with the defaults of those that were left out, in the order of the parameters.
+        """
+        parameters = self._read_parameters()
+        known = {one.name: one.default for one in parameters if one.name in arguments or one.default is not Parameter.empty}
+        return {**known, **arguments}
+
+    def _check_names(self, given: Mapping[str, Any]) -> None:
+        if given.keys() == self._serializers.keys():  # mostly
+            return
+        if not given.keys() <= self._serializers.keys():
+            unknown = next(name for name in given if name not in self._serializers)
+            raise ArgumentError(f"{self._name}() has no parameter {_shown(unknown)}")
+        if not self._required <= given.keys():
+            missing = next(name for name in self._serializers if name in self._required and name not in given)
+            raise ArgumentError(f"{self._name}() misses the argument {_shown(missing)}")
+
+    def _check_function(self) -> None:
+        if isinstance(made := _innermost(self._function), type):
+            raise RegistrationError(f"{made.__qualname__} is a class, and to call it would only make an object: register a function")
+        # A callable object is what its __call__ is.
+        self.is_async = False
+        for function in (self._function, getattr(self._function, "__call__", None)):  # noqa: B004  # not a test for callability
+            self.is_async |= inspect.iscoroutinefunction(function)
+            if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+                raise RegistrationError(f"{self._name}: a generator function cannot be a job")
+
+    def _read(self, *, is_final: bool) -> None:
+        """
+        Read the parameters.
+
+        Args:
+            is_final: raise if a name in an annotation is not defined. Otherwise the parameters are read again later.
+        """
+        arguments = self._read_parameters()
+        self.takes_context, self.session_type, is_certain = False, None, True
+        if arguments and arguments[0].kind in BY_POSITION and self._class_of(arguments[0])[0] is self._context_type:
+            self.takes_context = True
+            del arguments[0]
+        if arguments and arguments[0].kind in BY_POSITION:
+            kind, is_known = self._class_of(arguments[0])
+            if _is_session(kind):
+                self.session_type, is_certain = kind, is_known
+                del arguments[0]
+        serializers = {parameter.name: self._serializer(parameter, is_final=is_final) for parameter in arguments}
+        if None in serializers.values() or not (is_certain or is_final):
+            return
+        if self.session_type is not None and self.is_async != _is_session(self.session_type, ASYNC_SESSIONS):
+            kind, wanted = (
+                ("an async def", "an AsyncSession or AsyncConnection") if self.is_async else ("a plain", "a Session or Connection")
+            )
+            raise RegistrationError(f"{self._name}: {kind} handler takes {wanted}, not {self.session_type.__name__}")
+        self._serializers = {name: serializer for name, serializer in serializers.items() if serializer is not None}
+        self._positional = tuple(one.name for one in arguments if one.kind is not Parameter.KEYWORD_ONLY)
+        self._required = frozenset(one.name for one in arguments if one.default is Parameter.empty)
+        self._defaults = {one.name: one.default for one in arguments if one.default is not Parameter.empty}
+        self._sensitive = frozenset(name for name, serializer in self._serializers.items() if serializer.is_sensitive)
+        self.is_resolved = True
+
+    def _read_parameters(self) -> list[Parameter]:
+        try:
+            signature = signature_of(self._function)
+        except (TypeError, ValueError) as error:
+            raise RegistrationError(f"{self._name}: its signature cannot be read") from error
+        return list(signature.parameters.values())
+
+    def _class_of(self, parameter: Parameter) -> tuple[Any, bool]:
+        """
+        The class that annotates the context or session, and whether that is certain.
+
+        A class that is imported for type checkers only never becomes a name. Then the text of the annotation decides.
+        """
+        try:
+            return unwrap(self._evaluate(parameter)), True
+        except Exception:
+            text = getattr(parameter.annotation, "__forward_arg__", parameter.annotation)
+            name = text.strip("'\" ").rpartition(".")[2] if isinstance(text, str) else ""
+            return (self._context_type if name == self._context_type.__name__ else _session_class(name)), False
+
+    def _serializer(self, parameter: Parameter, *, is_final: bool) -> Serializer | None:
+        if parameter.kind in (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD):
+            raise RegistrationError(f"{self._name}: a job cannot take {parameter.name!r} as *args or **kwargs")
+        if parameter.kind is Parameter.POSITIONAL_ONLY:
+            raise RegistrationError(f"{self._name}: parameter {parameter.name!r} is positional-only; arguments travel by name")
+        place = f"{self._name}: parameter {parameter.name!r}"
+        try:
+            annotation = self._evaluate(parameter)
+            if unwrap(annotation) is self._context_type:
+                raise UnsupportedAnnotation("the context must be the first parameter, taken by position")
+            if _is_session(unwrap(annotation)):
+                raise UnsupportedAnnotation("a session or Connection must be the first parameter, or follow the context, taken by position")
+            if parameter.default is None:  # `note: str = None`, as people write it
+                annotation = Optional[annotation]  # noqa: UP045  # not all have an |
+            return Serializer(f"{self._name}(): {parameter.name}", annotation)
+        except UnsupportedAnnotation as unsupported:
+            raise RegistrationError(f"{place}: {unsupported}") from None
+        except (NameError, AttributeError) as error:  # a name that is not defined yet, or a module that is still being imported
+            if is_final:
+                raise RegistrationError(f"{place}: its annotation cannot be resolved ({error})") from error
+            return None
+        except Exception as error:
+            raise RegistrationError(f"{place}: its annotation cannot be read ({type_name(error)})") from error
+
+    def _evaluate(self, parameter: Parameter) -> Any:
+        if parameter.annotation is Parameter.empty:
+            return parameter.annotation
+        function = _innermost(self._function)
+        names = getattr(function, "__globals__", {})
+        local = {variable.__name__: variable for variable in getattr(function, "__type_params__", ())}
+        if self._context_type.__name__ not in names:
+            local[self._context_type.__name__] = self._context_type
+        return evaluate(parameter.annotation, names, local)
+
+
+def _session_class(name: str) -> Any:
+    # This module does not import SQLAlchemy. An application that uses the class has imported it.
+    return getattr(sys.modules.get(SESSIONS.get(name, "")), name, None)
+
+
+def _is_session(annotation: Any, names: Iterable[str] = SESSIONS) -> bool:
+    classes = tuple(found for name in names if (found := _session_class(name)) is not None)
+    return isinstance(annotation, type) and issubclass(annotation, classes)
+
+
+def signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    """
+    `inspect.signature` that accepts undefined names in annotations, such as those imported under ``TYPE_CHECKING``.
+    """
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
+    return inspect.signature(function)
+
+
+def _innermost(function: Any) -> Any:
+    while isinstance(function, functools.partial):
+        function = function.func
+    return inspect.unwrap(function)
+
+
+def _shown(name: object) -> str:
+    # Names come from payloads and from **kwargs of strangers: short, and safe on a terminal.
+    return ascii(name[:80]) if isinstance(name, str) else f"of type {type_name(name)}"

@@ -1,0 +1,317 @@
+"""
+Chains and batches, as they are pushed and as they are stored.
+
+What runs later is stored as JSON: the rest of a chain beside its present link, and the callbacks of a batch in the row of the batch.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, fields, replace
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
+
+from ..errors import ArgumentError, OptionError
+from .job import BoundJob, Job, Pushed
+from .options import PushOptions
+
+if TYPE_CHECKING:
+    from .._database.sessions import AnyAsyncSession, AnySession
+    from .._producer.pusher import Pusher
+
+__all__ = [
+    "CALLBACKS",
+    "NO_PLACE",
+    "Batch",
+    "Chain",
+    "Place",
+    "Workflow",
+    "batch",
+    "chain",
+    "checked_part",
+    "jobs_in",
+    "pack",
+    "replace_jobs",
+    "split",
+    "starting",
+    "unpack",
+    "with_headers",
+]
+
+MOST_LINKS = 100
+NAME_LENGTH = 190
+
+
+class Place(NamedTuple):
+    """
+    The place of a job in a chain and a batch, as it stands in the job's row.
+    """
+
+    chain: str | None = None
+    """The links that follow, packed."""
+    batch: int | None = None
+    """The batch that the job is a member of."""
+
+
+NO_PLACE = Place()
+
+
+class _Pushable:
+    __slots__ = ()
+
+    def push(self, session: AnySession, /) -> Pushed:
+        """
+        Write everything that can start now, in the caller's transaction. The id is that of the batch, or of the first job of a chain.
+
+        An empty batch without callbacks writes nothing, and has the id 0.
+
+        Raises:
+            NotTransactional: this connection would not commit it together with your work.
+        """
+        pusher = self._pusher()
+        return NOTHING if pusher is None else _pushed(pusher, session, self)
+
+    async def push_async(self, session: AnyAsyncSession, /) -> Pushed:
+        """
+        `push` for an AsyncSession or AsyncConnection.
+        """
+        pusher = self._pusher()
+        return NOTHING if pusher is None else await pusher.run_sync(session, "push", lambda sync: _pushed(pusher, sync, self))
+
+    def _pusher(self) -> Pusher | None:
+        first = next(jobs_in(cast("Workflow", self)), None)
+        return None if first is None else first.pusher
+
+
+NOTHING = Pushed(0, created=False)
+
+
+def _pushed(pusher: Pusher, session: AnySession, workflow: Any) -> Pushed:
+    return pusher.push_workflows(session, [workflow]).pushed or NOTHING
+
+
+@dataclass(frozen=True, slots=True)
+class Chain(_Pushable):
+    """
+    Jobs and batches that run one after another. Made by `chain`.
+    """
+
+    links: tuple[BoundJob | Batch, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Batch(_Pushable):
+    """
+    Jobs that run at the same time and are counted together. Made by `batch`.
+    """
+
+    members: tuple[Workflow, ...] = field(repr=False)
+    name: str = ""
+    on_success: Workflow | None = None
+    on_failure: Workflow | None = None
+    on_finish: Workflow | None = None
+    stop_on_failure: bool = False
+
+
+Workflow: TypeAlias = BoundJob | Chain | Batch
+CALLBACKS = ("on_success", "on_failure", "on_finish")
+
+
+def chain(*links: Workflow) -> Chain:
+    """
+    Let jobs run one after another: the next link is written when the one before is done, in the same transaction.
+
+    A link is a bound job, a batch, or another chain. If a job fails for good, the chain stops there. `queue.failed.retry` takes it up
+    again. `Discard` skips a link. The `delay` and the `deadline` of a link count from the end of the link before.
+
+    Raises:
+        OptionError: there are no links or more than 100, or a link after the first has a unique key.
+
+    Example:
+        `chain(build_report.bind(99), upload.bind(99), tell_owner.bind(99)).push(session)`
+    """
+    flat: list[BoundJob | Batch] = []
+    for link in links:
+        flat += checked_part(link, "a link").links if isinstance(link, Chain) else [checked_part(link, "a link")]
+    if not 1 <= len(flat) <= MOST_LINKS:
+        raise OptionError(f"a chain has 1 to {MOST_LINKS} links, not {len(flat)}: use batch(…) for jobs that need not wait for each other")
+    for link in flat[1:]:
+        _check_later(link)
+    return Chain(tuple(flat))
+
+
+def batch(
+    jobs: Iterable[Workflow],
+    /,
+    *,
+    name: str = "",
+    on_success: Workflow | None = None,
+    on_failure: Workflow | None = None,
+    on_finish: Workflow | None = None,
+    stop_on_failure: bool = False,
+) -> Batch:
+    """
+    Let jobs run at the same time, count them together, and push a callback when all are done.
+
+    A member is a bound job, a chain, which counts as one, or another batch. So is a callback. Each callback is pushed once. A failed member
+    that is retried and done then counts as done, so the batch can still succeed.
+
+    Args:
+        name: for people who look at batches.
+        on_success: pushed when all members are done.
+        on_failure: pushed when the first member has failed for good.
+        on_finish: pushed when no member is left to run, whatever has become of them.
+        stop_on_failure: True to skip the members that have not started when one has failed for good.
+
+    Raises:
+        OptionError: an option is not valid, or a callback has a unique key.
+
+    Example:
+        ```python
+        pushed = batch([import_user.bind(row) for row in rows], name="import", on_success=send_summary.bind()).push(session)
+        queue.batches.get(pushed.id).progress  # in percent
+        ```
+    """
+    if not isinstance(name, str) or len(name) > NAME_LENGTH or not name.isprintable():
+        raise OptionError(f"name must be a text of at most {NAME_LENGTH} characters in one line")
+    if not isinstance(stop_on_failure, bool):
+        raise OptionError("stop_on_failure must be True or False")
+    members = tuple(checked_part(job, "a member") for job in jobs)
+    for callback in (on_success, on_failure, on_finish):
+        if callback is not None:
+            _check_later(checked_part(callback, "a callback"))
+    return Batch(members, name, on_success, on_failure, on_finish, stop_on_failure)
+
+
+def checked_part(item: Any, what: str) -> Any:
+    """
+    Return a part of a workflow.
+
+    Raises:
+        TypeError: not a bound job, a chain or a batch.
+        OptionError: it would replace another job.
+    """
+    if isinstance(item, BoundJob):
+        if item.options.on_conflict == "replace":
+            raise OptionError(f'on_conflict: {item.name} is part of a chain or batch, where "replace" is not possible')
+    elif not isinstance(item, Chain | Batch):
+        given = f"the job {item.name}: bind its arguments with {item.name}.bind(…)" if isinstance(item, Job) else type(item).__name__
+        raise TypeError(f"{what} is a bound job, a chain or a batch, not {given}")
+    return item
+
+
+def _check_later(item: Workflow) -> None:
+    for job in jobs_in(item):
+        if job.options.unique:
+            raise OptionError(
+                f"unique: {job.name} is written later, by a worker. If another job had the key by then, this one would be lost. "
+                "Only the first link of a chain and the members of a batch can have a unique key"
+            )
+
+
+def jobs_in(item: Workflow) -> Iterator[BoundJob]:
+    """
+    All jobs of a workflow, those of callbacks included.
+    """
+    if isinstance(item, BoundJob):
+        yield item
+        return
+    callbacks = (item.on_success, item.on_failure, item.on_finish) if isinstance(item, Batch) else ()
+    parts: Sequence[Workflow] = item.links if isinstance(item, Chain) else item.members
+    for part in (*parts, *(callback for callback in callbacks if callback is not None)):
+        yield from jobs_in(part)
+
+
+def replace_jobs(item: Workflow, change: Callable[[BoundJob], BoundJob]) -> Workflow:
+    """
+    The workflow with other jobs in the place of its own.
+    """
+    if isinstance(item, BoundJob):
+        return change(item)
+    if isinstance(item, Chain):
+        return Chain(tuple(cast("BoundJob | Batch", replace_jobs(link, change)) for link in item.links))
+    callbacks: dict[str, Any] = {
+        name: replace_jobs(callback, change) for name in CALLBACKS if (callback := getattr(item, name)) is not None
+    }
+    return replace(item, members=tuple(replace_jobs(member, change) for member in item.members), **callbacks)
+
+
+def with_headers(item: Workflow, headers: Mapping[str, str]) -> Workflow:
+    """
+    The workflow with more headers for all its jobs.
+    """
+
+    def add(job: BoundJob) -> BoundJob:
+        return replace(job, options=replace(job.options, headers={**(job.options.headers or {}), **headers}))
+
+    return replace_jobs(item, add)
+
+
+def starting(item: Workflow) -> Iterator[BoundJob]:
+    """
+    The jobs that can start as soon as the workflow is pushed.
+    """
+    first = item.links[0] if isinstance(item, Chain) else item
+    if isinstance(first, BoundJob):
+        yield first
+    else:
+        for member in first.members:
+            yield from starting(member)
+
+
+def split(item: Workflow) -> tuple[BoundJob | Batch, str | None]:
+    """
+    What can start at once, and the packed links that follow it.
+    """
+    if not isinstance(item, Chain):
+        return item, None
+    first, *rest = item.links
+    return first, pack(Chain(tuple(rest))) if rest else None
+
+
+# --- as it is stored --------------------------------------------------------------------------------------------------
+
+STORED = tuple(one.name for one in fields(PushOptions) if one.name not in ("unique", "unique_until", "unique_for", "on_conflict"))
+
+
+def pack(item: Workflow) -> str:
+    """
+    Write a workflow as text. `unpack` reads it.
+    """
+    return json.dumps(_packed(item), separators=(",", ":"))
+
+
+def unpack(text: str) -> Workflow:
+    """
+    Read what `pack` has written. The jobs have all options of their push, and no pusher.
+
+    Raises:
+        ArgumentError: somebody else has written it.
+    """
+    try:
+        return _unpacked(json.loads(text))  # type: ignore[no-any-return]
+    except (AttributeError, KeyError, TypeError, ValueError) as error:
+        raise ArgumentError(f"a chain or batch cannot be read: {type(error).__name__}") from None
+
+
+def _packed(item: Workflow) -> dict[str, Any]:
+    if isinstance(item, BoundJob):
+        options = {name: value for name in STORED if (value := getattr(item.options, name)) is not None}
+        times = {name: value.isoformat() for name, value in options.items() if isinstance(value, datetime)}
+        return {"job": item.name, "payload": item.payload, "options": options | times}
+    if isinstance(item, Chain):
+        return {"chain": [_packed(link) for link in item.links]}
+    callbacks = {name: _packed(callback) for name in CALLBACKS if (callback := getattr(item, name)) is not None}
+    return {"batch": [_packed(member) for member in item.members], "name": item.name, "stop": item.stop_on_failure, **callbacks}
+
+
+def _unpacked(packed: dict[str, Any]) -> Any:
+    if "job" in packed:
+        options = {name: value for name, value in packed["options"].items() if name in STORED}  # a newer release may know others
+        times = {name: datetime.fromisoformat(options[name]) for name in ("available_at", "deadline") if isinstance(options.get(name), str)}
+        return BoundJob(packed["job"], packed["payload"], PushOptions(**{**options, **times}), cast(Any, None))
+    if "chain" in packed:
+        return Chain(tuple(_unpacked(link) for link in packed["chain"]))
+    callbacks = {name: _unpacked(packed[name]) for name in CALLBACKS if name in packed}
+    return Batch(tuple(_unpacked(member) for member in packed["batch"]), packed["name"], stop_on_failure=packed["stop"], **callbacks)

@@ -1,0 +1,3 @@
+"""
+The one way into the jobs table and the one way out.
+"""

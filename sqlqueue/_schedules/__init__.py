@@ -1,0 +1,3 @@
+"""
+Schedules: their rules, their rows, and pushing what is due.
+"""

@@ -1,0 +1,484 @@
+"""
+Unique keys: which job holds one, and how it is taken, transferred and freed.
+
+Each key is a row of its own, with the id of its job. A push changes it in the caller's transaction, a settlement in one of ours.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import Database, after, database_of, now
+from .._database.schema import Query, Tables, built_once
+from ..errors import LockTimeout
+
+__all__ = [
+    "ENDED",
+    "KEY_ROUNDS",
+    "LONGEST_AGO",
+    "PLAIN",
+    "SWEPT",
+    "UNTIL_STARTED",
+    "KeyOwner",
+    "KeyPolicy",
+    "delete_expired",
+    "expired_keys",
+    "find_owner",
+    "free_keys",
+    "free_keys_at_start",
+    "is_taken",
+    "kept",
+    "own_key",
+    "policy_columns",
+    "policy_values",
+    "start",
+    "take_key",
+    "take_once",
+    "transfer_key",
+]
+
+KEY_ROUNDS = 5
+UNTIL_STARTED = "until-started"
+"""In the column `owner`: the job frees the key when it starts."""
+ENDED = "let-go"
+"""In the column `owner`: the job does not hold the key any more. The key stays taken only because of `unique_for`."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyPolicy:
+    """
+    How long a job holds its key, and what a push does that finds it taken.
+    """
+
+    until_started: bool = False
+    kept_for: int | None = None
+    """Microseconds from the push for which the key stays taken, even if the job is done."""
+    replaces: bool = False
+    """The push replaces the job that holds the key, if that is still waiting."""
+
+    @property
+    def mark(self) -> str | None:
+        """
+        The value of the column `owner`.
+        """
+        return UNTIL_STARTED if self.until_started else None
+
+
+PLAIN = KeyPolicy()
+
+
+@dataclass(frozen=True, slots=True)
+class KeyOwner:
+    """
+    The owner of a key, as the key's row says. If it is neither present nor kept, the key has been taken for the caller's job.
+    """
+
+    key: str
+    job_id: int | None = None
+    present: bool = False
+    """The job exists and holds the key."""
+    waiting: bool = False
+    """The job has not started, as far as a read without a lock can tell."""
+    kept: bool = False
+    """The key is taken for a time, whether the job exists or not."""
+    mark: str | None = None
+
+    @property
+    def alive(self) -> bool:
+        return self.present or self.kept
+
+
+def find_owner(connection: sa.Connection, tables: Tables, key: str, *, replacing: bool = False) -> KeyOwner | None:
+    """
+    Take a key if it is free, and return its owner. Returns None if the key has changed meanwhile: then call it again.
+
+    Args:
+        replacing: lock the row of the key until the transaction ends, so that no settlement and no other push changes it.
+    """
+    database = database_of(connection.dialect)
+    insert = database.insert_or_lock if replacing else database.insert_if_absent
+    if insert(connection, tables.keys, {"key": key}):
+        return KeyOwner(key)
+    owner = _read_key(connection, tables, key, replacing)
+    if owner is None or owner.alive or (replacing and owner.job_id is None):
+        return owner
+    taken = connection.execute(_take_over(tables), {"taken": key, "old": owner.job_id or 0}).rowcount
+    return KeyOwner(key) if taken else None
+
+
+def take_key(connection: sa.Connection, tables: Tables, key: str, job_id: int) -> bool:
+    """
+    Give a key to a job that is written in this transaction, if the key is free or was kept for this job.
+    """
+    owner = find_owner(connection, tables, key)
+    if owner is None:
+        return False
+    if owner.alive:
+        if owner.job_id != job_id:
+            return False
+        locked = connection.execute(_look_locked(tables, True), {"taken": key}).one_or_none()
+        if locked is None or locked.job_id != job_id:
+            return False
+        transfer_key(connection, tables, owner, job_id, PLAIN)
+        return True
+    own_key(connection, tables, key, job_id, PLAIN)
+    return True
+
+
+def own_key(connection: sa.Connection, tables: Tables, key: str, job_id: int, policy: KeyPolicy) -> None:
+    """
+    Write the id of a new job into the key that was taken for it.
+
+    Call it after the INSERT of the job. If that fails and the caller commits all the same, the key counts as free.
+    """
+    values = {"taken": key, "id": job_id, **policy_values(policy)}
+    connection.execute(_own_key(tables, policy.kept_for is not None), values)
+
+
+def transfer_key(connection: sa.Connection, tables: Tables, owner: KeyOwner, job_id: int, policy: KeyPolicy) -> None:
+    """
+    Transfer a locked key from its owner to another job, or change how its owner holds it. The time of `unique_for` goes on.
+    """
+    values = {"taken": owner.key, "old": owner.job_id, "id": job_id, "owner": policy.mark}
+    connection.execute(_transferring(tables), values)
+
+
+def policy_columns(tables: Tables, keeps: bool) -> dict[str, sa.ColumnElement[Any]]:
+    """
+    The columns of a key's row that follow from the policy.
+    """
+    ends = after(sa.bindparam("kept_for")) if keeps else sa.null()
+    return {"owner": sa.bindparam("owner", type_=tables.keys.c.owner.type), "expires_at": ends}
+
+
+def policy_values(policy: KeyPolicy) -> dict[str, Any]:
+    """
+    The parameters of `policy_columns`.
+    """
+    return {"owner": policy.mark} | ({} if policy.kept_for is None else {"kept_for": policy.kept_for})
+
+
+def is_taken(connection: sa.Connection, tables: Tables, key: str) -> bool:
+    """
+    Whether a job or `Queue.once` holds a key, as far as a read without a row lock can tell.
+    """
+    if not database_of(connection.dialect).locks_rows:
+        # Take the write lock first: on SQLite a transaction that has read fails at once if it has to wait for it.
+        connection.execute(sa.delete(tables.keys).where(sa.false()))
+    return connection.execute(_taken(tables), {"taken": key}).first() is not None
+
+
+def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int | None) -> bool:
+    """
+    Take a key that no job holds, for a time or for ever. Returns False if it is taken already.
+    """
+    ends = None if kept_for is None else after(kept_for)
+    for _ in range(KEY_ROUNDS):
+        if database_of(connection.dialect).insert_if_absent(connection, tables.keys, {"key": key, "expires_at": ends}):
+            return True
+        expired = connection.execute(
+            _look_whether_expired(tables, database_of(connection.dialect).has_old_snapshots), {"taken": key}
+        ).scalar()
+        if expired is None:
+            continue  # it was swept between the two statements
+        if not expired:
+            return False
+        if connection.execute(_take_again(tables).values(expires_at=ends), {"taken": key}).rowcount:
+            return True
+    raise LockTimeout("the key changed at every try; nothing was written, try again")
+
+
+def kept(tables: Tables) -> sa.ColumnElement[bool]:
+    """
+    Whether `unique_for` still keeps a key.
+    """
+    return sa.and_(tables.keys.c.expires_at.is_not(None), tables.keys.c.expires_at > now()).label("kept")
+
+
+def _read_key(connection: sa.Connection, tables: Tables, key: str, replacing: bool) -> KeyOwner | None:
+    database = database_of(connection.dialect)
+    if database.has_old_snapshots or (replacing and database.locks_rows):
+        return _read_locked(connection, tables, key, replacing)
+    seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
+    if seen is None:
+        return None
+    owner = KeyOwner(key, seen.job_id, seen.present is not None, bool(seen.waiting), bool(seen.kept), seen.owner)
+    if not owner.present or owner.mark != UNTIL_STARTED or not database.locks_rows:
+        return owner
+    # The job must not start before the caller commits: it would not see what the caller has written, and this push, which should make it
+    # run again, would have been dropped as a duplicate.
+    locked = connection.execute(_look_locked(tables, False), {"taken": key}).one_or_none()
+    return owner if locked is not None and (locked.job_id, locked.owner) == (seen.job_id, seen.owner) else None
+
+
+def _read_locked(connection: sa.Connection, tables: Tables, key: str, replacing: bool) -> KeyOwner | None:
+    """
+    Read the key's row as it is now, and find out whether its job exists although the transaction's snapshot may be older than both.
+
+    A job is written with its key. If the snapshot shows the key with this id and no job, the job is gone. If it does not show that key,
+    the job came later and exists.
+    """
+    locked = connection.execute(_look_locked(tables, replacing), {"taken": key}).one_or_none()
+    if locked is None:
+        return None
+    if locked.job_id is None:  # a caller has committed in spite of an error between key and job
+        return KeyOwner(key, kept=bool(locked.kept))
+    seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
+    gone = locked.owner == ENDED or (seen is not None and seen.job_id == locked.job_id and seen.present is None)
+    waiting = seen is None or seen.job_id != locked.job_id or bool(seen.waiting)
+    return KeyOwner(key, locked.job_id, not gone, waiting, bool(locked.kept), locked.owner)
+
+
+@built_once
+def _look(tables: Tables) -> Query:
+    keys, jobs = tables.keys.c, tables.jobs.c
+    joined = tables.keys.outerjoin(tables.jobs, sa.and_(jobs.id == keys.job_id, jobs.unique_key == keys.key))
+    waiting = sa.and_(jobs.id.is_not(None), jobs.reserved_until.is_(None)).label("waiting")
+    return (
+        sa.select(keys.job_id, keys.owner, jobs.id.label("present"), waiting, kept(tables))
+        .select_from(joined)
+        .where(keys.key == sa.bindparam("taken"))
+        .order_by(keys.job_id.desc())  # our own before the former owner's that an old snapshot still shows: see _own_key
+        .limit(1)
+    )
+
+
+@built_once
+def _taken(tables: Tables) -> Query:
+    keys = tables.keys.c
+    for_ever = keys.job_id.is_(None) & keys.expires_at.is_(None)
+    return sa.select(keys.key).where(keys.key == sa.bindparam("taken"), for_ever | (keys.expires_at > now()) | ~_unheld(tables))
+
+
+@built_once
+def _look_locked(tables: Tables, alone: bool) -> Query:
+    keys = tables.keys.c
+    query = sa.select(keys.job_id, keys.owner, kept(tables)).where(keys.key == sa.bindparam("taken"))
+    return query.with_for_update(read=not alone)
+
+
+@built_once
+def _take_over(tables: Tables) -> sa.Update:
+    keys = tables.keys.c
+    return (
+        sa.update(tables.keys)
+        .where(keys.key == sa.bindparam("taken"), sa.func.coalesce(keys.job_id, 0) == sa.bindparam("old"))
+        .values(job_id=None, owner=None, expires_at=None)
+    )
+
+
+@built_once
+def _own_key(tables: Tables, keeps: bool) -> sa.Update:
+    """
+    An old snapshot on PostgreSQL shows two rows with this key. Ours is the one without a job. To touch the other one, which was deleted
+    since, would be a serialization error.
+    """
+    keys = tables.keys.c
+    ours = sa.update(tables.keys).where(keys.key == sa.bindparam("taken"), keys.job_id.is_(None))
+    return ours.values(job_id=sa.bindparam("id"), **policy_columns(tables, keeps))
+
+
+@built_once
+def _transferring(tables: Tables) -> sa.Update:
+    keys = tables.keys.c
+    theirs = sa.update(tables.keys).where(keys.key == sa.bindparam("taken"), keys.job_id == sa.bindparam("old"))
+    return theirs.values(job_id=sa.bindparam("id"), owner=sa.bindparam("owner"))
+
+
+@built_once
+def _look_whether_expired(tables: Tables, locking: bool) -> Query:
+    keys = tables.keys.c
+    over = sa.case((sa.and_(keys.expires_at.is_not(None), keys.expires_at <= now()), 1), else_=0)
+    query = sa.select(over).where(keys.key == sa.bindparam("taken"))
+    # One row, though an old snapshot on PostgreSQL may show the former one beside our own.
+    query = query.order_by(over).limit(1)
+    return query.with_for_update(read=True) if locking else query
+
+
+@built_once
+def _take_again(tables: Tables) -> sa.Update:
+    keys = tables.keys.c
+    return sa.update(tables.keys).where(keys.key == sa.bindparam("taken"), keys.expires_at <= now())
+
+
+GROUP = 500
+SWEPT, LOOKED_AT = 100, 1000
+LONGEST_AGO = datetime(1000, 1, 2, tzinfo=UTC)
+
+
+def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> set[int]:
+    """
+    Free the keys of jobs that leave the table. Returns the ids of jobs that have to stay, because their key is locked elsewhere.
+    """
+    if not ids:
+        return set()
+    names = {row.id: row.unique_key for row in connection.execute(_key_names(tables, database_of(connection.dialect)), {"ids": ids})}
+    if not names:
+        return set()
+    held = connection.execute(_locking_keys(tables, database_of(connection.dialect)), {"ids": sorted(set(names.values()))}).all()
+    free = {row.key for row in held}
+    missing = sorted(set(names.values()) - free)
+    # A missing key is gone, or locked elsewhere. A read without locks finds out which.
+    locked = (
+        set(connection.execute(_keys_present(tables, database_of(connection.dialect)), {"ids": missing}).scalars()) if missing else set()
+    )
+    ours = [row for row in held if names.get(row.job_id) == row.key]
+    _end_keys(connection, tables, [row.key for row in ours if not row.kept], [row.key for row in ours if row.kept])
+    return {id for id, name in names.items() if name in locked}
+
+
+def start(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
+    """
+    Free the key that a job holds until it starts. Returns False if it must not start now: its key or its row is locked elsewhere, or the
+    job is not this delivery's any more.
+    """
+    row = connection.execute(_locking_own_key(tables, database_of(connection.dialect)), {"ids": [id], "token": token}).one_or_none()
+    if row is None:
+        return False
+    if row.unique_key is None:
+        return True  # an earlier try, whose answer was lost, has freed it
+    _, blocked = free_keys_at_start(connection, tables, [(id, row.unique_key)], starting=True)
+    return not blocked
+
+
+def free_keys_at_start(
+    connection: sa.Connection, tables: Tables, jobs: Collection[tuple[int, str]], *, starting: bool
+) -> tuple[set[int], set[int]]:
+    """
+    Find those of the jobs (id, key) that hold their key until they start, and free the keys if they are `starting`. This transaction
+    has locked the jobs.
+
+    Returns:
+        Their ids, and the ids of jobs whose key a push has locked that is a duplicate. They must not start before that push is committed,
+        or they would not see what was written with it.
+    """
+    found: set[int] = set()
+    blocked: set[int] = set()
+    for group in _groups(sorted(jobs)):
+        ids = {id for id, _ in group}
+        marked = connection.execute(
+            _keys_until_started(tables, database_of(connection.dialect)), {"ids": sorted({key for _, key in group})}
+        )
+        holders = {row.key: row.job_id for row in marked if row.job_id in ids}
+        if not holders:
+            continue
+        locked = connection.execute(_locking_keys(tables, database_of(connection.dialect)), {"ids": sorted(holders)}).all()
+        ours = [row for row in locked if row.job_id in ids]
+        if starting and ours:
+            _end_keys(connection, tables, [row.key for row in ours if not row.kept], [row.key for row in ours if row.kept])
+            connection.execute(_forget_key(tables, database_of(connection.dialect)), {"ids": sorted(row.job_id for row in ours)})
+        found.update(row.job_id for row in ours)
+        blocked |= set(holders.values()) - {row.job_id for row in locked}
+    return found, blocked
+
+
+def expired_keys(connection: sa.Connection, tables: Tables, since: datetime) -> tuple[list[str], datetime]:
+    """
+    Some of the keys whose time was over after `since` and that no job holds.
+
+    Returns:
+        The keys, and since when to look next time: many keys that waiting jobs hold must not hide the others for ever.
+    """
+    rows = sorted(connection.execute(_expired(tables), {"since": since}), key=lambda row: row.expires_at)
+    free = [row.key for row in rows if not row.held]
+    if len(free) > SWEPT:
+        return free[:SWEPT], since
+    return free, rows[-1].expires_at if len(rows) == LOOKED_AT else LONGEST_AGO
+
+
+def delete_expired(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> int:
+    """
+    Delete those of the keys that are still expired and not locked. Returns how many were deleted.
+    """
+    ending = list(connection.execute(_locking_expired(tables, database_of(connection.dialect)), {"ids": sorted(keys)}).scalars())
+    if ending:
+        connection.execute(_delete_keys(tables, database_of(connection.dialect)), {"ids": sorted(ending)})
+    return len(ending)
+
+
+def _groups(jobs: Sequence[tuple[int, str]]) -> Iterator[Sequence[tuple[int, str]]]:
+    for start in range(0, len(jobs), GROUP):
+        yield jobs[start : start + GROUP]
+
+
+def _end_keys(connection: sa.Connection, tables: Tables, ending: list[str], kept: list[str]) -> None:
+    if ending:
+        connection.execute(_delete_keys(tables, database_of(connection.dialect)), {"ids": sorted(ending)})
+    if kept:
+        connection.execute(_mark_let_go(tables, database_of(connection.dialect)), {"ids": sorted(kept)})
+
+
+def _unheld(tables: Tables) -> sa.ColumnElement[bool]:
+    jobs, keys = tables.jobs.c, tables.keys.c
+    return ~sa.exists().where(jobs.id == keys.job_id, jobs.unique_key == keys.key)
+
+
+@built_once
+def _key_names(tables: Tables, database: Database) -> Query:
+    jobs = tables.jobs.c
+    return sa.select(jobs.id, jobs.unique_key).where(database.among(jobs.id), jobs.unique_key.is_not(None))
+
+
+@built_once
+def _locking_keys(tables: Tables, database: Database) -> Query:
+    keys = tables.keys.c
+    return database.lock_by_key(sa.select(keys.key, keys.job_id, kept(tables)), tables.keys)
+
+
+@built_once
+def _locking_own_key(tables: Tables, database: Database) -> Query:
+    jobs = tables.jobs.c
+    ours = sa.select(jobs.unique_key).where(jobs.reserved_token == sa.bindparam("token"), jobs.reserved_until.is_not(None))
+    return database.lock_by_key(ours, tables.jobs)
+
+
+@built_once
+def _keys_present(tables: Tables, database: Database) -> Query:
+    return sa.select(tables.keys.c.key).where(database.among(tables.keys.c.key))
+
+
+@built_once
+def _keys_until_started(tables: Tables, database: Database) -> Query:
+    keys = tables.keys.c
+    return sa.select(keys.key, keys.job_id).where(database.among(keys.key), keys.owner == UNTIL_STARTED)
+
+
+@built_once
+def _delete_keys(tables: Tables, database: Database) -> sa.Executable:
+    return database.delete_by_key(tables.keys)
+
+
+@built_once
+def _mark_let_go(tables: Tables, database: Database) -> sa.Update:
+    return sa.update(tables.keys).where(database.among(tables.keys.c.key)).values(owner=ENDED)
+
+
+@built_once
+def _forget_key(tables: Tables, database: Database) -> sa.Update:
+    return sa.update(tables.jobs).where(database.among(tables.jobs.c.id)).values(unique_key=None)
+
+
+@built_once
+def _expired(tables: Tables) -> Query:
+    keys, jobs = tables.keys.c, tables.jobs.c
+    first = (
+        sa.select(keys.key, keys.job_id, keys.expires_at)
+        .where(keys.expires_at <= now(), keys.expires_at > sa.bindparam("since", type_=keys.expires_at.type))
+        .order_by(keys.expires_at)
+        .limit(LOOKED_AT)
+        .subquery("expired")
+    )
+    holding = sa.and_(jobs.id == first.c.job_id, jobs.unique_key == first.c.key)
+    return sa.select(first.c.key, first.c.expires_at, jobs.id.is_not(None).label("held")).select_from(first.outerjoin(tables.jobs, holding))
+
+
+@built_once
+def _locking_expired(tables: Tables, database: Database) -> Query:
+    keys = tables.keys.c
+    still = sa.select(keys.key).where(keys.expires_at <= now(), _unheld(tables))
+    return database.lock_by_key(still, tables.keys)

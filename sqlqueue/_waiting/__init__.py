@@ -1,0 +1,3 @@
+"""
+Jobs that wait for other jobs.
+"""

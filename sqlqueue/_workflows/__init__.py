@@ -1,0 +1,3 @@
+"""
+The stored state of chains and batches.
+"""

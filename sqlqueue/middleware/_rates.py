@@ -1,0 +1,137 @@
+"""
+How often something may happen, as rows of the table of keys: permits for starts, and exceptions in a window of time.
+
+A row whose `expires_at` has passed means the same as no row, so it may be deleted at any time.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import database_of, now
+from .._database.schema import Query, Tables, built_once
+
+__all__ = ["Permit", "Rate", "closed_for", "forget_exceptions", "lock_key", "note_exception", "take_permits"]
+
+LONGEST_LINE = 2_000_000_000  # what the column holds
+LONGEST_WAIT = timedelta(days=1)
+TRIES = 5
+CLOSED = "closed"
+
+
+@dataclass(frozen=True, slots=True)
+class Rate:
+    """
+    `burst` permits at once, and then one every `interval`.
+    """
+
+    interval: timedelta
+    burst: int
+    ahead: timedelta
+    """How long before its moment a permit may be taken."""
+
+
+@dataclass(frozen=True, slots=True)
+class Permit:
+    """
+    The answer to a job that wants to start.
+    """
+
+    granted: bool
+    wait: float
+    """Seconds by the database's clock: until the job may start, or until it should ask again."""
+    at: datetime | None = None
+    """When it may start."""
+
+
+def take_permits(connection: sa.Connection, tables: Tables, key: str, count: int, rate: Rate) -> list[Permit]:
+    """
+    Ask for `count` permits at once.
+
+    This is the generic cell rate algorithm. `expires_at` is the moment of the next permit if all had come one by one, and a permit may
+    be taken `burst - 1` intervals before that.
+
+    The row's `count` says how many jobs were refused and are waiting. Each further one should ask again an interval later than the one
+    before, so they come one after another. That reserves nothing, as a released job may be claimed again at any later time.
+    """
+    row = lock_key(connection, tables, key)
+    planned = max(row.expires_at, row.moment)
+    passed = max(row.moment - row.expires_at, timedelta())
+    line = max((row.number or 0) - passed // rate.interval, 0)
+    permits: list[Permit] = []
+    for _ in range(count):
+        at = max(row.moment, planned - (rate.burst - 1) * rate.interval)
+        if at - row.moment <= rate.ahead:
+            permits.append(Permit(True, (at - row.moment).total_seconds(), at))
+            planned, line = planned + rate.interval, max(line - 1, 0)
+        else:
+            behind = min(line, LONGEST_WAIT // rate.interval) * rate.interval
+            permits.append(Permit(False, (at + behind - rate.ahead / 2 - row.moment).total_seconds()))
+            line = min(line + 1, LONGEST_LINE)
+    _set(connection, tables, key, expires_at=planned, count=line)
+    return permits
+
+
+def note_exception(connection: sa.Connection, tables: Tables, key: str, *, limit: int, per: float, pause: float) -> bool:
+    """
+    Count an exception in the window that began with the first one. Returns True if that reached the limit, and a pause begins.
+    """
+    row = lock_key(connection, tables, key)
+    is_over = row.expires_at <= row.moment
+    if row.owner == CLOSED and not is_over:
+        return False  # this job had started before the pause
+    number = 1 if is_over else (row.number or 0) + 1
+    if number >= limit:
+        _set(connection, tables, key, expires_at=row.moment + timedelta(seconds=pause), count=0, owner=CLOSED)
+        return True
+    _set(connection, tables, key, expires_at=row.moment + timedelta(seconds=per) if is_over else row.expires_at, count=number)
+    return False
+
+
+def forget_exceptions(connection: sa.Connection, tables: Tables, key: str) -> None:
+    """
+    Begin the count anew. A pause goes on.
+    """
+    keys = tables.keys.c
+    counted = (keys.key == key, keys.owner.is_(None), keys.expires_at > now())
+    if connection.execute(sa.select(keys.key).where(*counted)).first():  # mostly not, and then nothing is locked
+        connection.execute(sa.update(tables.keys).where(*counted).values(expires_at=now()))
+
+
+def closed_for(connection: sa.Connection, tables: Tables, key: str) -> float:
+    """
+    Seconds until the pause of a key ends. 0 if there is none.
+    """
+    keys = tables.keys.c
+    row = connection.execute(sa.select(keys.expires_at, now().label("moment")).where(keys.key == key, keys.owner == CLOSED)).one_or_none()
+    return 0.0 if row is None else float(max((row.expires_at - row.moment).total_seconds(), 0.0))
+
+
+def lock_key(connection: sa.Connection, tables: Tables, key: str) -> sa.Row[Any]:
+    """
+    Lock a key's row and return `expires_at`, the count as `number`, `owner`, and the clock as `moment`. A row that was missing has just
+    expired.
+    """
+    for _ in range(TRIES):
+        row = connection.execute(_lock(tables), {"named": key}).one_or_none()
+        if row is not None:
+            return row
+        database_of(connection.dialect).insert_if_absent(connection, tables.keys, {"key": key, "expires_at": now()})
+    raise RuntimeError("a row of the table of keys is deleted again and again")
+
+
+@built_once
+def _lock(tables: Tables) -> Query:
+    keys = tables.keys.c
+    query = sa.select(keys.expires_at, keys.count.label("number"), keys.owner, now().label("moment"))
+    query = query.where(keys.key == sa.bindparam("named"))
+    return query.with_for_update()
+
+
+def _set(connection: sa.Connection, tables: Tables, key: str, *, expires_at: datetime, count: int, owner: str | None = None) -> None:
+    values = {"expires_at": expires_at, "count": count, "owner": owner}
+    connection.execute(sa.update(tables.keys).where(tables.keys.c.key == key).values(values))
