@@ -9,7 +9,6 @@ What a contributor types, and the same in CI:
     nox -s lint types schemas lowest    the rest of the gate
     nox -s schemas -- --write           after a change of the tables
     nox -s docs                         the site, into site/; -- serve shows it at http://127.0.0.1:8000
-    nox -s house                        how large and how deep the package is
     nox -s nightly                      all tests, also those that take minutes, and storms on every database
     nox -s bench | chaos                measure; kill things
 """
@@ -31,7 +30,10 @@ nox.options.sessions = ["tests"]
 
 DATABASES = ("sqlite", "postgresql", "mysql", "mariadb")
 PYPROJECT = nox.project.load_toml("pyproject.toml")
-SMOKE = [f"tests/test_{name}.py" for name in ("push", "push_async", "claim", "worker", "install")]
+SMOKE = [
+    f"tests/{name}.py"
+    for name in ("producer/test_push", "producer/test_push_async", "consumer/test_claim", "worker/test_worker", "migrations/test_install")
+]
 IN_PARALLEL = ("-n", "auto", "--dist", "worksteal")
 REGULAR = "not chaos and not nightly and not compatibility"
 
@@ -115,7 +117,7 @@ def types(session: nox.Session) -> None:
     """mypy, strict; pyright and ty on the typed examples, and whether every public name says its type."""
     install(session, "types")
     session.run("mypy", *session.posargs)
-    session.run("pytest", "tests/test_push_typing.py", env={"SQLQUEUE_TEST_DATABASES": "sqlite"})
+    session.run("pytest", "tests/producer/test_push_typing.py", env={"SQLQUEUE_TEST_DATABASES": "sqlite"})
     session.run("pyright", "--verifytypes", "sqlqueue", "--ignoreexternal", env={"PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"})
 
 
@@ -151,13 +153,6 @@ def lowest(session: nox.Session) -> None:
     # Old releases may use what a newer Python deprecates; that is not ours to fix.
     options = ("-W", "ignore::DeprecationWarning", "-m", "not slow and not nightly and not chaos")
     session.run("pytest", *options, *(session.posargs or SMOKE), env={"SQLQUEUE_TEST_DATABASES": "sqlite"})
-
-
-@nox.session
-def house(session: nox.Session) -> None:
-    """Lines, files, and how many functions a claim and a push run through."""
-    session.install("-e", ".")
-    session.run("python", "-m", "tests.support.house")
 
 
 @nox.session

@@ -19,7 +19,7 @@ from typing import Any
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import __version__
-from tests.servers import NAMES
+from tests.support.servers import NAMES
 
 from .arena import OURS, Contestant, Entry, entries_for, installable
 from .chart import draw

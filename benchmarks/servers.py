@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.servers import INSTANCES, MariaDB, MySQL, PostgreSQL, Server, Servers, find_program
+from tests.support.servers import INSTANCES, MariaDB, MySQL, PostgreSQL, Server, Servers, find_program
 
 __all__ = ["BenchServers", "Server"]
 

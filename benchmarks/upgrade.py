@@ -14,7 +14,7 @@ from pathlib import Path
 import sqlalchemy as sa
 
 from tests.compatibility.releases import RELEASES, TODAY, Release, build
-from tests.servers import NAMES
+from tests.support.servers import NAMES
 
 from .servers import BenchServers
 

@@ -23,8 +23,8 @@ import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
-from tests.servers import NAMES, Database, Server, Servers, never_wait_long
 from tests.support.internals import consumer_of
+from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 
 if TYPE_CHECKING:
     from sqlqueue import Queue
@@ -87,7 +87,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     own = metafunc.definition.get_closest_marker("own_server") is not None
     servers = metafunc.config.stash[SERVERS]
     names = [name for name in names_in("SQLQUEUE_TEST_DATABASES", ",".join(NAMES)) if mark is None or name in mark.args]
-    module = metafunc.module.__name__.removeprefix("tests.").replace("test_", "")
+    module = metafunc.module.__name__.rpartition(".")[2].removeprefix("test_")
     regular = names[:1] if module in DATABASE_INDEPENDENT.split() else names
     parameters = []
     for name in names:

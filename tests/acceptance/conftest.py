@@ -12,7 +12,7 @@ from sqlalchemy import Engine
 
 from sqlqueue import Queue
 from tests.acceptance.processes import Site, site_on
-from tests.servers import Database
+from tests.support.servers import Database
 
 
 @pytest.fixture

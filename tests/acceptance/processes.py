@@ -19,9 +19,9 @@ from sqlalchemy import Engine
 
 from sqlqueue import Queue
 from tests.acceptance import app
-from tests.servers import Database
 from tests.support.internals import tables_of
-from tests.workers import eventually
+from tests.support.servers import Database
+from tests.support.workers import eventually
 
 ROOT = Path(__file__).parent.parent.parent
 EXIT_PATIENCE = 180.0

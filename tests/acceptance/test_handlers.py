@@ -8,7 +8,7 @@ import os
 import signal
 
 from tests.acceptance.processes import Site
-from tests.workers import eventually, failures, jobs
+from tests.support.workers import eventually, failures, jobs
 
 
 def test_the_settlement_of_a_handler_that_kept_the_gil_longer_than_the_lease_is_refused(site: Site) -> None:

@@ -16,7 +16,7 @@ import pytest
 
 from tests.acceptance.processes import EXIT_PATIENCE, Process, Site
 from tests.support.internals import after, consumer_of, tables_of
-from tests.workers import PATIENCE, Gate, change, eventually, expire, failures, working
+from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, working
 
 Kind = tuple[str, int, int, int]
 """How a process is ended, the attempts and slots that there are, and the jobs behind the one that does it."""

@@ -10,9 +10,9 @@ from datetime import timedelta
 import pytest
 
 from tests.acceptance.processes import Site
-from tests.rows import moment_of
 from tests.support.internals import consumer_of, database_of
-from tests.workers import eventually, failures, jobs
+from tests.support.rows import moment_of
+from tests.support.workers import eventually, failures, jobs
 
 LEASE = 1
 

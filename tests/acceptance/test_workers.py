@@ -12,10 +12,10 @@ import pytest
 
 from tests.acceptance.app import ROWS
 from tests.acceptance.processes import EXIT_PATIENCE, Process, Site
-from tests.rows import moment_of
-from tests.servers import find_faketime, needed
 from tests.support.internals import GROUP, consumer_of, database_of
-from tests.workers import eventually, failures, jobs
+from tests.support.rows import moment_of
+from tests.support.servers import find_faketime, needed
+from tests.support.workers import eventually, failures, jobs
 
 JOBS = 5000
 BATCHES = 40

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from tests.servers import Instance
+from tests.support.servers import Instance
 
 GALERA = Path(__file__).parents[2] / ".ci/galera"
 

@@ -24,7 +24,7 @@ import sqlalchemy as sa
 from sqlalchemy.pool import NullPool
 
 from tests.chaos.cluster import Arena
-from tests.servers import PASSWORD, USER, Guardian, Instance, MySQL, PostgreSQL, find_program
+from tests.support.servers import PASSWORD, USER, Guardian, Instance, MySQL, PostgreSQL, find_program
 
 Node = TypeVar("Node", bound=Instance)
 PATIENCE = 180.0

@@ -37,8 +37,8 @@ from tests.chaos.actors import DIED_BEFORE_COMMIT, LEASE, POISONED, Role, build_
 from tests.chaos.checker import Evidence, Incidents, Violation
 from tests.chaos.cluster import Arena, galera, restarts_of
 from tests.chaos.failover import group_replication, postgresql_failover
-from tests.servers import NAMES, SCHEMES, Servers
 from tests.support.internals import consumer_of, tables_of
+from tests.support.servers import NAMES, SCHEMES, Servers
 
 CLUSTERS = {"galera": galera, "postgresql-failover": postgresql_failover, "group-replication": group_replication}
 PLACES = (*NAMES, *CLUSTERS)

@@ -17,7 +17,7 @@ import pytest
 from tests.chaos.checker import Evidence, Incidents, Journals, Run, judge
 from tests.chaos.cluster import Arena, restarts_of
 from tests.chaos.harness import Storm
-from tests.servers import Database, Server
+from tests.support.servers import Database, Server
 
 SEED = 20240229
 SECONDS = 13.0

@@ -16,8 +16,8 @@ from sqlalchemy import Engine
 
 from sqlqueue import Queue
 from tests.acceptance.processes import EXIT_PATIENCE, Site, site_on
-from tests.servers import Database
-from tests.workers import failures, jobs
+from tests.support.servers import Database
+from tests.support.workers import failures, jobs
 
 pytestmark = pytest.mark.chaos
 

@@ -14,8 +14,8 @@ from alembic.config import Config
 from sqlqueue import Queue, UnusableDatabase, Worker, migrations
 from sqlqueue.install import migrate
 from tests.compatibility.releases import RELEASES, ROOT, TODAY
-from tests.test_install import Project, connect, difference, table_names, tables_of
-from tests.workers import eventually
+from tests.migrations.test_install import Project, connect, difference, table_names, tables_of
+from tests.support.workers import eventually
 
 pytestmark = pytest.mark.compatibility
 

@@ -11,7 +11,7 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.servers import INSTANCES, Guardian, Server, find_program
+from tests.support.servers import INSTANCES, Guardian, Server, find_program
 
 
 @contextmanager

@@ -1,0 +1,102 @@
+"""
+`sqlqueue copy`: a queue moves to another database, also when it is interrupted.
+"""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+
+from sqlqueue import Fail, Queue, batch, chain
+from tests.cli.test_cli import done, refused
+from tests.cli.test_cli_work import environment, program
+from tests.support.internals import tables_of
+from tests.support.servers import Database
+from tests.support.workers import eventually
+
+
+def rows(queue: Queue, url: str) -> dict[str, list[dict[str, Any]]]:
+    """Everything but workers and controls."""
+    tables = tables_of(queue)
+    engine = sa.create_engine(url)
+    with engine.connect() as connection:
+        copied = [table for table in tables.all if table not in (tables.workers, tables.controls)]
+        found = {table.name: [dict(row) for row in connection.execute(sa.select(table)).mappings()] for table in copied}
+    engine.dispose()
+    return {name: sorted(rows, key=lambda row: str(row.get("id", row.get("key")))) for name, rows in found.items()}
+
+
+@pytest.fixture
+def url(tmp_path: Path) -> str:
+    """Of the old queue, in a file."""
+    done("migrate", "--url", url := f"sqlite:///{tmp_path}/old.db")
+    return url
+
+
+@pytest.fixture
+def old(url: str) -> Iterator[Queue]:
+    with Queue(url) as queue:
+        yield queue
+
+
+def fill(queue: Queue, count: int) -> None:
+    def step(what: str) -> None:
+        if what == "fail":
+            raise Fail("no, 100 €")
+
+    job = queue.job(name="step")(step)
+    with queue.begin() as session:
+        job.push(session, "fail")
+        chain(job.bind("a"), job.bind("b")).push(session)
+        batch([job.bind("c"), job.options(unique="k").bind("d")], name="Größe", on_success=job.bind("e")).push(session)
+        job.options(ordered_by="x", delay=60, headers={"a": "b"}).push(session, "f")
+    queue.drain(limit=1)
+    with queue.begin() as session:
+        queue.push_many(session, [job.bind(str(number)) for number in range(count)])
+    queue.pause("slow")
+
+
+def test_a_copied_queue_goes_on_where_the_old_one_was(old: Queue, url: str, fresh_database: Database) -> None:
+    fill(old, 50)
+    target = fresh_database.url
+    done("migrate", "--url", target)
+    said = done("copy", url, target)
+    assert "54 jobs and 1 failed job are in the new database" in said
+    with Queue(target) as new:
+        new.job(name="step")(lambda what: None)
+        assert rows(old, url) == rows(new, target)
+        assert new.paused() == ["slow"]
+        with new.begin() as session:
+            assert new.push_named(session, "step", {"what": "new"}).id > max(job.id for job in new.find())
+        assert new.drain().counts == {"done": 56}
+        state = new.batches.list()[0]
+        assert (state.name, state.succeeded) == ("Größe", True)
+        assert refused(1, "copy", url, target).startswith("a queue was copied to the target already")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [20_000, pytest.param(100_000, marks=pytest.mark.nightly)])
+def test_a_copy_that_is_killed_goes_on(old: Queue, url: str, fresh_database: Database, count: int) -> None:
+    fill(old, count)
+    target = fresh_database.url
+    done("migrate", "--url", target)
+    with Queue(target) as new:
+        copying = subprocess.Popen([*program(), "copy", url, target], env=environment(), stdout=subprocess.DEVNULL)
+        eventually(lambda: new.size("default") > 2000)
+        copying.send_signal(signal.SIGKILL)
+        copying.wait()
+        assert new.size("default") < count
+        done("copy", url, target)
+        assert rows(old, url) == rows(new, target)
+
+
+def test_a_target_with_jobs_of_its_own_is_refused(url: str, queue: Queue, database: Database) -> None:
+    with queue.begin() as session:
+        queue.push_named(session, "a", {})
+    assert refused(1, "copy", url, database.url) == ("the target has jobs of its own: only an empty queue can take those of another one")

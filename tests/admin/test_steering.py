@@ -1,0 +1,200 @@
+"""
+Steering workers through the database: pauses, restarts, cancelled jobs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import signal
+import subprocess
+import threading
+import time
+from typing import Any
+
+import pytest
+from sqlalchemy import Engine
+
+from sqlqueue import JobContext, Key, OptionError, Queue, Reason, Worker, batch
+from tests.cli.test_cli import done, refused
+from tests.cli.test_cli_work import environment, program
+from tests.support.internals import maintenance
+from tests.support.servers import Database
+from tests.support.workers import Gate, eventually, push, run_beside, working
+
+SOON = 2.0
+
+
+def test_a_paused_queue_waits_on_every_worker(queue: Queue, engine: Engine, database: Database) -> None:
+    ran: list[str] = []
+    for other in (queue, second := Queue(engine)):
+        other.job(name="note", queue="mail")(lambda: ran.append("mail"))
+        other.job(name="other")(lambda: ran.append("other"))
+    queue.pause("mail")
+    with working(queue, None), working(second, None):
+        push(queue, "note", 3)
+        push(queue, "other")
+        eventually(lambda: ran == ["other"])
+        time.sleep(0.3)
+        assert queue.paused() == ["mail"]
+        assert "mail is paused: sqlqueue resume mail\n" in done("status", "--url", database.url)
+        assert ran == ["other"]
+        assert done("resume", "mail", "slow", "--url", database.url) == "mail goes on\nslow is not paused\n"
+        began = time.monotonic()
+        eventually(lambda: len(ran) == 4)
+        assert time.monotonic() - began < SOON + 1
+        assert done("pause", "mail", "--url", database.url) == "mail is paused: sqlqueue resume mail\n"
+        time.sleep(SOON)
+        push(queue, "note")
+        time.sleep(0.5)
+        assert len(ran) == 4
+
+
+def test_a_single_run_obeys_a_pause(queue: Queue) -> None:
+    queue.job(name="a")(lambda: None)
+    push(queue, "a")
+    queue.pause("default")
+    assert not Worker(queue).run_once()
+    queue.resume("default")
+    assert Worker(queue).run_once()
+
+
+def test_workers_end_for_a_restart_and_those_in_other_programs_go_on(
+    queue: Queue, engine: Engine, database: Database, caplog: pytest.LogCaptureFixture
+) -> None:
+    gate = Gate()
+    queue.job(name="wait")(gate.pass_through)
+    push(queue, "wait")
+    queue.restart_workers()  # before these workers: it is not for them
+    other = Queue(engine)
+    other.job(name="hello", queue="other")(lambda: None)
+    with working(other, "other") as embedded:
+        push(other, "hello")
+        eventually(lambda: not queue.find(queue="other"))  # it has started
+        worker = Worker(queue, "default")
+        ended = run_beside(worker)
+        gate.await_arrivals()
+        assert done("restart", "--url", database.url) == "all workers end when their running jobs have finished\n"
+        eventually(lambda: worker.status == "stopping")
+        assert not ended.done()
+        gate.open()
+        assert ended.result(SOON + 5) == 0
+        assert worker.summary is not None
+        assert worker.summary.reason == "restart"
+        eventually(lambda: "restart the program that this worker runs in" in caplog.text)
+        assert embedded.status == "running"
+
+
+def test_a_running_job_learns_that_it_is_cancelled(queue: Queue, database: Database) -> None:
+    seen: list[str | None] = []
+    gate, sleeping = Gate(), threading.Event()
+
+    @queue.job(name="plain")
+    def plain(context: JobContext) -> None:
+        gate.pass_through()
+        eventually(lambda: context.lost)
+        seen.append(context.lost_because)
+
+    @queue.job(name="async")
+    async def waits(context: JobContext) -> None:
+        try:
+            sleeping.set()
+            await asyncio.sleep(60)
+        except asyncio.CancelledError:
+            seen.append("stopped")
+            raise
+
+    ids = [*push(queue, "plain"), *push(queue, "async")]
+    with working(queue):
+        gate.await_arrivals()
+        eventually(sleeping.is_set)
+        eventually(lambda: all((job := queue.get(id)) and job.state == "running" for id in ids))
+        assert done("jobs", "cancel", *map(str, ids), "--url", database.url) == "2 jobs cancelled\n"
+        began = time.monotonic()
+        gate.open()
+        eventually(lambda: len(seen) == 2)
+        assert time.monotonic() - began < SOON + 1
+    assert sorted(map(str, seen)) == ["it was cancelled", "stopped"]
+    assert [(job.id, job.reason) for job in queue.failed.list()] == [(id, Reason.CANCELLED) for id in reversed(ids)]
+    assert queue.failed.retry(id=ids[1]) == 1
+    assert [one.id for one in queue.claim()] == [ids[1]], "the old cancellation is not for the new run"
+
+
+def test_a_waiting_job_is_cancelled_hurried_and_found(queue: Queue, database: Database) -> None:
+    url = ("--url", database.url)
+    job = queue.job(name="a")(lambda: None)
+    with queue.begin() as session:
+        later = job.options(delay=3600, unique="x").push(session).id
+        member = batch([job.options(queue="mail", unique=Key("y")).bind(), job.bind()]).push(session).id
+    assert [one.id for one in queue.find(key="x", name="a")] == [later]
+    assert [one.queue for one in queue.find(queue="mail")] == ["mail"]
+    assert [one.queue for one in queue.find(key=Key("y"))] == ["mail"]
+    assert len(queue.find(name="a", state="waiting")) == 3
+    assert queue.find(state="running") == queue.find(name="b") == []
+    with pytest.raises(OptionError, match="state must be one of waiting, running, abandoned, got 'done'"):
+        queue.find(state="done")
+    assert len(done("jobs", "list", "--queue", "mail", *url).splitlines()) == 2
+    assert done("jobs", "list", "--state", "running", *url) == "no jobs\n"
+    assert done("jobs", "run", str(later), *url) == "1 job due now\n"
+    assert len(queue.drain()) == 3
+    assert refused(1, "jobs", "run", str(later), *url) == f"no job waits for its time with the id {later}"
+    assert refused(1, "jobs", "cancel", "99999", *url) == "no job waits or runs with the id 99999"
+    with queue.begin() as session:
+        member = batch([job.bind()]).push(session).id
+    (waiting,) = queue.find()
+    assert queue.cancel(waiting.id)
+    state = queue.batches.get(member)
+    assert state is not None
+    assert (state.failed, state.failed_ids) == (1, (waiting.id,))
+
+
+def test_health_tells_whether_a_worker_of_this_host_is_alive(queue: Queue, database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(maintenance, "HEARTBEAT", 0.1)
+    assert "is alive" in refused(1, "health", "--url", database.url)
+    with working(queue):
+        eventually(queue.workers)
+        assert done("health", "--url", database.url) == "healthy\n"
+
+
+def test_arguments_are_shown_when_asked_and_sensitive_ones_never(queue: Queue, database: Database, tmp_path: Any, monkeypatch: Any) -> None:
+    (tmp_path / "mailer.py").write_text(
+        "from typing import Annotated\nfrom sqlqueue import Queue, Sensitive\nqueue = Queue()\n"
+        "@queue.job(name='send')\ndef send(to: str, password: Annotated[str, Sensitive]): ...\n"
+    )
+    monkeypatch.syspath_prepend(tmp_path)
+    with queue.begin() as session:
+        id = str(queue.push_named(session, "send", {"to": "ann", "password": "secret-1"}).id)
+    options = ("--app", "mailer:queue", "--url", database.url)
+    assert '{"to": "ann", "password": "(sensitive)"}' in done("jobs", "show", id, "--arguments", *options)
+    assert "ann" not in done("jobs", "show", id, *options)
+    with queue.begin() as session:  # pushed before a deploy that has renamed the argument
+        renamed = str(queue.push_named(session, "send", {"to": "ann", "token": "secret-2"}, delay=600).id)
+    assert '{"to": "ann", "token": "(sensitive)"}' in done("jobs", "show", renamed, "--arguments", *options)
+    queue.fail(queue.claim()[0], "no")
+    assert '{"to": "ann", "password": "(sensitive)"}' in done("failed", "show", id, "--arguments", *options)
+
+
+def test_the_status_can_be_watched(queue: Queue, database: Database) -> None:
+    gate = Gate()
+    queue.job(name="wait")(gate.pass_through)
+    push(queue, "wait", 30)
+    command = [*program(), "status", "--watch", "--url", database.url]
+    with working(queue, concurrency=25):
+        gate.await_arrivals(25)
+        # In the background of a shell, as in CI, Ctrl-C is ignored unless somebody says otherwise.
+        heed: Any = {"preexec_fn": lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)}
+        with subprocess.Popen(command, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **heed) as watching:
+            assert watching.stdout is not None
+            shown = ""
+            while "runs end in a second" not in shown:
+                shown += watching.stdout.readline()
+            gate.open()
+            watching.send_signal(signal.SIGINT)
+            try:
+                _, errors = watching.communicate(timeout=30)
+            finally:
+                watching.kill()
+    assert (watching.returncode, errors) == (0, "")
+    first, second, *_ = re.split(r"\x1b\[\d+F\x1b\[J", shown)
+    assert "1 worker with" in first
+    assert "runs end in a second" in second

@@ -1,0 +1,70 @@
+"""
+Every running worker has a row that says who it is, that it is alive, and what it runs.
+"""
+
+from __future__ import annotations
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy import Engine
+
+import sqlqueue
+from sqlqueue import Queue, Worker
+from tests.support.internals import after, maintenance, register_worker, tables_of
+from tests.support.rows import moment_of
+from tests.support.workers import Gate, eventually, push, working
+
+
+def test_a_worker_is_listed_from_its_start_to_its_end(queue: Queue, observer: Engine) -> None:
+    before = moment_of(observer)
+    with working(queue, "mail") as first:
+        eventually(queue.workers)
+        with working(queue, None) as second:
+            one, other = eventually(lambda: len(found := queue.workers()) == 2 and found)
+            assert (one.name, one.queues, one.version) == (first.name, ("mail",), sqlqueue.__version__)
+            assert (other.name, other.queues, other.running) == (second.name, (), {})
+            assert before <= one.since <= one.heartbeat <= moment_of(observer)
+        assert [worker.name for worker in queue.workers()] == [first.name]
+    assert queue.workers() == []
+
+
+def test_a_worker_whose_slots_are_all_busy_says_what_it_runs(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(maintenance, "HEARTBEAT", 0.05)
+    gate = Gate()
+    queue.job(name="wait")(gate.pass_through)
+    ids = push(queue, "wait", 3)
+    with working(queue, concurrency=2):
+        gate.await_arrivals(2)
+        eventually(lambda: queue.workers()[0].running == {ids[0]: "wait", ids[1]: "wait"})
+        (earlier,) = queue.workers()
+        eventually(lambda: queue.workers()[0].heartbeat > earlier.heartbeat)
+        gate.open()
+        eventually(lambda: queue.workers()[0].running == {})
+
+
+def test_a_worker_that_was_taken_for_dead_registers_again(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(maintenance, "HEARTBEAT", 0.05)
+    with working(queue) as worker:
+        eventually(queue.workers)
+        with observer.connect() as connection:
+            connection.execute(sa.delete(tables_of(queue).workers))
+        assert eventually(queue.workers)[0].name == worker.name
+
+
+def test_a_worker_that_was_killed_is_listed_until_its_heartbeat_is_long_past(
+    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(maintenance, "CLEANING", 0.05)
+    workers = tables_of(queue).workers
+    with observer.connect() as connection:
+        for name, seconds in (("killed an hour ago", 3600), ("killed a minute ago", 60)):
+            register_worker(connection, tables_of(queue), name, ["default"])
+            moments = {"since": after(-7200_000_000), "heartbeat": after(-seconds * 1_000_000)}
+            connection.execute(sa.update(workers).where(workers.c.id == name).values(moments))
+    with working(queue) as worker:
+        eventually(lambda: [found.name for found in queue.workers()] == ["killed a minute ago", worker.name])
+
+
+def test_a_worker_that_stops_by_itself_leaves_no_row(queue: Queue) -> None:
+    assert Worker(queue, stop_when_empty=True).run() == 0
+    assert queue.workers() == []

@@ -1,0 +1,306 @@
+"""
+Taking what a push has announced: one statement on the connection that has heard of it.
+"""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Iterator
+from typing import Any, Protocol, cast
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy import Engine, create_engine, event
+
+from sqlqueue import Delivery, Queue
+from tests.support.internals import (
+    ChangeListener,
+    Claimer,
+    ClaimRequest,
+    RunningJob,
+    claiming,
+    consumer_of,
+    lanes,
+    listen,
+    register_worker,
+    registry_of,
+    tables_of,
+)
+from tests.support.rows import PATIENCE, Trap, at_statement, expire, failed_in, jobs_in, listening, put, put_each, raising, statements_of
+from tests.support.servers import Database
+from tests.support.workers import eventually, push, work_off, working
+
+pytestmark = pytest.mark.databases("postgresql")
+
+LANE = ("default", 0)
+
+
+class Watch(Protocol):
+    """A listener on PostgreSQL."""
+
+    connection: sa.Connection
+
+    def wait(self, timeout: float) -> bool: ...
+    def announced(self) -> list[tuple[str, int]]: ...
+    def close(self) -> None: ...
+
+
+@pytest.fixture
+def watch(queue: Queue) -> Iterator[Watch]:
+    bells = socket.socketpair()
+    watch = cast(Watch, listen(queue, ["default", "other"], bells[1]))
+    register_worker(watch.connection, tables_of(queue), "sleeper", ["default", "other"], asleep=True)
+    watch.connection.commit()
+    yield watch
+    watch.close()
+    for bell in bells:
+        bell.close()
+
+
+def take(queue: Queue, watch: Watch, limit: int = 10, lane: tuple[str, int] = LANE) -> list[Delivery]:
+    return consumer_of(queue).claim_announced(watch.connection, lane, ClaimRequest(("default",), limit, 60.0, "worker"))
+
+
+def ids_of(deliveries: list[Delivery]) -> list[int]:
+    return [delivery.id for delivery in deliveries]
+
+
+# --- what is taken ------------------------------------------------------------------------------------------------------
+
+
+def test_one_statement_takes_what_is_due_in_order(queue: Queue, observer: Engine, watch: Watch) -> None:
+    ids = put_each(observer, queue, [{"due_in": -20 + number} for number in range(5)])
+    with statements_of(consumer_of(queue).engine) as sent:
+        taken = take(queue, watch, 3)
+    assert ids_of(taken) == ids[:3]
+    assert len(sent) == 1
+    queue.complete(taken[0])
+    assert [row["attempts"] for row in jobs_in(observer, queue).values()] == [1, 1, 0, 0]
+
+
+def test_what_is_not_easily_taken_is_left_exactly_as_it_was(queue: Queue, observer: Engine, watch: Watch) -> None:
+    put(observer, queue, lease_in=-30)
+    put(observer, queue, lease_in=-30, max_attempts=2)
+    put(observer, queue, attempts=5, due_in=-20)
+    put(observer, queue, due_in=0.5)
+    put(observer, queue, priority=3)
+    put(observer, queue, queue="other")
+    put(observer, queue, max_attempts=1)
+    before = jobs_in(observer, queue)
+    easy = put(observer, queue)
+    assert ids_of(take(queue, watch)) == easy
+    assert {id: row for id, row in jobs_in(observer, queue).items() if id not in easy} == before
+
+
+def test_a_damaged_payload_is_left_to_the_next_claim_and_what_came_beside_it_runs(queue: Queue, observer: Engine, watch: Watch) -> None:
+    damaged = put(observer, queue, payload="[]")
+    sound = put(observer, queue)
+    assert ids_of(take(queue, watch)) == sound
+    assert queue.claim() == []
+    failed = failed_in(observer, queue)
+    assert {id: (row["reason"], row["payload"], row["attempts"]) for id, row in failed.items()} == {damaged[0]: ("damaged", "[]", 0)}
+
+
+def test_a_damaged_payload_that_cannot_be_returned_now_takes_nobody_with_it(queue: Queue, observer: Engine, watch: Watch) -> None:
+    import psycopg
+
+    put(observer, queue, payload="[]")
+    sound = put(observer, queue)
+    with at_statement(consumer_of(queue).engine, Trap(raising(lambda: psycopg.errors.DiskFull("made up")), at=2, times=9), "SELECT"):
+        assert ids_of(take(queue, watch)) == sound
+
+
+def test_an_announced_job_that_is_not_due_does_not_start_early(queue: Queue, engine: Engine, watch: Watch) -> None:
+    queue.job(name="note")(lambda: None)
+    push(queue, "note", delay=60)
+    assert watch.wait(PATIENCE)
+    assert watch.announced() == [LANE]
+    assert take(queue, watch) == []
+
+
+# --- what is heard ------------------------------------------------------------------------------------------------------
+
+
+def test_the_lanes_of_a_transaction_are_heard_once_each(queue: Queue, watch: Watch) -> None:
+    queue.job(name="note")(lambda: None)
+    with queue.begin() as session:
+        for priority in (1, 1, -3):
+            registry_of(queue).find("note").options(priority=priority).push(session)
+    assert watch.wait(PATIENCE)
+    assert sorted(watch.announced()) == [("default", -3), ("default", 1)]
+    assert watch.announced() == []
+
+
+@pytest.mark.parametrize("note", ["default x y", "default x", "default 1 a", "default", "default  "])
+def test_what_somebody_else_says_on_the_channel_only_wakes(queue: Queue, observer: Engine, watch: Watch, note: str) -> None:
+    for hear in (watch.wait, lambda seconds: bool(watch.connection.execute(sa.select(sa.literal(1))).all()) and watch.wait(seconds)):
+        with observer.connect() as connection:
+            connection.execute(sa.text("SELECT pg_notify('sqlqueue_jobs', :note)"), {"note": note})
+        assert hear(PATIENCE)
+        assert watch.announced() == []
+
+
+# --- trouble ------------------------------------------------------------------------------------------------------------
+
+
+def apply_and_lose(cursor: Any, statement: str, parameters: Any, context: Any) -> bool:
+    """The server has done it, and the connection dies before it can say so."""
+    import psycopg
+
+    if "UPDATE" not in statement:
+        return False
+    cursor.execute(statement, parameters)
+    cursor.connection.close()
+    raise psycopg.OperationalError("made up")
+
+
+def test_what_was_taken_although_the_answer_was_lost_comes_back_when_the_lease_ends(queue: Queue, observer: Engine, watch: Watch) -> None:
+    ids = put(observer, queue, 3, max_attempts=2)
+    with listening(consumer_of(queue).engine, "do_execute", apply_and_lose), pytest.raises(sa.exc.DBAPIError):
+        take(queue, watch)
+    assert queue.claim(limit=3) == []
+    expire(observer, queue)
+    for id in ids:  # one after another: any of them may be what killed its worker
+        (delivery,) = queue.claim()
+        queue.complete(delivery)
+        assert (delivery.id, delivery.attempt) == (id, 2)
+    assert failed_in(observer, queue) == {}
+
+
+@pytest.mark.parametrize("state", ["40001", "57014", "55P03", "40P01"])
+def test_a_conflict_leaves_the_rest_to_the_next_poll(queue: Queue, observer: Engine, watch: Watch, state: str) -> None:
+    import psycopg
+
+    ids = put(observer, queue)
+    with at_statement(consumer_of(queue).engine, Trap(raising(lambda: psycopg.errors.lookup(state)("made up"))), "UPDATE"):
+        assert take(queue, watch) == []
+    assert ids_of(take(queue, watch)) == ids
+
+
+@pytest.mark.parametrize("level", ["serializable", "repeatable read"])
+def test_it_is_read_committed_whatever_the_server_s_default(queue: Queue, observer: Engine, database: Database, level: str) -> None:
+    """Where another transaction has changed a row since the snapshot, another level raises, and lets producers' transactions fail."""
+    engine = create_engine(database.url, connect_args={"options": f"-c default_transaction_isolation={level.replace(' ', chr(92) + ' ')}"})
+    other = Queue(engine)
+    ring, bell = socket.socketpair()
+    watch = cast(Watch, listen(other, ["default"], bell))
+    assert watch.connection.exec_driver_sql("SHOW transaction_isolation").scalar() == "read committed"
+    watch.close()
+    consumer_of(other).close()
+    ring.close()
+    bell.close()
+
+
+# --- a worker -----------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def asleep(monkeypatch: pytest.MonkeyPatch) -> threading.Semaphore:
+    """Released whenever a worker begins to wait for new jobs."""
+    begun = threading.Semaphore(0)
+    wait = ChangeListener.wait
+
+    def waits(listener: ChangeListener, pause: float, *, has_room: bool) -> bool:
+        if has_room:
+            begun.release()
+        return wait(listener, pause, has_room=has_room)
+
+    monkeypatch.setattr(ChangeListener, "wait", waits)
+    return begun
+
+
+def test_a_sleeping_worker_takes_it_before_it_looks_around(
+    queue: Queue, engine: Engine, asleep: threading.Semaphore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(claiming, "FIRST_PAUSE", PATIENCE)
+    monkeypatch.setattr(lanes, "SHARE", 0)  # however slow this machine searches
+    ran = threading.Event()
+    queue.job(name="note")(ran.set)
+    with working(queue, poll_max=60):
+        assert asleep.acquire(timeout=PATIENCE)
+        with statements_of(consumer_of(queue).engine) as sent:
+            with engine.begin() as connection:
+                queue.push_named(connection, "note", {})
+            assert ran.wait(PATIENCE)
+    steps = [word for statement, _ in sent for word in ("RETURNING", "RECURSIVE") if word in statement]
+    assert steps[0] == "RETURNING", "it was claimed before there was a search for lanes"
+
+
+def test_several_lanes_are_taken_in_their_order(queue: Queue, engine: Engine, asleep: threading.Semaphore) -> None:
+    ran: list[int] = []
+
+    @queue.job(name="note")
+    def note(priority: int) -> None:
+        ran.append(priority)
+
+    with working(queue, concurrency=1, poll_max=60):
+        assert asleep.acquire(timeout=PATIENCE)
+        with engine.begin() as connection:
+            for priority in (-1, 3, 0, 7):
+                queue.push_named(connection, "note", {"priority": priority}, priority=priority)
+        eventually(lambda: len(ran) == 4)
+    assert ran == [7, 3, 0, -1]
+
+
+def test_after_a_full_claim_an_announced_job_is_not_taken_out_of_turn(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
+    claims: list[tuple[bool, int]] = []
+    claim = Claimer.claim
+
+    def note(claimer: Claimer, *arguments: Any, announced: bool, **options: Any) -> list[RunningJob]:
+        found = claim(claimer, *arguments, announced=announced, **options)
+        claims.append((announced, len(found)))
+        return found
+
+    monkeypatch.setattr(Claimer, "claim", note)
+    queue.job(name="note")(lambda: None)
+    push(queue, "note", 3, max_attempts=1)  # which never wait in memory
+    work_off(queue, concurrency=1)
+    assert claims[:4] == [(True, 1), (False, 1), (False, 1), (False, 0)]
+
+
+def test_what_was_taken_while_the_worker_was_asked_to_stop_is_handed_back(
+    queue: Queue, observer: Engine, engine: Engine, asleep: threading.Semaphore
+) -> None:
+    ran = threading.Event()
+    queue.job(name="note", max_attempts=1)(ran.set)
+    with working(queue, poll_max=60) as worker:
+        assert asleep.acquire(timeout=PATIENCE)
+
+        def stop(*arguments: Any) -> None:
+            if "UPDATE" in arguments[2] and "RETURNING" in arguments[2] and worker._supervisor is not None:
+                worker._supervisor.stop("asked to")
+
+        event.listen(consumer_of(queue).engine, "after_cursor_execute", stop)
+        with engine.begin() as connection:
+            queue.push_named(connection, "note", {})
+        eventually(lambda: worker.summary)
+        event.remove(consumer_of(queue).engine, "after_cursor_execute", stop)
+    assert [(row["attempts"], row["reserved_until"]) for row in jobs_in(observer, queue).values()] == [(0, None)]
+    assert not ran.is_set()
+
+
+def test_no_more_announced_jobs_start_than_the_worker_may(
+    queue: Queue, observer: Engine, engine: Engine, asleep: threading.Semaphore
+) -> None:
+    queue.job(name="note")(lambda: None)
+    with working(queue, max_jobs=3, poll_max=60) as worker:
+        assert asleep.acquire(timeout=PATIENCE)
+        with engine.begin() as connection:
+            for _ in range(8):
+                queue.push_named(connection, "note", {})
+        eventually(lambda: worker.summary)
+    assert [row["attempts"] for row in jobs_in(observer, queue).values()] == [0] * 5
+
+
+def test_what_makes_the_connection_useless_leaves_none_open(queue: Queue, observer: Engine, watch: Watch) -> None:
+    """SQLAlchemy lets go of a connection that it takes for lost, and does not close one that is no pool's any more."""
+    import psycopg
+
+    driver: Any = watch.connection.connection.dbapi_connection
+    put(observer, queue)
+    refusal = raising(lambda: psycopg.errors.lookup("25006")("made up"))
+    with at_statement(consumer_of(queue).engine, Trap(refusal), "UPDATE"), pytest.raises(sa.exc.DBAPIError):
+        take(queue, watch)
+    watch.close()
+    assert driver.closed

@@ -1,0 +1,126 @@
+"""
+How many statements a job costs, and how many an idle worker: what a fast network hides and a slow one shows.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from types import SimpleNamespace
+
+import pytest
+from sqlalchemy import Engine
+
+from sqlqueue import Delivery, Queue, Reason
+from tests.support.internals import (
+    DONE,
+    ChangeListener,
+    Claimer,
+    Failure,
+    Outcome,
+    ServerKind,
+    Settlement,
+    again_in,
+    claim_as_worker,
+    claiming,
+    consumer_of,
+    database_of,
+    failing,
+    supervisor_for,
+    wakeups,
+)
+from tests.support.internals import lanes as looks
+from tests.support.rows import put, put_key, statements_of
+
+MINUTE = 60.0
+
+
+@pytest.fixture
+def kind(queue: Queue) -> ServerKind:
+    queue.claim()  # so that it is known
+    return database_of(consumer_of(queue).engine.dialect)
+
+
+def claim(queue: Queue, number: int) -> list[Delivery]:
+    return claim_as_worker(queue, ("default",), 10, 60.0, "worker", prefetch=number - 10)
+
+
+@pytest.mark.parametrize("number", [10, 500, 900])
+def test_a_claim_of_n_beside_a_look_a_second(queue: Queue, observer: Engine, kind: ServerKind, number: int) -> None:
+    put(observer, queue, 1 + 2 * number)
+    queue.claim("default")
+    with statements_of(consumer_of(queue).engine) as sent:
+        assert len(claim(queue, number)) == number
+    kinds = 1 if number == 10 else 2  # those that start at once, and those that are going to wait
+    assert len(sent) == (kinds if kind.writes_with_key else 2 * kinds)
+
+
+def test_a_first_claim_looks_for_lanes(queue: Queue, observer: Engine, kind: ServerKind, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(looks, "REMEMBERED", 0.0)
+    monkeypatch.setattr(looks, "SHARE", 0)
+    put(observer, queue, 10)
+    with statements_of(consumer_of(queue).engine) as sent:
+        assert len(claim(queue, 10)) == 10
+    lanes = 1 if not kind.has_old_snapshots else 2  # one hop a lane, and one that finds no more
+    assert len(sent) == lanes + (1 if kind.writes_with_key else 2)
+
+
+OUTCOMES: dict[str, tuple[Callable[[], Outcome], bool, Callable[[ServerKind], int]]] = {
+    "done": (lambda: DONE, False, lambda kind: 1 if kind.writes_with_key else 2),
+    # Keys: which, locked, which of them are somebody else's, freed.
+    "done, with a key": (lambda: DONE, True, lambda kind: 5),
+    "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2),
+    "failed": (lambda: failing(Failure(Reason.EXCEPTION, "ValueError", "an error")), False, lambda kind: 3),
+}
+
+
+@pytest.mark.parametrize("outcome", OUTCOMES)
+@pytest.mark.parametrize("number", [1, 500])
+def test_a_settlement_of_n(queue: Queue, observer: Engine, kind: ServerKind, outcome: str, number: int) -> None:
+    make, keyed, expected = OUTCOMES[outcome]
+    ids = put(observer, queue, number)
+    if keyed:
+        for id in ids[:3]:
+            put_key(observer, queue, id, f"key-{id}")
+    deliveries = claim(queue, number + 10)
+    assert len(deliveries) == number
+    with statements_of(consumer_of(queue).engine) as sent:
+        results = consumer_of(queue).settle([Settlement(one, make()) for one in deliveries], worker="worker")
+    assert len(results.settled) == number
+    plain = keyed and number > 3
+    assert len(sent) == expected(kind) + (OUTCOMES["done"][2](kind) if plain else 0)
+
+
+class Hours:
+    """A clock that every pause moves on at once."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now = 1000.0
+        for module in (claiming, wakeups, looks):
+            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now))
+        monkeypatch.setattr(ChangeListener, "wait", lambda listener, pause, has_room: self.pass_by(pause))
+
+    def pass_by(self, seconds: float) -> bool:
+        self.now += max(seconds, 0.001)
+        return False
+
+
+def test_an_idle_minute(queue: Queue, kind: ServerKind, monkeypatch: pytest.MonkeyPatch) -> None:
+    hours = Hours(monkeypatch)
+    supervisor = supervisor_for(queue, ("default", "mail"))
+    supervisor._maintenance.register()
+    end = hours.now + 2 * MINUTE
+    first: list[int] = []
+    with statements_of(consumer_of(queue).engine) as sent:
+
+        def two_minutes(claimer: Claimer, seconds: float) -> str | None:
+            if seconds >= MINUTE and not first:
+                first.append(len(sent))
+            return "max time" if hours.now >= end else None
+
+        monkeypatch.setattr(Claimer, "_reached_limit", two_minutes)
+        assert supervisor._claimer.run(threading.Event()) == "max time"
+    second = len(sent) - first[0]
+    supervisor._listener.close()
+    assert second < (1 if kind.writes_with_key or not kind.locks_rows else 4) * MINUTE
+    assert first[0] < 2 * second

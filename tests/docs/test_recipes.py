@@ -1,0 +1,305 @@
+"""
+The recipes, followed as written: in a folder with the files of the page, with processes and real servers.
+"""
+
+from __future__ import annotations
+
+import gzip
+import http.server
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.brokers import Broker, RabbitMQ, Redis
+from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, free_port, needed
+from tests.support.workers import PATIENCE, eventually
+
+pytestmark = pytest.mark.slow
+
+ROOT = Path(__file__).parents[2]
+
+
+class Recipe:
+    """Types the lines of a page in a folder that has its files."""
+
+    def __init__(self, folder: Path, page: str, url: str, processes: ExitStack) -> None:
+        self.folder = folder
+        self.text = (ROOT / "docs/recipes" / page).read_text()
+        self.processes = processes
+        kept = {name: value for name, value in os.environ.items() if not name.startswith("SQLQUEUE_")}
+        self.environment = kept | {"DATABASE_URL": url, "PYTHONPATH": str(ROOT)}
+        self.save(self.text)
+
+    def save(self, text: str) -> None:
+        for name, code in re.findall(r"^```python\n# (\S+\.py)\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
+            self.write(name, code)
+
+    def write(self, name: str, code: str) -> None:
+        (self.folder / name).parent.mkdir(exist_ok=True)
+        (self.folder / name).write_text(code)
+
+    def add_the_shop(self) -> None:
+        """The shop of the tutorial, with its tables."""
+        tutorial = (ROOT / "docs/tutorial.md").read_text()
+        self.save(tutorial.split("## Push it")[0])
+        self.run("from shop import Base, engine, queue; Base.metadata.create_all(engine); queue.metadata.create_all(engine)")
+
+    def lines(self) -> list[list[str]]:
+        """The lines of each shell block."""
+        return [block.splitlines() for block in re.findall(r"^```sh\n(.*?)^```$", self.text, re.MULTILINE | re.DOTALL)]
+
+    def command(self, line: str) -> list[str]:
+        program, *arguments = shlex.split(line)
+        return [sys.executable, *([] if program == "python" else ["-m", program]), *arguments]
+
+    def type(self, line: str) -> str:
+        if line.startswith("export "):
+            self.environment.update(re.findall(r'(\w+)="?([^" ]+)"?', line))
+            return ""
+        done = subprocess.run(self.command(line), cwd=self.folder, env=self.environment, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, f"{line}\n{done.stdout}{done.stderr}"
+        return done.stdout + done.stderr
+
+    def run(self, code: str) -> str:
+        self.write("typed.py", code)
+        return self.type("python typed.py")
+
+    def start(self, line: str) -> None:
+        """Run a command until the end of the test."""
+        process = subprocess.Popen(self.command(line), cwd=self.folder, env=self.environment)
+        self.processes.callback(process.wait, timeout=30)
+        self.processes.callback(process.terminate)
+
+
+@pytest.fixture
+def follow(tmp_path: Path, fresh_database: Database) -> Iterator[Callable[..., Recipe]]:
+    with ExitStack() as processes:
+        yield lambda page, driver=None: Recipe(tmp_path, page, fresh_database.url_with(driver) if driver else fresh_database.url, processes)
+
+
+ORDER = "from shop import create_app; create_app().test_client().post('/orders', data={'email': 'ann@example.com'})"
+
+
+@pytest.mark.drivers(SYNC_DRIVERS)
+def test_a_flask_application_adopts_the_queue(follow, fresh_database, driver):
+    flask = follow("flask.md", driver)
+    [setup, running] = flask.lines()
+    printed = [flask.type(line) for line in setup]
+    assert "to apply it, run: flask db upgrade" in printed[2]
+    assert "No new upgrade operations detected" in flask.type("flask db check")
+    assert running == ["flask --app shop run", 'sqlqueue work --app "shop:create_app()" --verbose']
+    flask.run(ORDER)
+    assert "1 done" in flask.type(f"{running[1]} --stop-when-empty")
+    assert fresh_database.committed("SELECT receipts FROM orders") == [(1,)]
+
+
+@pytest.mark.databases("sqlite")  # the page says so
+def test_the_tests_of_the_flask_application_pass(follow: Callable[[str], Recipe]) -> None:
+    assert "1 passed" in follow("flask.md").type("pytest")
+
+
+@pytest.mark.drivers(SYNC_DRIVERS)
+def test_a_sqlmodel_session_pushes_and_handles_a_job(follow, fresh_database, driver):
+    page = follow("sqlmodel.md", driver)
+    [code] = re.findall(r"^```python\n(.*?)^```$", page.text, re.MULTILINE | re.DOTALL)
+    assert page.run(code.replace("sqlite:///shop.db", fresh_database.url_with(driver))) == "Good morning, ann@example.com\n"
+    assert fresh_database.committed("SELECT email, greeted FROM customer") == [("ann@example.com", True)]
+
+
+@pytest.mark.drivers(ASYNC_DRIVERS)
+def test_an_application_with_fastapi_answers_and_runs_its_jobs(follow, fresh_database, driver):
+    fastapi = follow("fastapi.md", driver)
+    [_, serve], [order, show], [work] = fastapi.lines()
+    port = free_port()
+    fastapi.start(f"{serve} --port {port}")
+
+    def curl(line: str) -> Any:
+        *options, address = shlex.split(line)[1:]
+        request = urllib.request.Request(f"http://{address.replace('8000', str(port))}", method="POST" if "POST" in options else "GET")
+        with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
+            return json.load(answer)
+
+    eventually(lambda: answers(lambda: curl("curl localhost:8000/openapi.json")))
+    assert curl(order) == {"id": 1}
+    eventually(lambda: curl(show) == {"receipts": 1})
+
+    def place_orders():
+        with ThreadPoolExecutor(4) as customers:
+            return [answer["id"] for answer in customers.map(curl, [order] * 30)]
+
+    acknowledged = [1, *place_orders()]
+    fastapi.start(work)
+    eventually(lambda: fresh_database.committed("SELECT count(*) FROM sqlqueue_workers") == [(2,)])
+    acknowledged += place_orders()
+    eventually(lambda: not fresh_database.committed("SELECT id FROM sqlqueue_jobs"))
+    assert fresh_database.committed("SELECT id, receipts FROM orders ORDER BY id") == [(id, 1) for id in sorted(acknowledged)]
+
+
+def answers(ask: Callable[[], object]) -> bool:
+    try:
+        return bool(ask())
+    except OSError:
+        return False
+
+
+DJANGO = {
+    "shop/models.py": """
+from django.db import models
+
+class Order(models.Model):
+    email = models.CharField(max_length=200)
+    receipts = models.IntegerField(default=0)
+""",
+    "settings.py": """
+import os
+import pymysql
+from sqlalchemy import make_url
+
+pymysql.install_as_MySQLdb()
+url = make_url(os.environ["DATABASE_URL"])
+backend = {"sqlite": "sqlite3"}.get(url.get_backend_name(), url.get_backend_name())
+access = {"NAME": url.database, "USER": url.username, "PASSWORD": url.password, "HOST": url.host, "PORT": url.port}
+DATABASES = {"default": {"ENGINE": f"django.db.backends.{backend}", **{name: value or "" for name, value in access.items()}}}
+DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
+INSTALLED_APPS = ["shop"]
+""",
+    "orders.py": """
+import worker
+from django.db import connection, transaction
+from shop.jobs import send_receipt
+from shop.models import Order
+from shop.orders import place_order
+from shop.queue import django_engine, queue
+from sqlqueue import NotTransactional
+
+with connection.schema_editor() as editor:
+    editor.create_model(Order)
+place_order("ann@example.com")
+try:
+    with transaction.atomic():
+        place_order("dave@example.com")
+        raise InterruptedError
+except InterruptedError:
+    print(Order.objects.count(), "order and", queue.size("default"), "job")
+try:
+    with django_engine.connect() as session:
+        send_receipt.push(session, 1)
+except NotTransactional:
+    print("refused")
+""",
+}
+
+
+def test_django_and_the_queue_share_a_transaction(follow: Callable[[str], Recipe], fresh_database: Database) -> None:
+    django = follow("django.md")
+    for name, code in DJANGO.items():
+        django.write(name, code)
+    [[migrate, work]] = django.lines()
+    django.type(migrate)
+    assert django.type("python orders.py") == "1 order and 1 job\nrefused\n"
+    assert "1 done" in django.type(f"{work} --stop-when-empty")
+    assert fresh_database.committed("SELECT receipts FROM shop_order") == [(1,)]
+
+
+@pytest.mark.databases("sqlite")
+def test_sentry_gets_the_failed_job_with_its_name(follow: Callable[[str], Recipe]) -> None:
+    sentry = follow("sentry.md")
+    sentry.add_the_shop()
+    sentry.run("from shop import *\nwith queue.begin() as session: place_order(session, 'nowhere')")
+    [[work]] = sentry.lines()
+    with listening() as (port, received):
+        sentry.environment["SENTRY_DSN"] = f"http://key@127.0.0.1:{port}/1"
+        sentry.type(f"{work} --max-jobs 2")
+    [event] = [item for item in received if "exception" in item]
+    assert event["exception"]["values"][-1]["value"] == "the address has no @"
+    assert event["tags"] == {"job": "send_receipt", "queue": "default"}
+
+
+@contextmanager
+def listening() -> Iterator[tuple[int, list[Any]]]:
+    """A server that takes what Sentry's client sends, line by line."""
+    received: list[Any] = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            if self.headers.get("Content-Encoding") == "gzip":
+                body = gzip.decompress(body)
+            received.extend(json.loads(line) for line in body.splitlines() if line.startswith(b"{"))
+            self.send_response(200)
+            self.end_headers()
+
+        def log_message(self, format: str, *values: object) -> None: ...
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield server.server_port, received
+        server.shutdown()
+
+
+PUSH = """
+import sys
+from {module} import publish
+from shop import queue
+with queue.begin() as session:
+    for step in range({first}, {first} + 10):
+        for order in range(4):
+            publish.options(ordered_by=f"order:{{order}}").push(session, "orders", {key}{{"order": order, "step": step}})
+"""
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(("kind", "module"), [(RabbitMQ, "events_out"), (Redis, "events_redis")])
+def test_events_reach_the_broker_in_order_and_none_is_lost(
+    follow: Callable[[str], Recipe], kind: type[Broker], module: str, tmp_path: Path
+) -> None:
+    broker = kind(needed(kind.find(), kind.name, "sqlite"), tmp_path / kind.name)
+    page = follow("brokers.md")
+    page.add_the_shop()
+    page.environment[f"{kind.name.upper()}_URL"] = broker.url
+    page.start(f"sqlqueue work --app {module}:queue --queue events")
+    page.run(PUSH.format(module=module, first=0, key=""))
+    time.sleep(1)  # the worker finds that the broker is away
+    with broker:
+        page.run(PUSH.format(module=module, first=10, key=""))
+        steps: dict[int, list[int]] = defaultdict(list)
+        for event in broker.read("orders", 80):
+            steps[int(event["order"])].append(int(event["step"]))
+    assert steps == {order: list(range(20)) for order in range(4)}
+
+
+@pytest.mark.databases("sqlite")
+def test_events_reach_kafka_in_order(follow: Callable[[str], Recipe]) -> None:
+    from confluent_kafka import Consumer, Producer
+
+    cluster = Producer({"test.mock.num.brokers": 1, "bootstrap.servers": "replaced"})  # it speaks Kafka's protocol on a port of its own
+    [broker] = cluster.list_topics(timeout=10).brokers.values()
+    page = follow("brokers.md")
+    page.add_the_shop()
+    page.environment["KAFKA_SERVERS"] = f"{broker.host}:{broker.port}"
+    page.run(PUSH.format(module="events_kafka", first=0, key='f"order:{order}", '))
+    assert "40 done" in page.type("sqlqueue work --app events_kafka:queue --queue events --max-jobs 40")
+    consumer = Consumer({"bootstrap.servers": page.environment["KAFKA_SERVERS"], "group.id": "test", "auto.offset.reset": "earliest"})
+    consumer.subscribe(["orders"])
+    steps: dict[int, list[int]] = defaultdict(list)
+    for _ in range(40):
+        message = consumer.poll(30)
+        assert message is not None
+        event = json.loads(message.value() or b"")
+        steps[event["order"]].append(event["step"])
+    consumer.close()
+    assert steps == {order: list(range(10)) for order in range(4)}

@@ -1,0 +1,72 @@
+"""
+The page for the night when something is wrong: its queries run, and what it quotes is what the program says.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+from sqlalchemy import Engine
+
+import sqlqueue
+from sqlqueue import Queue, Reason
+from tests.support.rows import jobs_in, put
+from tests.support.workers import push
+
+SOURCE = Path(sqlqueue.__file__).parent
+PAGE = (Path(__file__).parents[2] / "docs/operations/troubleshooting.md").read_text()
+QUERIES = re.findall(r"^```sql\n(.*?)\n```$", PAGE, re.MULTILINE | re.DOTALL)
+
+
+def section(title: str) -> str:
+    return PAGE.split(f"\n## {title}\n")[1].split("\n## ")[0]
+
+
+def first_cells(title: str) -> list[str]:
+    return re.findall(r"^\| `([^`]+)` \|", section(title), re.MULTILINE)
+
+
+def test_each_query_finds_what_it_is_for(observer: Engine, queue: Queue) -> None:
+    queue.job(name="a", unique="one")(lambda: None)
+    (waiting,) = push(queue, "a")
+    (held,) = put(observer, queue, 1, name="b", lease_in=30)
+    (tried,) = put(observer, queue, 1, name="a", attempts=2, due_in=30, last_error="ValueError: no")
+    (failing,) = put(observer, queue, 1, name="c", queue="other")
+    (delivery,) = queue.claim("other")
+    queue.fail(delivery, "no way")
+    members, holding, retrying, backlog, failures, deletion = QUERIES
+
+    def ask(query: str) -> list[Any]:
+        with observer.connect() as connection:
+            result = connection.exec_driver_sql(query)
+            return list(result) if result.returns_rows else []
+
+    assert ask(members) == []
+    assert [(row.id, bool(row.reserved_by)) for row in ask(holding)] == [(held, True)]
+    assert [(row.id, row.attempts, row.last_error) for row in ask(retrying)] == [(tried, 2, "ValueError: no")]
+    assert [(row.queue, row.name, row.jobs) for row in ask(backlog)] == [("default", "a", 2), ("default", "b", 1)]
+    assert [(row.name, row.reason, row.jobs) for row in ask(failures)] == [("c", "failed_by_job", 1)]
+    assert failing not in jobs_in(observer, queue)
+    for id in (waiting, held):
+        ask(deletion.replace("42", str(id)))
+    assert list(jobs_in(observer, queue)) == [held, tried]
+    assert push(queue, "a") > [tried], "its key is free"
+
+
+def test_the_words_are_those_of_the_log() -> None:
+    said = "".join(file.read_text() for file in SOURCE.rglob("*.py"))
+    words = first_cells("What the log says")
+    assert len(words) > 5
+    assert [one for one in words if one not in said] == []
+
+
+def test_every_reason_is_explained() -> None:
+    assert first_cells("Why a job has failed") == list(Reason)
+
+
+def test_the_source_is_where_the_page_says() -> None:
+    named = re.findall(r"`([\w/]+(?:\.py|/))`", section("In the source"))
+    assert len(named) > 10
+    assert [name for name in named if not (SOURCE / name).exists()] == []

@@ -1,0 +1,96 @@
+"""
+Long jobs and batches: how far they are, in Python and on the command line.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+from sqlalchemy import Engine
+
+from sqlqueue import Fixed, JobContext, Progress, Queue, batch
+from sqlqueue.cli import batches
+from sqlqueue.events import JobProgressed
+from tests.cli.test_cli import done, refused
+from tests.support.internals import consumer_of
+from tests.support.rows import statements_of
+from tests.support.servers import Database
+from tests.support.workers import Gate, eventually, push, working
+
+
+def test_a_handler_says_how_far_it_is(queue: Queue, database: Database) -> None:
+    gate = Gate()
+    heard: list[JobProgressed] = []
+    queue.on(JobProgressed)(heard.append)
+
+    @queue.job(name="read")
+    def read(context: JobContext) -> None:
+        for row in range(1, 1001):
+            context.progress(row, 1000, "rows read")
+        gate.pass_through()
+
+    (id,) = push(queue, "read")
+    waiting = queue.get(id)
+    assert waiting is not None
+    assert (waiting.name, waiting.state, waiting.attempts, waiting.progress) == ("read", "waiting", 0, None)
+    with working(queue, lease=1.5), statements_of(consumer_of(queue).engine) as sent:
+        gate.await_arrivals()
+        running = eventually(lambda: (job := queue.get(id)) and job.progress and job.progress.done == 1000 and job)
+        assert (running.state, running.progress) == ("running", Progress(1000, 1000, "rows read"))
+        assert re.search(r"progress +1000 of 1000 \(100 %\), rows read\n", done("jobs", "show", str(id), "--url", database.url))
+        assert json.loads(done("jobs", "show", str(id), "--json", "--url", database.url))["progress"]["total"] == 1000
+        gate.open()
+    assert len([statement for statement, _ in sent if "progress" in statement and "UPDATE" in statement]) < 10
+    assert [(event.done, event.total, event.note) for event in heard] == [(row, 1000, "rows read") for row in range(1, 1001)]
+    assert queue.get(id) is None
+    assert refused(1, "jobs", "show", str(id), "--url", database.url).startswith(f"no job {id} waits or runs")
+
+
+def test_progress_is_gone_when_the_job_is_tried_again(queue: Queue) -> None:
+    @queue.job(name="read", backoff=Fixed(3600))
+    def read(context: JobContext) -> None:
+        context.progress(1)
+        context.renew()
+        raise ValueError("no")
+
+    (id,) = push(queue, "read")
+    queue.drain()
+    job = queue.get(id)
+    assert job is not None
+    assert (job.state, job.attempts, job.progress) == ("waiting", 1, None)
+
+
+def test_batches_are_listed_shown_and_cancelled(queue: Queue, engine: Engine, database: Database) -> None:
+    url = ("--url", database.url)
+    assert done("batches", "list", *url) == "no batches\n"
+    queue.job(name="step")(lambda: None)
+    step = queue.job(name="fail", max_attempts=1)(lambda: 1 / 0)
+    with queue.begin() as session:
+        first = batch([step.bind(), step.bind()], name="import").push(session).id
+        second = batch([step.options(delay=60).bind()]).push(session).id
+    queue.drain()
+    assert [line.split() for line in done("batches", "list", *url).splitlines()] == [
+        ["id", "name", "state", "ended", "members", "failed", "skipped"],
+        [str(second), "-", "running", "0", "%", "1", "0", "0"],
+        [str(first), "import", "finished", "with", "failures", "100", "%", "2", "2", "0"],
+    ]
+    assert len(done("batches", "list", "--unfinished", *url).splitlines()) == 2
+    assert [one["name"] for one in json.loads(done("batches", "list", "--json", *url))] == ["", "import"]
+    assert f"batch {second}: 0 % of 1 member\n" in done("status", *url)
+    shown = done("batches", "show", str(first), *url)
+    assert re.search(r"failed +2: (\d+), \d+ \(sqlqueue failed show \1\)\n", shown)
+    assert "members that have not started are skipped" in done("batches", "cancel", str(second), *url)
+    assert refused(1, "batches", "cancel", str(second), *url) == f"batch {second} is cancelled already"
+    assert refused(1, "batches", "show", "99999", *url) == "there is no batch 99999"
+
+
+def test_watching_a_batch_ends_with_it(queue: Queue, database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(batches, "WATCH_PAUSE", 0.01)
+    step = queue.job(name="step")(lambda: None)
+    with queue.begin() as session:
+        id = batch([step.bind() for _ in range(20)]).push(session).id
+    with working(queue):
+        shown = done("batches", "show", str(id), "--watch", "--url", database.url)
+    assert "20 of 20 members ended (100 %)" in shown

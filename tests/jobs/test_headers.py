@@ -1,0 +1,156 @@
+"""
+Headers: filled in at the push, and read by middleware at the run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextvars import ContextVar
+from typing import Any
+
+import pytest
+from sqlalchemy import Engine
+from sqlalchemy.orm import Session
+
+from sqlqueue import ArgumentError, Job, JobContext, NotConfigured, Queue, RegistrationError
+from sqlqueue.events import JobProcessing, JobPushing
+from tests.support.internals import from_json, registry_of
+from tests.support.workers import jobs, push, work_off
+
+tenant: ContextVar[str] = ContextVar("tenant", default="nobody")
+trace: ContextVar[str] = ContextVar("trace", default="none")
+
+
+@pytest.fixture
+def seen(queue: Queue) -> list[dict[str, Any]]:
+    """What the job `look` has seen at its runs."""
+    runs: list[dict[str, Any]] = []
+
+    @queue.job(name="look")
+    def look(context: JobContext) -> None:
+        runs.append({"headers": dict(context.headers), "tenant": tenant.get(), "trace": trace.get()})
+        tenant.set("of the handler")
+
+    return runs
+
+
+def headers_of(observer: Engine, queue: Queue) -> list[dict[str, Any]]:
+    return [from_json(row["headers"] or "{}") for row in jobs(observer, queue)]
+
+
+def test_a_tenant_travels_from_the_push_to_the_run(queue: Queue, seen: list[dict[str, Any]]) -> None:
+    @queue.headers.fill
+    def add_tenant(name: str) -> dict[str, str]:
+        return {"tenant": tenant.get(), "job": name}
+
+    def as_tenant(context: JobContext) -> Iterator[None]:
+        token = tenant.set(context.headers["tenant"])
+        yield
+        tenant.reset(token)
+
+    queue.route("look", middleware=[as_tenant])
+    for name in ("ann", "bob"):
+        token = tenant.set(name)
+        push(queue, "look")
+        tenant.reset(token)
+    work_off(queue, concurrency=1)
+    assert seen == [{"headers": {"tenant": name, "job": "look"}, "tenant": name, "trace": "none"} for name in ("ann", "bob")]
+
+
+def test_the_call_site_beats_the_functions_and_a_later_one_an_earlier(queue: Queue, observer: Engine, seen: list[dict[str, Any]]) -> None:
+    queue.headers.fill(lambda name: {"a": "first", "b": "first", "c": "first"})
+    queue.headers.fill(lambda name: {"b": "second", "c": "second"})
+    queue.headers.fill(lambda name: None)
+    push(queue, "look", headers={"c": "own", "d": "own"})
+    assert headers_of(observer, queue) == [{"a": "first", "b": "second", "c": "own", "d": "own"}]
+
+
+def test_every_way_to_push_fills(queue: Queue, engine: Engine, observer: Engine, seen: list[dict[str, Any]]) -> None:
+    calls: list[str] = []
+
+    @queue.headers.fill
+    def fill(name: str) -> dict[str, str]:
+        calls.append(name)
+        return {"trace": "t1"}
+
+    look: Job[[], None] = registry_of(queue).find("look")
+    with Session(engine) as session, session.begin():
+        look.push(session)
+        look.options(unique="a", headers={"own": "1"}).push(session)
+        queue.push_named(session, "look", {})
+        queue.push_many(session, [look.bind() for _ in range(10)])
+    found = headers_of(observer, queue)
+    assert len(found) == 13
+    assert all(one["trace"] == "t1" for one in found)
+    assert [one for one in found if "own" in one] == [{"trace": "t1", "own": "1"}]
+    assert calls == ["look"] * 4  # many with the same options are one call
+
+
+@pytest.mark.parametrize(
+    "broken",
+    [
+        lambda name: 1 / 0,
+        lambda name: exec("raise SystemExit(3)"),
+        lambda name: 5,
+        lambda name: {"a": 1},
+        lambda name: {"a": "x" * 20_000},
+        lambda name: {"a": "half \ud800"},
+    ],
+    ids=["raises", "leaves", "no mapping", "no text", "too long", "no unicode"],
+)
+def test_a_fill_that_fails_is_logged_and_the_push_goes_on(
+    queue: Queue, observer: Engine, seen: list[dict[str, Any]], broken: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue.headers.fill(broken)
+    queue.headers.fill(lambda name: {"tenant": "a"})
+    push(queue, "look", headers={"own": "1"})
+    assert headers_of(observer, queue) == [{"tenant": "a", "own": "1"}]
+    assert "headers.fill, " in caplog.text
+    assert "which changes nothing" in caplog.text
+
+
+def test_headers_that_are_too_long_together_do_without_the_function(
+    queue: Queue, observer: Engine, seen: list[dict[str, Any]], caplog: pytest.LogCaptureFixture
+) -> None:
+    queue.headers.fill(lambda name: {"a": "x" * 9_000})
+    push(queue, "look", headers={"own": "y" * 9_000})
+    assert headers_of(observer, queue) == [{"own": "y" * 9_000}]
+    assert "at most 16384" in caplog.text
+
+
+def test_events_and_the_testing_kit_show_filled_headers(queue: Queue, seen: list[dict[str, Any]]) -> None:
+    told: list[Any] = []
+    queue.on(JobPushing, JobProcessing)(told.append)
+    queue.headers.fill(lambda name: {"tenant": "a"})
+    push(queue, "look")
+    queue.drain()
+    assert [one.headers for one in told] == [{"tenant": "a"}] * 2
+    with queue.fake() as pushed, queue.begin() as session:
+        queue.push_named(session, "look", {})
+    assert pushed[0].headers == {"tenant": "a"}
+    with queue.inline(), queue.begin() as session:
+        queue.push_named(session, "look", {})
+    assert [run["headers"] for run in seen] == [{"tenant": "a"}] * 2
+
+
+def test_only_plain_functions_fill() -> None:
+    queue = Queue()
+
+    async def later(anything: Any) -> Any: ...
+    async def generate(anything: Any) -> Any:
+        yield
+
+    for function in (later, generate, 5):
+        with pytest.raises(RegistrationError):
+            queue.headers.fill(function)  # type: ignore[type-var]
+
+
+def test_a_push_that_is_refused_has_asked_nobody_twice() -> None:
+    queue = Queue()
+    calls: list[str] = []
+    queue.headers.fill(lambda name: calls.append(name) or {})  # type: ignore[func-returns-value]
+    with pytest.raises(ArgumentError):
+        queue.push_named(Session(), "look", {"a": object()})
+    with pytest.raises(NotConfigured), queue.begin():
+        pass
+    assert calls == []

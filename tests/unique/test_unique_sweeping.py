@@ -1,0 +1,142 @@
+"""
+Expired keys that no job holds are swept by the workers.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy import Engine
+
+from sqlqueue import Queue
+from tests.support.internals import LONGEST_AGO, consumer_of, maintenance, tables_of
+from tests.support.internals import unique_keys as driver
+from tests.support.producers import key_names
+from tests.support.rows import holding, lock_of, moment_of, put, statements_of
+from tests.support.workers import Gate, eventually, push, working
+
+
+def write_keys(observer: Engine, queue: Queue, names: list[str], *, expired_for: float | None, job_id: int | None = None) -> None:
+    """The first of them has expired first."""
+    moment = moment_of(observer)
+    rows = [
+        {
+            "key": name,
+            "job_id": job_id,
+            "expires_at": None if expired_for is None else moment - timedelta(seconds=expired_for) + timedelta(milliseconds=place),
+        }
+        for place, name in enumerate(names)
+    ]
+    with observer.connect() as connection:
+        connection.execute(sa.insert(tables_of(queue).keys), rows)
+
+
+def test_all_expired_keys_are_swept_a_hundred_at_a_time(observer: Engine, queue: Queue) -> None:
+    write_keys(observer, queue, [f"once:{number:03}" for number in range(250)], expired_for=60)
+    with statements_of(consumer_of(queue).engine) as sent:
+        assert consumer_of(queue).sweep_keys() == LONGEST_AGO
+    assert key_names(observer, queue) == []
+    assert sum(statement.startswith("DELETE") for statement, _ in sent) == 3
+
+
+def test_what_has_not_expired_or_never_will_stays(observer: Engine, queue: Queue) -> None:
+    write_keys(observer, queue, ["once:ahead"], expired_for=-60)
+    write_keys(observer, queue, ["once:never"], expired_for=None)
+    consumer_of(queue).sweep_keys()
+    assert key_names(observer, queue) == ["once:ahead", "once:never"]
+
+
+def test_a_key_that_a_job_holds_stays(observer: Engine, queue: Queue) -> None:
+    held, other = put(observer, queue, 1, unique_key="unique:job/held") + put(observer, queue, 1)
+    write_keys(observer, queue, ["unique:job/held"], expired_for=60, job_id=held)
+    write_keys(observer, queue, ["unique:job/let-go"], expired_for=60, job_id=other)
+    write_keys(observer, queue, ["unique:job/gone"], expired_for=60, job_id=10**12)
+    consumer_of(queue).sweep_keys()
+    assert key_names(observer, queue) == ["unique:job/held"]
+
+
+def test_many_keys_that_jobs_hold_hide_the_others_only_for_a_while(observer: Engine, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(driver, "LOOKED_AT", 10)
+    for number, id in enumerate(put(observer, queue, 25)):
+        with observer.connect() as connection:
+            connection.execute(
+                tables_of(queue).jobs.update().where(tables_of(queue).jobs.c.id == id).values(unique_key=f"unique:job/{number}")
+            )
+        write_keys(observer, queue, [f"unique:job/{number}"], expired_for=100 - number, job_id=id)
+    write_keys(observer, queue, ["once:a"], expired_for=10)
+    since = consumer_of(queue).sweep_keys()
+    since = consumer_of(queue).sweep_keys(since)
+    assert len(key_names(observer, queue)) == 26
+    assert consumer_of(queue).sweep_keys(since) == LONGEST_AGO
+    assert len(key_names(observer, queue)) == 25
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_a_key_that_somebody_has_locked_is_left_for_the_next_time(engine: Engine, observer: Engine, queue: Queue) -> None:
+    write_keys(observer, queue, ["once:a", "once:b", "once:c"], expired_for=60)
+    keys = tables_of(queue).keys
+    with holding(engine, lock_of(keys, keys.c.key == "once:b")):
+        consumer_of(queue).sweep_keys()
+        assert key_names(observer, queue) == ["once:b"]
+    consumer_of(queue).sweep_keys()
+    assert key_names(observer, queue) == []
+
+
+def test_a_key_that_is_taken_again_after_the_look_stays(engine: Engine, observer: Engine, queue: Queue) -> None:
+    write_keys(observer, queue, ["once:/a", "once:/b", "unique:job/a"], expired_for=60, job_id=10**12)
+    tables, consumer = tables_of(queue), consumer_of(queue)
+    found, _ = consumer.read(lambda connection: driver.expired_keys(connection, tables, LONGEST_AGO))
+    assert len(found) == 3
+    with engine.begin() as caller:
+        assert queue.once(caller, "a", expire_after=60)
+        assert queue.push_named(caller, "job", {}, unique="a").created
+    assert consumer.write(lambda connection: driver.delete_expired(connection, tables, found)) == 1
+    assert key_names(observer, queue) == ["once:/a", "unique:job/a"]
+
+
+def test_a_look_that_finds_nothing_is_one_statement_that_writes_nothing(observer: Engine, queue: Queue) -> None:
+    write_keys(observer, queue, ["once:ahead"], expired_for=-60)
+    with statements_of(consumer_of(queue).engine) as seen:
+        consumer_of(queue).sweep_keys()
+    assert [statement.split()[0] for statement, _ in seen] == ["SELECT"]
+
+
+# --- the worker ---------------------------------------------------------------------------------------------------------
+
+
+def test_a_worker_deletes_expired_keys_while_all_of_its_slots_are_busy(
+    observer: Engine, queue: Queue, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(maintenance, "CLEANING", 0.05)
+    gate = Gate()
+    queue.job(name="wait")(gate.pass_through)
+    push(queue, "wait")
+    with working(queue, concurrency=1):
+        gate.await_arrivals()
+        write_keys(observer, queue, [f"once:{number}" for number in range(150)], expired_for=60)
+        write_keys(observer, queue, ["once:ahead"], expired_for=-60)
+        eventually(lambda: key_names(observer, queue) == ["once:ahead"])
+        gate.open()
+
+
+def test_trouble_with_expired_keys_is_not_the_workers(
+    observer: Engine, queue: Queue, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(maintenance, "CLEANING", 0.05)
+    sweep = consumer_of(queue).sweep_keys
+    tries = iter((sa.exc.TimeoutError("made up"),))
+
+    def fail_once(*arguments: Any) -> Any:
+        for error in tries:
+            raise error
+        return sweep(*arguments)
+
+    monkeypatch.setattr(consumer_of(queue), "sweep_keys", fail_once)
+    write_keys(observer, queue, ["once:a"], expired_for=60)
+    with caplog.at_level("INFO", logger="sqlqueue"), working(queue) as worker:
+        eventually(lambda: key_names(observer, queue) == [])
+        assert worker.status == "running"
+    assert "maintenance: expired keys: made up" in caplog.text

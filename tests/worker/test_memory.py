@@ -1,0 +1,220 @@
+"""
+Memory stays flat, whatever becomes of the jobs.
+"""
+
+from __future__ import annotations
+
+import gc
+import logging
+import os
+import tracemalloc
+import weakref
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy import Engine
+
+import sqlqueue
+from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Release, Worker
+from tests.support.internals import (
+    DONE,
+    Failure,
+    Settlement,
+    again_in,
+    consumer_of,
+    database_of,
+    failing,
+    memory_in_use,
+    registry_of,
+    tables_of,
+)
+from tests.support.rows import put_each
+from tests.support.servers import Database
+from tests.support.workers import PATIENCE, eventually, working
+
+ROUND, ROUNDS = 30, 12  # what is there however many jobs there were, must not look like much
+JOBS = 6 * ROUND * ROUNDS
+ENDINGS = ("done", "retrying", "failed", "released", "discarded", "lost")
+
+
+class Crowd:
+    """A worker, and jobs that end in every way there is."""
+
+    def __init__(self, queue: Queue, observer: Engine, worker: Worker) -> None:
+        self.queue = queue
+        self.worker = worker
+        self._table = tables_of(queue).jobs
+        self._observer = observer
+        self._seen: set[int] = set()
+        for name in ENDINGS:
+            queue.job(name=name, max_attempts=2, backoff=Fixed(0))(getattr(self, name))
+
+    def done(self) -> None: ...
+
+    def retrying(self, context: JobContext) -> None:
+        if context.attempt == 1:
+            raise ValueError("the first time")
+
+    def failed(self) -> None:
+        raise Fail("for good")
+
+    def released(self, context: JobContext) -> None:
+        if context.id not in self._seen:
+            self._seen.add(context.id)
+            raise Release
+        self._seen.remove(context.id)
+
+    def discarded(self) -> None:
+        raise Discard
+
+    def lost(self, context: JobContext) -> None:
+        with self._observer.connect() as connection:
+            connection.execute(sa.delete(self._table).where(self._table.c.id == context.id))
+
+    def run(self, count: int) -> None:
+        """So many of each, until nothing is held any more."""
+        jobs: list[Any] = [registry_of(self.queue).find(name) for name in ENDINGS]
+        with self.queue.begin() as session:
+            self.queue.push_many(session, [job.bind() for job in jobs for _ in range(count)])
+        assert self.queue.wait_empty(PATIENCE * 10)
+        supervisor = self.worker._supervisor
+        assert supervisor is not None
+        eventually(lambda: not supervisor.in_flight, "everything is settled and forgotten")
+        assert (
+            supervisor.in_flight.all(),
+            supervisor._slots.busy,
+            supervisor._slots._waiting.qsize(),
+            supervisor._settler.backlog,
+        ) == ([], 0, 0, 0)
+        assert self._seen == set()
+        self.queue.failed.forget(all=True)
+
+    def counts(self) -> Counter[str]:
+        assert self.worker._supervisor is not None
+        return self.worker._supervisor.in_flight.counts
+
+
+@pytest.fixture
+def crowd(queue: Queue, observer: Engine, caplog: pytest.LogCaptureFixture) -> Iterator[Crowd]:
+    for name in ("sqlqueue", "sqlqueue.jobs"):
+        caplog.set_level(logging.CRITICAL, name)  # pytest keeps every line
+    if not database_of(consumer_of(queue).engine.dialect).locks_rows:
+        with observer.connect() as connection:
+            connection.exec_driver_sql("PRAGMA journal_mode = WAL")  # where all share one lock, the rounds are short
+    with working(queue, concurrency=4) as worker:
+        yield Crowd(queue, observer, worker)
+
+
+def objects() -> int:
+    gc.collect()
+    # SQLAlchemy's weak references come and go by the hundred, and the driver of SQLite keeps a hundred statements for each connection.
+    return sum(type(found).__name__ not in ("ReferenceType", "Statement") for found in gc.get_objects())
+
+
+def own_bytes() -> int:
+    """What the library's own lines have asked for; drivers fill their caches for a long while."""
+    traces = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, f"{Path(sqlqueue.__file__).parent}/*")])
+    return sum(found.size for found in traces.statistics("filename"))
+
+
+@pytest.mark.slow
+def test_no_outcome_leaves_anything_behind(crowd: Crowd) -> None:
+    crowd.run(ROUND)  # caches fill, pools open what they need
+    tracemalloc.start()
+    try:
+        crowd.run(ROUND)  # what is older was not seen, and what replaces it would count
+        crowd.run(1)  # the last group is kept until another one comes
+        before, own_before = objects(), own_bytes()
+        for _ in range(ROUNDS):
+            crowd.run(ROUND)
+        crowd.run(1)
+        assert objects() - before < JOBS / 2
+        assert own_bytes() - own_before < 100 * JOBS  # what is kept of a job would be hundreds
+    finally:
+        tracemalloc.stop()
+    expected = {"done": 3, "retrying": 1, "failed": 1, "released": 1, "discarded": 1, "lost": 1}
+    counts = crowd.counts()
+    counts.pop("returned", None)  # where the machine was held up: what waited in memory was handed back, and ran later
+    assert counts == {name: times * (ROUND * (2 + ROUNDS) + 2) for name, times in expected.items()}
+
+
+@pytest.mark.chaos
+def test_memory_is_flat_over_a_million_jobs(crowd: Crowd) -> None:
+    million = int(os.environ.get("SQLQUEUE_CHAOS_JOBS", "1000000"))
+    crowd.run(1_000)
+    gc.collect()
+    before, highest, ran = memory_in_use(), 0.0, 0
+    while ran < million:
+        crowd.run(5_000)
+        ran += 5_000 * len(ENDINGS)
+        highest = max(highest, memory_in_use())
+    print(f"{ran} jobs: {before:.0f} MiB at first, {highest:.0f} MiB at most")
+    assert highest - before < 20
+
+
+def statements_cached(queue: Queue) -> int:
+    cache: Any = consumer_of(queue).engine._compiled_cache
+    return len(cache)
+
+
+def statements_built(queue: Queue) -> int:
+    caches: Any = tables_of(queue).built.values()
+    return sum(cache.cache_info().currsize for cache in caches)
+
+
+def every_size(queue: Queue, observer: Engine, sizes: range, prefix: str) -> None:
+    """Claims, renewals and settlements with other queues, limits and group sizes each time."""
+    for size in sizes:
+        names = [f"{prefix}-{size}-{number}" for number in range(2)]
+        put_each(observer, queue, [{"queue": names[0], "name": f"job-{size}"}] * size)
+        deliveries = queue.claim(names, limit=size, lease=size)
+        assert len(deliveries) == size
+        consumer_of(queue).renew([(delivery.id, delivery.token) for delivery in deliveries], size + 1)
+        outcomes = (DONE, again_in(size, f"error {size}"), failing(Failure.from_text(f"error {size}")))
+        results = consumer_of(queue).settle([Settlement(one, outcomes[one.id % 3]) for one in deliveries], worker="worker")
+        assert len(results.settled) == size
+        queue.stats()
+
+
+def test_what_is_remembered_of_statements_does_not_grow_with_what_they_are_about(queue: Queue, observer: Engine) -> None:
+    every_size(queue, observer, range(1, 8), "early")
+    cached, built = statements_cached(queue), statements_built(queue)
+    assert built > 0
+    every_size(queue, observer, range(8, 40), "late")
+    assert statements_cached(queue) == cached
+    assert statements_built(queue) == built
+
+
+def test_many_sizes_of_a_push_are_one_statement(queue: Queue, engine: Engine) -> None:
+    job = queue.job(name="noop")(lambda number: None)
+    sizes: list[int] = []
+    for size in range(1, 40):
+        with queue.begin() as session:
+            queue.push_many(session, [job.bind(number) for number in range(size)])
+            job.options(unique=f"key-{size}", delay=size, headers={"size": str(size)}, priority=size).push(session, size)
+        cache: Any = engine._compiled_cache
+        sizes.append(len(cache))
+    assert sizes[-1] == sizes[2]
+
+
+def test_nothing_is_left_of_a_queue_that_nobody_uses_any_more(queue: Queue, database: Database, closed_engines: set[Engine]) -> None:
+    """Tests make a queue each: with all that was built for thousands of them the garbage collector would be busy for good."""
+
+    def use_another() -> weakref.ref[Any]:
+        other = Queue(database.url)
+        job = other.job(name="noop")(lambda number: None)
+        with other.begin() as session:
+            other.push_many(session, [job.bind(1), job.options(unique="a").bind(2)])
+        assert Worker(other, stop_when_empty=True).run() == 0
+        consumer_of(other).close()
+        while closed_engines:
+            closed_engines.pop().dispose()
+        return weakref.ref(tables_of(other).jobs)
+
+    left = use_another()
+    gc.collect()
+    assert left() is None

@@ -1,0 +1,136 @@
+"""
+The garbage collector leaves alone what was there before a worker began, threads have shorter turns, and both are left as found.
+Of jobs there is nothing to collect.
+"""
+
+from __future__ import annotations
+
+import gc
+import sys
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from sqlqueue import Delivery, JobContext, Queue, UnusableDatabase, Worker
+from tests.support.internals import Results, consumer_of
+from tests.support.workers import PATIENCE, push, work_off, working
+
+
+@pytest.fixture(autouse=True)
+def thawed() -> Iterator[None]:
+    """Without what conftest.py has frozen."""
+    gc.unfreeze()
+    yield
+    gc.freeze()
+
+
+@pytest.fixture
+def frozen(queue: Queue) -> list[int]:
+    """How many objects the collector leaves alone while a job runs."""
+    seen: list[int] = []
+    queue.job(name="look")(lambda: seen.append(gc.get_freeze_count()))
+    push(queue, "look")
+    return seen
+
+
+def test_a_worker_in_the_main_thread_freezes_what_was_there_and_thaws_it(queue: Queue, frozen: list[int]) -> None:
+    enabled, thresholds = gc.isenabled(), gc.get_threshold()
+    work_off(queue)
+    assert frozen[0] > 1000
+    assert (gc.get_freeze_count(), gc.isenabled(), gc.get_threshold()) == (0, enabled, thresholds)
+
+
+def test_what_an_application_has_frozen_stays_frozen(queue: Queue, frozen: list[int]) -> None:
+    gc.freeze()
+    before = gc.get_freeze_count()
+    work_off(queue)
+    assert frozen[0] <= before, "nothing is added to it"
+    assert gc.get_freeze_count() > before / 2
+
+
+def test_a_worker_beside_a_program_freezes_nothing(queue: Queue, frozen: list[int]) -> None:
+    with working(queue, stop_when_empty=True) as worker:
+        worker.stop()
+    work_in_thread = frozen or [0]
+    assert work_in_thread == [0]
+    assert gc.get_freeze_count() == 0
+
+
+def test_a_worker_that_fails_thaws_too(tmp_path: Path) -> None:
+    with pytest.raises(UnusableDatabase):
+        Worker(Queue(f"sqlite:///{tmp_path}/without-tables.db"), wait_for_database=0).run()
+    assert gc.get_freeze_count() == 0
+
+
+@pytest.fixture
+def intervals(queue: Queue) -> list[float]:
+    """How long a thread's turn may be while a job runs."""
+    seen: list[float] = []
+    queue.job(name="look")(lambda: seen.append(sys.getswitchinterval()))
+    push(queue, "look")
+    return seen
+
+
+def test_a_worker_in_the_main_thread_gives_threads_shorter_turns(queue: Queue, intervals: list[float]) -> None:
+    before = sys.getswitchinterval()
+    work_off(queue)
+    assert intervals[0] < before / 2
+    assert sys.getswitchinterval() == before
+
+
+def test_an_interval_that_an_application_has_chosen_is_kept(queue: Queue, intervals: list[float]) -> None:
+    before = sys.getswitchinterval()
+    sys.setswitchinterval(0.02)
+    try:
+        work_off(queue)
+        assert intervals == [0.02]
+        assert sys.getswitchinterval() == 0.02
+    finally:
+        sys.setswitchinterval(before)
+
+
+def test_a_worker_beside_a_program_leaves_its_turns_alone(queue: Queue, intervals: list[float]) -> None:
+    with working(queue, stop_when_empty=True) as worker:
+        worker.stop()
+    assert set(intervals) <= {sys.getswitchinterval()}
+
+
+@pytest.fixture
+def uncollected() -> Iterator[None]:
+    gc.collect()
+    gc.disable()
+    yield
+    gc.enable()
+
+
+def test_jobs_leave_memory_without_the_collector(queue: Queue, uncollected: None) -> None:
+    """Where each is part of a circle it goes through thousands again and again, and their payloads wait for it."""
+    queue.job(name="passing")(lambda: None)
+    push(queue, "passing", 50)
+    assert work_off(queue).counts["done"] == 50
+    assert [one for one in gc.get_objects() if type(one) is Delivery and one.name == "passing"] == []
+
+
+def test_what_a_run_has_needed_does_not_wait_for_the_settlement(queue: Queue, monkeypatch: pytest.MonkeyPatch, uncollected: None) -> None:
+    seen: list[int] = []
+    looked = threading.Event()
+    settle = consumer_of(queue).settle
+
+    @queue.job(name="look", priority=-1)
+    def look() -> None:
+        seen.append(sum(type(one) is JobContext and one.name in ("passing", "look") for one in gc.get_objects()))
+        looked.set()
+
+    def settle_later(*arguments: Any, **options: Any) -> Results:
+        assert looked.wait(PATIENCE)
+        return settle(*arguments, **options)
+
+    monkeypatch.setattr(consumer_of(queue), "settle", settle_later)
+    queue.job(name="passing")(lambda: None)
+    push(queue, "passing", 50)
+    push(queue, "look")
+    work_off(queue, concurrency=1)
+    assert seen == [1]

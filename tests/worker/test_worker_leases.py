@@ -1,0 +1,475 @@
+"""
+Leases: renewed while a handler runs, lost when they are, and never trusted after that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import sys
+import threading
+import time
+from collections import Counter
+from collections.abc import Iterator
+from datetime import datetime
+from functools import partial
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy import Engine
+from sqlalchemy.orm import Session
+
+from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
+from tests.support.internals import (
+    TRIES,
+    Claimer,
+    RunningJob,
+    after,
+    again_in,
+    consumer_of,
+    database_of,
+    now,
+    renewing,
+    supervisor_for,
+    tables_of,
+)
+from tests.support.rows import Trap, at_commit, at_statement, conflicts, lose, moment_of, put
+from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, jobs, push, work_off, working
+
+LEASE = 1.0  # the shortest there is
+
+
+class Handler:
+    """A job that waits, and lets itself be watched."""
+
+    def __init__(self, queue: Queue) -> None:
+        self.gate = Gate()
+        self.contexts: list[JobContext] = []
+        queue.job(name="wait")(self.run)
+
+    def run(self, context: JobContext) -> None:
+        self.contexts.append(context)
+        self.gate.pass_through()
+
+
+@pytest.fixture
+def handler(queue: Queue) -> Iterator[Handler]:
+    handler = Handler(queue)
+    yield handler
+    handler.gate.open()
+
+
+@pytest.mark.parametrize("other", [True, False], ids=["run by another worker", "left alone"])
+def test_what_waited_in_the_memory_of_a_frozen_worker_does_not_start(queue: Queue, observer: Engine, handler: Handler, other: bool) -> None:
+    """A process may be stopped for longer than its leases last. Then it has to ask itself whose the jobs are."""
+    push(queue, "wait")
+    supervisor = supervisor_for(queue, concurrency=1)
+    (held,) = supervisor._claimer.claim(1, 0, threading.Event())
+    held.confirmed -= 61
+    if other:
+        expire(observer, queue)
+        queue.complete(queue.claim()[0])
+    supervisor._slots.put([held])
+    supervisor._slots.close()
+    supervisor._slots.run()
+    assert supervisor._settler._settle([held]) == []
+    assert supervisor.in_flight.counts == {"lost" if other else "returned": 1}
+    assert [(row["attempts"], row["reserved_until"]) for row in jobs(observer, queue)] == ([] if other else [(0, None)])
+    assert handler.contexts == []
+
+
+def test_nor_does_what_waited_for_the_event_loop(queue: Queue) -> None:
+    gate = Gate()
+    starts: list[int] = []
+
+    @queue.job(name="keep")
+    async def keep(context: JobContext) -> None:
+        starts.append(context.id)
+        gate.pass_through()
+
+    ids = push(queue, "keep", 2)
+    with working(queue, concurrency=2, stop_when_empty=True) as worker:
+        gate.await_arrivals()
+        supervisor = worker._supervisor
+        assert supervisor is not None
+        eventually(lambda: all(held.started for held in supervisor.in_flight.all()) and len(supervisor.in_flight) == 2)
+        (waiting,) = (held for held in supervisor.in_flight.all() if held.delivery.id not in starts)
+        waiting.confirmed -= 61
+        gate.open()
+        eventually(lambda: worker.summary)
+        assert worker.summary is not None
+        assert worker.summary.counts == {"done": 2, "returned": 1}
+    assert sorted(starts) == ids
+
+
+def test_nor_does_the_one_job_of_a_claim_that_took_too_long(queue: Queue, handler: Handler, monkeypatch: pytest.MonkeyPatch) -> None:
+    claim = Claimer.claim
+
+    def slow(claimer: Claimer, *arguments: Any) -> list[RunningJob]:
+        found = claim(claimer, *arguments)
+        for held in found:
+            held.confirmed -= 61
+        return found
+
+    monkeypatch.setattr(Claimer, "claim", slow)
+    push(queue, "wait")
+    worker = Worker(queue)
+    assert worker.run_once()
+    assert worker.summary is not None
+    assert worker.summary.counts == {"returned": 1}
+    assert handler.contexts == []
+
+
+def test_a_lease_is_renewed_at_a_third_while_the_handler_runs(queue: Queue, observer: Engine, handler: Handler) -> None:
+    def later_ends(latest: datetime) -> set[datetime]:
+        return {row["reserved_until"] for row in jobs(observer, queue) if row["reserved_until"] > latest}
+
+    push(queue, "wait", 2)
+    with working(queue, concurrency=2, lease=LEASE) as worker:
+        handler.gate.await_arrivals(2)
+        ends = {row["reserved_until"] for row in jobs(observer, queue)}
+        for _ in range(4):  # longer than the lease itself
+            ends = eventually(partial(later_ends, max(ends)))
+        assert [row["attempts"] for row in jobs(observer, queue)] == [1, 1]
+        assert not any(context.lost for context in handler.contexts)
+        handler.gate.open()
+        worker.stop(PATIENCE)
+        assert worker.summary is not None
+        assert worker.summary.counts == {"done": 2}
+
+
+def test_a_job_that_somebody_else_holds_is_lost_and_left_alone(queue: Queue, observer: Engine, handler: Handler) -> None:
+    push(queue, "wait")
+    with working(queue, concurrency=1, lease=LEASE) as worker:
+        handler.gate.await_arrivals()
+        change(observer, queue, {"reserved_token": "another", "reserved_by": "elsewhere"})
+        eventually(lambda: handler.contexts[0].lost)
+        assert handler.contexts[0].renew() is False
+        before = jobs(observer, queue)
+        handler.gate.open()
+        worker.stop(PATIENCE)
+        assert worker.summary is not None
+        assert worker.summary.counts == {"lost": 1}
+    assert jobs(observer, queue) == before
+
+
+def test_a_job_whose_row_is_gone_is_lost(queue: Queue, observer: Engine, handler: Handler) -> None:
+    push(queue, "wait")
+    with working(queue, concurrency=1, lease=LEASE) as worker:
+        handler.gate.await_arrivals()
+        with observer.connect() as connection:
+            connection.execute(sa.delete(tables_of(queue).jobs))
+        eventually(lambda: handler.contexts[0].lost)
+        handler.gate.open()
+        worker.stop(PATIENCE)
+        assert worker.summary is not None
+        assert worker.summary.counts == {"lost": 1}
+
+
+def test_a_lease_that_has_ended_is_renewed_if_nobody_has_taken_the_job(queue: Queue, observer: Engine, handler: Handler) -> None:
+    push(queue, "wait", queue="elsewhere")
+    with working(queue, "elsewhere", concurrency=1, lease=LEASE) as worker:  # which has no slot free, and claims nothing
+        handler.gate.await_arrivals()
+        expire(observer, queue)
+        eventually(lambda: is_leased(observer, queue))
+        assert not handler.contexts[0].lost
+        handler.gate.open()
+        worker.stop(PATIENCE)
+        assert worker.summary is not None
+        assert worker.summary.counts == {"done": 1}
+    assert jobs(observer, queue) == []
+
+
+def test_a_renewal_without_an_answer_is_noticed_by_the_clock(queue: Queue, handler: Handler, monkeypatch: pytest.MonkeyPatch) -> None:
+    asked, answer = threading.Event(), threading.Event()
+
+    def hang(*arguments: Any) -> Any:
+        asked.set()
+        answer.wait(PATIENCE)
+        return set(), set()
+
+    monkeypatch.setattr(consumer_of(queue), "renew", hang)
+    push(queue, "wait")
+    with working(queue, concurrency=1, lease=LEASE) as worker:
+        handler.gate.await_arrivals()
+        assert asked.wait(PATIENCE)
+        eventually(lambda: handler.contexts[0].lost)
+        assert not answer.is_set()
+        handler.gate.open()
+        answer.set()
+        worker.stop(PATIENCE)
+        assert worker.summary is not None
+        assert worker.summary.counts == {"done": 1}
+
+
+# --- a worker knows what it runs ------------------------------------------------------------------------------------------
+
+
+def is_leased(observer: Engine, queue: Queue) -> bool:
+    """Nobody can take any of the jobs that are there."""
+    return all(row["reserved_until"] and row["reserved_until"] > moment_of(observer) for row in jobs(observer, queue))
+
+
+ENDS_FOR_GOOD: list[dict[str, Any]] = [{}, {"max_attempts": 1}, {"on_worker_lost": "fail"}]
+
+
+@pytest.mark.parametrize("options", ENDS_FOR_GOOD, ids=["repeated", "one attempt", "not repeated"])
+@pytest.mark.parametrize("kind", ["plain", "async"])
+def test_a_claim_leaves_a_job_that_still_runs_here_to_its_run(queue: Queue, observer: Engine, kind: str, options: dict[str, Any]) -> None:
+    """As after a jump of the database's clock: the lease is over, and nothing else has happened."""
+    gate = Gate()
+    contexts: list[JobContext] = []
+
+    def wait(context: JobContext) -> None:
+        contexts.append(context)
+        gate.pass_through()
+
+    async def wait_async(context: JobContext) -> None:
+        contexts.append(context)
+        await asyncio.to_thread(gate.pass_through)
+
+    queue.job(name="wait", **options)(wait if kind == "plain" else wait_async)
+    push(queue, "wait", 2)
+    with working(queue, concurrency=5, lease=60) as worker:  # renewals come too late to help
+        gate.await_arrivals(2)
+        for _ in range(3):
+            expire(observer, queue)
+            eventually(lambda: is_leased(observer, queue))
+        assert [row["attempts"] for row in jobs(observer, queue)] == [1, 1]
+        assert all(context.renew() and not context.lost for context in contexts)
+        gate.open()
+        assert queue.wait_empty(PATIENCE)
+        worker.stop(PATIENCE)
+        assert worker.summary is not None
+        assert worker.summary.counts == {"done": 2}
+    assert [context.attempt for context in contexts] == [1, 1]
+    assert failures(observer, queue) == []
+
+
+def test_leases_that_end_at_any_moment_make_no_job_run_twice(queue: Queue, observer: Engine) -> None:
+    """While it waits for a slot, runs, or has ended and is not settled."""
+    runs: Counter[int] = Counter()
+
+    @queue.job(name="note", max_attempts=2)
+    def note(context: JobContext) -> None:
+        runs[context.id] += 1
+        time.sleep(0.002)
+
+    ids = push(queue, "note", 300)
+    with working(queue, concurrency=4, lease=60):
+        while jobs(observer, queue):
+            expire(observer, queue)
+    assert runs == Counter(ids)
+    assert failures(observer, queue) == []
+
+
+@pytest.mark.parametrize("options", ENDS_FOR_GOOD, ids=["repeated", "one attempt", "not repeated"])
+def test_a_job_goes_on_after_a_database_that_was_away_for_longer_than_its_lease(
+    queue: Queue, observer: Engine, caplog: pytest.LogCaptureFixture, options: dict[str, Any]
+) -> None:
+    gate = Gate()
+    contexts: list[JobContext] = []
+
+    @queue.job(name="wait", **options)
+    def wait(context: JobContext) -> None:
+        contexts.append(context)
+        gate.pass_through()
+
+    (id,) = push(queue, "wait")
+    with working(queue, concurrency=5, lease=LEASE, notify=False) as worker:
+        gate.await_arrivals()
+        with at_statement(consumer_of(queue).engine, Trap(lose, times=sys.maxsize)):
+            eventually(lambda: contexts[0].lost)
+            eventually(lambda: not is_leased(observer, queue))
+        eventually(lambda: not contexts[0].lost)
+        assert is_leased(observer, queue)
+        gate.open()
+        assert queue.wait_empty(PATIENCE)
+        worker.stop(PATIENCE)
+        assert worker.summary is not None
+        assert worker.summary.counts == {"done": 1}
+    assert len(contexts) == 1
+    assert failures(observer, queue) == []
+    told = [message for message in caplog.messages if message.startswith(f"job {id} (wait)")]
+    assert told == [
+        f"job {id} (wait) may run elsewhere now: its lease could not be confirmed in time",
+        f"job {id} (wait) is still ours, and goes on: its lease is renewed",
+    ]
+
+
+def test_a_job_that_another_worker_gives_back_waits_for_the_end_of_its_first_run_here(queue: Queue, observer: Engine) -> None:
+    gates = {1: Gate(), 2: Gate()}
+    contexts: dict[int, JobContext] = {}
+
+    @queue.job(name="wait")
+    def wait(context: JobContext) -> None:
+        contexts[context.attempt] = context
+        gates[context.attempt].pass_through()
+
+    (id,) = push(queue, "wait", queue="elsewhere")
+    with working(queue, "elsewhere", concurrency=2, lease=LEASE, poll_max=0.05) as worker:
+        gates[1].await_arrivals()
+        change(observer, queue, {"reserved_token": "another", "reserved_by": "elsewhere"})
+        eventually(lambda: contexts[1].lost)
+        change(observer, queue, {"reserved_until": None, "reserved_by": None, "available_at": now()})
+        eventually(lambda: worker._supervisor is not None and worker._supervisor.in_flight.counts["released"])
+        assert list(contexts) == [1]
+        gates[1].open()
+        gates[2].await_arrivals()
+        gates[2].open()
+        assert queue.wait_empty(PATIENCE)
+        worker.stop(PATIENCE)
+        assert worker.summary is not None
+        assert (worker.summary.counts["lost"], worker.summary.counts["done"]) == (1, 1)
+    assert contexts[2].id == id
+
+
+@pytest.mark.parametrize("kind", ["plain", "async", "transactional"])
+def test_a_handler_that_stops_because_its_job_is_lost_has_not_finished_it(queue: Queue, observer: Engine, kind: str) -> None:
+    """Nobody else has taken the job: if it were done, the other half of the work would never be."""
+    ran: list[int] = []
+
+    def stop(context: JobContext) -> None:
+        ran.append(context.id)
+        assert context._job is not None
+        context._job.lost = len(ran) == 1  # as when the database does not answer
+        if context.lost:
+            return
+
+    async def stop_async(context: JobContext) -> None:
+        stop(context)
+
+    def stop_in_session(context: JobContext, session: Session) -> None:
+        stop(context)
+
+    handlers: dict[str, Any] = {"plain": stop, "async": stop_async, "transactional": stop_in_session}
+    queue.job(name="stop", max_attempts=1)(handlers[kind])
+    (id,) = push(queue, "stop")
+    assert work_off(queue).counts == {"released": 1, "done": 1}
+    assert ran == [id, id]
+    assert failures(observer, queue) == []
+
+
+def test_a_handler_may_renew_by_itself(queue: Queue, observer: Engine) -> None:
+    seen: list[Any] = []
+
+    @queue.job(name="renews")
+    def renews(context: JobContext) -> None:
+        change(observer, queue, {"reserved_until": after(5_000_000), "available_at": after(5_000_000)})
+        (before,) = jobs(observer, queue)
+        seen.append(context.renew())
+        (now,) = jobs(observer, queue)
+        seen.append(now["reserved_until"] > before["reserved_until"])
+        change(observer, queue, {"reserved_token": "another"})
+        seen.append(context.renew())
+        seen.append(context.lost)
+
+    push(queue, "renews")
+    with working(queue, concurrency=1) as worker:
+        eventually(lambda: len(seen) == 4)
+        worker.stop(PATIENCE)
+    assert seen == [True, True, False, True]
+
+
+def test_a_row_that_a_stranger_has_locked_costs_no_other_row_its_lease(
+    queue: Queue, engine: Engine, observer: Engine, handler: Handler
+) -> None:
+    if not database_of(consumer_of(queue).engine.dialect).locks_rows:
+        with engine.connect():
+            pytest.skip("one lock for the whole database")
+    locked, free = push(queue, "wait", 2)
+    table = tables_of(queue).jobs
+    with working(queue, concurrency=2, lease=LEASE):
+        handler.gate.await_arrivals(2)
+        by_id = {context.id: context for context in handler.contexts}
+        with engine.connect() as connection:
+            connection.execute(sa.select(table.c.id).where(table.c.id == locked).with_for_update())
+            eventually(lambda: by_id[locked].lost)
+            assert not by_id[free].lost
+            connection.rollback()
+        assert by_id[free].renew()
+        handler.gate.open()
+        assert queue.wait_empty(PATIENCE)
+
+
+@pytest.mark.parametrize(
+    ("trouble", "at", "number"),
+    [
+        ("a conflict", 1, 0),
+        ("a conflict", 2, 10),
+        ("a conflict", 3, 20),
+        ("a conflict", 4, 29),
+        ("a lost connection", 1, 0),
+        ("a lost connection", 2, 10),
+        ("a lost connection", 3, 20),
+        ("a lost connection", 4, 29),
+    ],
+)
+def test_what_has_been_renewed_is_known_whatever_becomes_of_the_rest(
+    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch, trouble: str, at: int, number: int
+) -> None:
+    """Three transactions renew, and a fourth looks at what may be lost."""
+    monkeypatch.setattr(renewing, "GROUP", 10)
+    supervisor = supervisor_for(queue)
+    put(observer, queue, 30)
+    holdings = [RunningJob(delivery, confirmed=0.0, lease_seconds=30, started=0.0) for delivery in queue.claim(limit=30, lease=30)]
+    for held in holdings:
+        supervisor.in_flight.add(held)
+    queue.complete(holdings[29].delivery)
+    before = jobs(observer, queue)
+
+    def fail(connection: sa.Connection) -> None:
+        make = RuntimeError if trouble == "a lost connection" else next(iter(conflicts(observer).values()))
+        raise sa.exc.OperationalError("COMMIT", {}, make(), connection_invalidated=trouble == "a lost connection")
+
+    with at_commit(consumer_of(queue).engine, Trap(fail, at=at, times=TRIES)) as trap:
+        assert supervisor._renewer.renew_all() is False
+    assert trap.sprung >= 1
+    renewed = {row["id"] for row, old in zip(jobs(observer, queue), before, strict=False) if row["reserved_until"] > old["reserved_until"]}
+    known = {held.delivery.id for held in holdings if held.confirmed > 0}
+    assert known == renewed
+    assert len(known) == number
+    assert supervisor._renewer.renew_all() is True
+    assert all(held.confirmed > 0 for held in holdings[:29])
+    assert [held.lost for held in holdings] == [False] * 29 + [True]
+
+
+def test_two_runs_of_one_job_that_end_together_are_both_looked_at(queue: Queue, observer: Engine) -> None:
+    """The first one lost its lease, and its handler ends when the second one is just being released."""
+    queue.job(name="tested", max_attempts=5)(lambda: None)
+    (id,) = push(queue, "tested")
+    runs: list[RunningJob] = []
+    for outcome in (again_in(0, "too late"), again_in(60)):
+        expire(observer, queue)
+        (delivery,) = queue.claim()
+        runs.append(RunningJob(delivery, time.monotonic(), outcome=outcome))
+    supervisor = supervisor_for(queue)
+    left = supervisor._settler._settle(runs[::-1])
+    assert left == runs[:1]
+    assert supervisor._settler._settle(left) == []
+    assert supervisor.in_flight.counts == {"released": 1, "lost": 1}
+    assert [(row["id"], row["reserved_until"]) for row in jobs(observer, queue)] == [(id, None)]
+
+
+@pytest.mark.parametrize("operation", ["renew", "settle"])
+def test_a_database_that_stays_away_ends_a_worker_that_only_renews_or_settles(
+    queue: Queue, handler: Handler, operation: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    calls = itertools.count(1)
+
+    def away(*arguments: Any, **options: Any) -> Any:
+        if next(calls) == 2:  # it has tried again
+            assert worker._supervisor is not None
+            worker._supervisor.outages.patience = 0.0
+        raise sa.exc.OperationalError("SELECT", {}, ConnectionError("reset by peer"), connection_invalidated=True)
+
+    monkeypatch.setattr(consumer_of(queue), operation, away)
+    push(queue, "wait", 1)
+    worker = Worker(queue, concurrency=1, lease=LEASE if operation == "renew" else 3600)
+    if operation == "settle":
+        handler.gate.open()
+        monkeypatch.setattr("sqlqueue._worker.claimer.MOST_UNSETTLED", 1)  # so that it does not claim, which would succeed
+    with pytest.raises(UnusableDatabase, match="no statement has succeeded for"):
+        worker.run()
+    assert next(calls) > 2
