@@ -10,13 +10,15 @@ from typing import TYPE_CHECKING, Any
 from ._version import __version__
 
 if TYPE_CHECKING:
+    from ._admin.batch_queries import BatchInfo
     from ._admin.failed_queries import FailedGroup, FailedJob
     from ._admin.job_queries import JobInfo, QueueStats
     from ._admin.workers import WorkerInfo
     from ._jobs.backoff import Exponential, Fixed, Steps
     from ._jobs.context import JobContext, Progress, current_job
+    from ._jobs.delivery import Delivery
     from ._jobs.failure import Reason
-    from ._jobs.job import BoundJob, Delivery, Job, Pushed
+    from ._jobs.job import BoundJob, Job, Pushed
     from ._jobs.options import Key
     from ._jobs.outcomes import Discard, Fail, Release
     from ._jobs.serialization import Sensitive
@@ -24,7 +26,6 @@ if TYPE_CHECKING:
     from ._queue import Queue
     from ._schedules.statements import ScheduleInfo
     from ._worker import Worker
-    from ._workflows.batches import BatchInfo
     from .errors import (
         ArgumentError,
         JobTimeout,
@@ -86,13 +87,15 @@ __all__ = [
 # The module of each name, which is imported when the name is first used. So the program can set its signal handlers before it loads
 # SQLAlchemy. As the first process of a container it would ignore a SIGTERM until then.
 _HOMES = {
+    "._admin.batch_queries": ("BatchInfo",),
     "._admin.failed_queries": ("FailedGroup", "FailedJob"),
     "._admin.job_queries": ("JobInfo", "QueueStats"),
     "._admin.workers": ("WorkerInfo",),
     "._jobs.backoff": ("Exponential", "Fixed", "Steps"),
     "._jobs.context": ("JobContext", "Progress", "current_job"),
+    "._jobs.delivery": ("Delivery",),
     "._jobs.failure": ("Reason",),
-    "._jobs.job": ("BoundJob", "Delivery", "Job", "Pushed"),
+    "._jobs.job": ("BoundJob", "Job", "Pushed"),
     "._jobs.options": ("Key",),
     "._jobs.outcomes": ("Discard", "Fail", "Release"),
     "._jobs.serialization": ("Sensitive",),
@@ -100,7 +103,6 @@ _HOMES = {
     "._queue": ("Queue",),
     "._schedules.statements": ("ScheduleInfo",),
     "._worker": ("Worker",),
-    "._workflows.batches": ("BatchInfo",),
     ".errors": (
         "ArgumentError",
         "JobTimeout",

@@ -30,9 +30,11 @@ from ._deprecated import QueueNames
 from ._jobs.backoff import Backoff
 from ._jobs.context import JobContext, Middleware
 from ._jobs.decorators import JobDecorator, Plain, S, SubscriberDecorator, TakesContextAndValue, TakesValue, Unclear, V_contra
+from ._jobs.delivery import Delivery
 from ._jobs.event_bus import Listeners, plain_function
 from ._jobs.headers import Headers
-from ._jobs.job import BoundJob, Delivery, Job, JobFunction, Pushed, default_name
+from ._jobs.job import BoundJob, Job, JobFunction, Pushed, default_name
+from ._jobs.json_codecs import JSON
 from ._jobs.options import (
     DEFAULT_ATTEMPTS,
     DEFAULT_BACKOFF,
@@ -46,7 +48,6 @@ from ._jobs.options import (
     read_options,
 )
 from ._jobs.registry import Registry, check_event
-from ._jobs.serialization import JSON
 from ._jobs.workflows import Batch, Chain, checked_part
 from ._producer.pusher import Pusher
 from ._schedules.rules import cron_schedule, interval_schedule
@@ -735,7 +736,7 @@ class Queue(QueueNames):
         """
         Delete the waiting jobs of a queue, but none that is running. Returns how many were deleted.
         """
-        return self._reports.clear(queue)
+        return self._controls.clear(queue)
 
     # --- steering ---------------------------------------------------------------------------------------------------------
 

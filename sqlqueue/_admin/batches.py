@@ -15,8 +15,8 @@ from .._jobs.options import check_id, check_integer
 from .._jobs.workflows import Workflow, batch
 from .._producer.pusher import Pusher
 from .._workflows import batches as workflows
-from .._workflows.batches import BatchInfo
 from ..errors import OptionError
+from .batch_queries import BatchInfo, list_batches
 
 if TYPE_CHECKING:
     from .._database.sessions import AnyAsyncSession
@@ -39,7 +39,7 @@ class Batches:
         """
         tables = self._database.tables
         where = tables.batches.c.id == check_id(id)
-        return next(iter(self._database.consumer.read(lambda connection: workflows.list_batches(connection, tables, where, limit=1))), None)
+        return next(iter(self._database.consumer.read(lambda connection: list_batches(connection, tables, where, limit=1))), None)
 
     async def get_async(self, id: int) -> BatchInfo | None:
         """
@@ -57,7 +57,7 @@ class Batches:
         check_integer(limit, "limit")
         tables = self._database.tables
         where = (tables.batches.c.finished_at.is_(None),) if unfinished else ()
-        return self._database.consumer.read(lambda connection: workflows.list_batches(connection, tables, *where, limit=limit))
+        return self._database.consumer.read(lambda connection: list_batches(connection, tables, *where, limit=limit))
 
     def add(self, session: AnySession, id: int | None, jobs: Iterable[Workflow], /) -> int:
         """

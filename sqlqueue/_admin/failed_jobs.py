@@ -14,6 +14,7 @@ from .._consumer.consumer import Consumer
 from .._database.schema import Tables
 from .._jobs.failure import Reason
 from .._jobs.options import check_integer, check_job_name, check_queue_name
+from .._lifecycle.retries import forget_failed, retry_failed
 from ..errors import OptionError
 from . import failed_queries as driver
 from .failed_queries import FailedGroup, FailedJob
@@ -110,7 +111,7 @@ class FailedJobs:
                 if rate is not None and retried:
                     time.sleep(1 / rate)
                 retried += self._consumer().write(
-                    lambda connection, number=number: driver.retry_failed(connection, self._tables, number)  # type: ignore[misc]
+                    lambda connection, number=number: retry_failed(connection, self._tables, number)  # type: ignore[misc]
                 )
         return retried
 
@@ -124,7 +125,7 @@ class FailedJobs:
         forgotten = 0
         for group in self._selected(id, all, filters):
             forgotten += self._consumer().write(
-                lambda connection, group=group: driver.forget_failed(connection, self._tables, group)  # type: ignore[misc]
+                lambda connection, group=group: forget_failed(connection, self._tables, group)  # type: ignore[misc]
             )
         return forgotten
 

@@ -1,5 +1,5 @@
 """
-What is on the queues, and emptying them.
+What is on the queues.
 """
 
 from __future__ import annotations
@@ -13,32 +13,26 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._consumer.leases import Lane, find_lanes, in_lane
-from .._consumer.settlements import delete_jobs
-from .._database import before, by_primary_key, by_ready_index, database_of, now
-from .._database.schema import Instant, Tables
+from .._database import by_ready_index, now
+from .._database.schema import Tables
 from .._jobs.context import Progress
-from .._jobs.outcomes import Status
 from .._jobs.serialization import from_json
 from .._jobs.workflows import jobs_in, unpack
-from .._lifecycle.rows import microseconds
-from .._unique.taking import free_keys
 from .._waiting.turns import FAR
 from ..errors import ArgumentError
 
 __all__ = [
+    "GROUP",
     "STATES",
     "JobInfo",
     "QueueStats",
-    "clear_group",
     "count_pending",
     "count_size",
-    "failed_under",
     "find_jobs",
     "get_jobs",
     "get_payload",
     "has_jobs",
     "limited_stats",
-    "move_back",
     "queue_stats",
     "read_headers",
 ]
@@ -232,28 +226,6 @@ def count_size(connection: sa.Connection, tables: Tables, queue: str) -> int:
     return connection.execute(sa.select(sa.func.count()).select_from(tables.jobs).where(jobs.queue == queue, waiting)).scalar_one()
 
 
-def clear_group(connection: sa.Connection, tables: Tables, queue: str, above: int) -> tuple[Sequence[sa.Row[Any]], int | None]:
-    """
-    Delete the next waiting jobs of a queue. Returns their ids, batches and `ordered_by`, and the id to go on above (None: that was all).
-
-    Rows that a worker holds and locked rows stay.
-    """
-    database, jobs = database_of(connection.dialect), tables.jobs.c
-    columns = (jobs.id, jobs.unique_key.is_not(None).label("keyed"), jobs.batch_id, jobs.ordered_by)
-    waiting = sa.select(*columns).where(jobs.reserved_until.is_(None))
-    # Without locks: on the way to a queue's jobs there may be everybody else's.
-    next_ones = waiting.where(jobs.queue == queue, jobs.id > above).order_by(jobs.id).limit(GROUP)
-    found = connection.scalars(by_primary_key(next_ones, tables.jobs)).all()
-    if not found:
-        return (), None
-    locked = connection.execute(database.lock_by_key(waiting, tables.jobs), {"ids": found}).all()
-    keyed = [row.id for row in locked if row.keyed]
-    staying = free_keys(connection, tables, keyed) if keyed else set()
-    leaving = [row for row in locked if row.id not in staying]
-    delete_jobs(connection, tables, {row.id: (row.batch_id, Status.SKIPPED) for row in leaving})
-    return leaving, found[-1]
-
-
 def _due(tables: Tables) -> sa.ColumnElement[bool]:
     return tables.jobs.c.available_at <= now()
 
@@ -281,21 +253,3 @@ def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: in
         sa.select(sa.func.count(later.c.reserved_until)).scalar_subquery().label("held"),
     )
     return connection.execute(counts).one()  # type: ignore[return-value]
-
-
-def move_back(connection: sa.Connection, tables: Tables, seconds: float) -> None:
-    """
-    Let every moment in the tables be so many seconds earlier: to the rows it is as if the clock had gone on by that.
-    """
-    for table in tables.all:
-        if moments := [column for column in table.c if isinstance(column.type, Instant)]:
-            connection.execute(sa.update(table).values({column: before(column, microseconds(seconds)) for column in moments}))
-
-
-def failed_under(connection: sa.Connection, tables: Tables, token: str) -> Sequence[Any]:
-    """
-    The jobs that a claim with this token has moved to the failed table instead of handing them out.
-    """
-    failed = tables.failed.c
-    query = sa.select(failed.id, failed.name, failed.queue, failed.attempts, failed.reason, failed.error_message)
-    return connection.execute(query.where(failed.token == token).order_by(failed.id)).all()

@@ -1,5 +1,5 @@
 """
-How full the queues are, and emptying them.
+How full the queues are.
 """
 
 from __future__ import annotations
@@ -9,10 +9,11 @@ from datetime import timedelta
 
 from .._database.queue_database import QueueDatabase
 from .._jobs.backoff import seconds
-from .._jobs.options import Key, check_id, check_integer, check_job_name, check_queue_name, stored_key
+from .._jobs.json_codecs import JSON
+from .._jobs.options import Key, check_id, check_integer, check_job_name, check_queue_name
 from .._jobs.registry import Registry
-from .._jobs.serialization import JSON, from_json
-from .._lifecycle.follow_up import follow_up
+from .._jobs.serialization import from_json
+from .._jobs.stored_keys import stored_key
 from ..errors import OptionError
 from . import job_queries as reports
 from .history import Period, read_history
@@ -27,7 +28,7 @@ HIDDEN = "(sensitive)"
 
 class Reports:
     """
-    Counts jobs, and empties queues.
+    Counts jobs and looks them up.
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry) -> None:
@@ -105,23 +106,6 @@ class Reports:
         """
         check_queue_name(queue)
         return self._database.consumer.read(lambda connection: reports.count_size(connection, self._database.tables, queue))
-
-    def clear(self, queue: str) -> int:
-        """
-        Delete the jobs of a queue that are waiting, not those that a worker holds. Returns how many.
-        """
-        check_queue_name(queue)
-        deleted, above = 0, 0
-        while True:
-            rows, last = self._database.consumer.write(
-                lambda connection, above=above: reports.clear_group(connection, self._database.tables, queue, above)  # type: ignore[misc]
-            )
-            deleted += len(rows)
-            ended = {"ordered": [(row.id, row.ordered_by) for row in rows], "batches": [row.batch_id for row in rows]}
-            follow_up(self._database.consumer.write, self._database.tables, **ended)
-            if last is None:
-                return deleted
-            above = last
 
     def wait_empty(self, timeout: float | timedelta, queue: str | None = None) -> bool:
         """

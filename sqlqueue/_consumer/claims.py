@@ -9,76 +9,43 @@ import logging
 import secrets
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Container, Iterable, Sequence
+from collections.abc import Callable, Collection, Container, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from enum import IntEnum
-from functools import lru_cache
 from typing import Any
 
 import sqlalchemy as sa
 
 from .._database import ClaimFilter
 from .._database.schema import Tables, in_utc
+from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
 from .._jobs.failure import Failure, Reason, one_line
-from .._jobs.job import Delivery
 from .._jobs.logs import log, log_ended
 from .._jobs.outcomes import Status
-from .._jobs.serialization import from_json
-from .._unique.taking import free_keys, free_keys_at_start
+from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys, free_keys_at_start
 from .._waiting.turns import take_turns
 from .._workflows.batches import stopped_batches
 from ..errors import ArgumentError
 from ..events import JobFailed
+from .judging import Quarantine, checked_headers, judge, quarantine_of
 from .lanes import KnownLanes
 from .leases import ClaimedRow, Lane, Lease, lease_due, put_back
 from .settlements import GROUP, Failing, delete_jobs, move_to_failed
 
-__all__ = [
-    "LOCKED_KEY_PAUSE",
-    "WAITING_LEASE",
-    "Claim",
-    "ClaimRequest",
-    "Quarantine",
-    "Rejected",
-    "judge",
-    "quarantine_of",
-    "report",
-]
+__all__ = ["WAITING_LEASE", "Claim", "ClaimRequest", "Rejected", "report"]
 
 Rejected = list[tuple[str, ClaimedRow, Failure]]
 """Jobs that were moved to the failed table: queue, row and reason."""
 
 MOST_AT_ONCE = 999  # ids in one statement. MariaDB makes a table of a longer list, and reads all jobs for it.
 ROUNDS = 20  # a lane full of jobs that must not run does not keep a claim from the other lanes
-SMALL = 16 * 1024
+BLOCKED_PAUSE = 1.0
 WAITING_LEASE = 15.0
 """
 Seconds that a lease lasts, at most, for jobs that do not run: prefetched ones, and those whose outcome is not written yet. When the
 worker is killed others get them after that, not after the whole lease. Not less: a server that restarts is away for as long.
 """
-BLOCKED_PAUSE, LOCKED_KEY_PAUSE = 1.0, 0.1
-
-
-class Quarantine(IntEnum):
-    """
-    Which abandoned jobs run in this process. Their last worker died, perhaps because of one of them.
-
-    A job on its last attempt must not fail because of another one, so it runs beside no other abandoned job.
-    """
-
-    NONE = 0
-    ABANDONED = 1
-    LAST_ATTEMPT = 2
-
-
-def quarantine_of(deliveries: Iterable[Delivery]) -> Quarantine:
-    """
-    Tell which abandoned jobs are among these deliveries.
-    """
-    abandoned = [delivery.last_attempt for delivery in deliveries if delivery.reclaimed_from is not None]
-    return Quarantine.LAST_ATTEMPT if any(abandoned) else Quarantine.ABANDONED if abandoned else Quarantine.NONE
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,104 +239,6 @@ class Claim:
         return [row for row in rows if row.id not in leaving]
 
 
-def judge(
-    row: ClaimedRow,
-    lane: Lane,
-    lease: Lease,
-    *,
-    now: datetime,
-    quarantine: Quarantine = Quarantine.NONE,
-    never_rerun: Collection[str] = (),
-) -> Delivery | Failure | None:
-    """
-    Decide what becomes of a leased row: a delivery that runs, the reason why the job fails, or None if it has to wait.
-    """
-    abandoned = row.reserved_until is not None
-    deadline = None if row.deadline is None else in_utc(row.deadline)
-    damage = _find_damage(row, lane)
-    if damage is None:
-        used = row.attempts >= row.max_attempts
-        failure = None
-        if abandoned and (used or row.name in never_rerun):
-            why = f" of {row.max_attempts}" if used else ", and this job is not to be repeated then"
-            text = f"worker {row.reserved_by} died or lost its lease during attempt {row.attempts}{why}"
-            failure = Failure(Reason.WORKER_LOST, None, text)
-        elif used:
-            failure = Failure(Reason.MAX_ATTEMPTS_EXCEEDED, None, f"all {row.max_attempts} attempts are used")
-        elif deadline is not None and deadline <= now:
-            failure = Failure(Reason.DEADLINE_EXCEEDED, None, f"the deadline passed before attempt {row.attempts + 1} could start")
-        if failure is not None:
-            return replace(failure, message=f"{failure.message}; the last error was: {row.last_error}") if row.last_error else failure
-        last_attempt = row.attempts + 1 >= row.max_attempts
-        if abandoned and (quarantine is Quarantine.LAST_ATTEMPT or (quarantine is Quarantine.ABANDONED and last_attempt)):
-            return None
-        try:
-            payload = from_json(row.payload)
-            headers = {} if row.headers is None else _read_headers(row.headers)
-        except ArgumentError as error:
-            damage = str(error)
-    if damage is not None:
-        return Failure(Reason.DAMAGED, None, f"the row is damaged: {damage}")
-    return Delivery(
-        id=row.id,
-        name=row.name,
-        queue=lane.queue,
-        payload=payload,
-        attempt=row.attempts + 1,
-        max_attempts=row.max_attempts,
-        token=lease.token,
-        lease_until=_lease_end(now, lease.seconds),
-        headers=headers,
-        deadline=deadline,
-        unique=row.unique_key is not None,
-        reclaimed_from=(row.reserved_by or "an unknown worker") if abandoned else None,
-        held_until=in_utc(row.reserved_until) if abandoned else None,
-        batch=row.batch_id,
-        _is_chained=bool(row.chained),
-        _ordered_by=row.ordered_by,
-        _may_wait=not (last_attempt or abandoned or row.name in never_rerun or len(row.payload) > SMALL),
-        _last_error=row.last_error,
-        _expires=None if deadline is None else lease.began + (deadline - now).total_seconds(),
-        _claimed=lease.began,
-        _lease=lease.seconds,
-    )
-
-
-@lru_cache(maxsize=8)  # the same for all rows of a claim
-def _lease_end(now: datetime, seconds: float) -> datetime:
-    return now + timedelta(seconds=seconds)
-
-
-def _find_damage(row: ClaimedRow, lane: Lane) -> str | None:
-    """
-    Look for values that no job can have. The payload is not read yet.
-    """
-    if not (  # SQLite stores any value in any column
-        type(row.attempts) is type(row.max_attempts) is type(lane.priority) is int
-        and type(row.name) is type(row.payload) is type(lane.queue) is str
-        and (row.batch_id is None or type(row.batch_id) is int)
-        and (row.unique_key is None or type(row.unique_key) is str)
-        and (row.ordered_by is None or type(row.ordered_by) is str)
-        and (row.last_error is None or type(row.last_error) is str)
-        and (row.reserved_by is None or type(row.reserved_by) is str)
-        and (row.deadline is None or isinstance(row.deadline, str | datetime))
-    ):
-        return "a column holds a value of another type"
-    if row.attempts < 0 or row.max_attempts < 1:
-        return f"attempts is {row.attempts} and max_attempts is {row.max_attempts}"
-    return None if row.name.isascii() and (row.unique_key or "").isascii() else "its name or its unique key is not ASCII"
-
-
-def _read_headers(text: Any) -> dict[str, str]:
-    try:
-        headers = from_json(text)
-    except ArgumentError:  # it speaks of a payload
-        headers = {"": None}
-    if not all(isinstance(value, str) for value in headers.values()):
-        raise ArgumentError("headers are not a mapping of text to text")
-    return {name: str(value) for name, value in headers.items()}
-
-
 def report(listeners: Listeners, claim: Claim, worker: str) -> None:
     """
     Log and emit what a claim has moved to the failed table or skipped, once that is committed.
@@ -380,7 +249,7 @@ def report(listeners: Listeners, claim: Claim, worker: str) -> None:
         log_ended(logging.ERROR, "failed", f": {one_line(failure.message)}", id=row.id, name=row.name, queue=queue, attempt=row.attempts)
         if JobFailed in listeners.kinds:
             try:
-                headers = {} if row.headers is None else _read_headers(row.headers)
+                headers = {} if row.headers is None else checked_headers(row.headers)
             except ArgumentError:
                 headers = {}
             about: dict[str, Any] = {"id": row.id, "name": row.name, "queue": queue, "headers": headers, "worker": worker}

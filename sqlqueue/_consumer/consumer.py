@@ -14,7 +14,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from typing import TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
@@ -23,23 +22,23 @@ from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 from .._database import ClaimFilter, ErrorKind, database_of, first_line, is_failover, kind_of, now
 from .._database.controls import list_controls, paused_queues
 from .._database.schema import Tables, in_utc
-from .._database.transactions import Transactions
+from .._database.transactions import Run, Transactions
 from .._jobs.context import Progress
+from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
-from .._jobs.job import Delivery
 from .._jobs.logs import log
 from .._jobs.outcomes import RETURNED
-from .._lifecycle.follow_up import Run, follow_up
-from .._unique.taking import LONGEST_AGO, SWEPT, delete_expired, expired_keys
+from .._lifecycle.follow_up import follow_up
+from .._unique.freeing import LONGEST_AGO, SWEPT, delete_expired, expired_keys
 from ..errors import SqlQueueError
-from .claims import Claim, ClaimRequest, judge, quarantine_of, report
+from .claims import Claim, ClaimRequest, report
+from .judging import judge, quarantine_of
 from .lanes import LaneCache
 from .leases import ClaimedRow, Lane, Lease, first_due, lease_due, lost_leases, put_back, renew
 from .settlements import GROUP, Results, Settlement, settle
 
-__all__ = ["Consumer", "KeyStore", "host_name"]
+__all__ = ["Consumer", "host_name"]
 
-T = TypeVar("T")
 
 MOST_MAYBE_APPLIED = 10_000  # more than a worker ever has unsettled
 CLEARING_TIME = 1.0  # seconds for which a sparing claim goes on that finds only jobs that must not run
@@ -366,20 +365,3 @@ def host_name() -> str:
     """
     host = re.sub(r"[^A-Za-z0-9_.-]", "-", socket.gethostname())[:120]
     return f"{host}:{os.getpid()}"
-
-
-class KeyStore:
-    """
-    Runs functions on the queue's tables, each in a short transaction: the `Store` of built-in middleware.
-    """
-
-    def __init__(self, tables: Tables, read: Run, write: Run) -> None:
-        self._tables = tables
-        self._read = read
-        self._write = write
-
-    def read(self, operation: Callable[[sa.Connection, Tables], T], /) -> T:
-        return self._read(lambda connection: operation(connection, self._tables))
-
-    def write(self, operation: Callable[[sa.Connection, Tables], T], /) -> T:
-        return self._write(lambda connection: operation(connection, self._tables))

@@ -12,9 +12,9 @@ from datetime import timedelta
 from .._database import database_of
 from .._database.queue_database import QueueDatabase
 from .._jobs.backoff import seconds
+from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
 from .._jobs.failure import NOT_RECORDED, Failure
-from .._jobs.job import Delivery
 from .._jobs.options import check_integer, check_queue_name
 from .._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry

@@ -15,12 +15,13 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from .._database import Database, after, database_of, now, table_name, wake_sleepers
+from .._database.expressions import microseconds
 from .._database.schema import Tables, built_once
+from .._jobs.delivery import Delivery
 from .._jobs.failure import CLASS_LENGTH, Failure, Reason
-from .._jobs.job import Delivery
 from .._jobs.outcomes import Outcome, Status
-from .._lifecycle.rows import microseconds
-from .._unique.taking import ENDED, free_keys
+from .._unique.freeing import free_keys
+from .._unique.taking import ENDED
 from .._waiting.turns import pass_turns
 from .._workflows.batches import Change, append_changes, continue_chains, read_chains
 from ..errors import ArgumentError

@@ -5,30 +5,14 @@ Requests to all workers: pause a queue, restart, cancel a running job.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 import sqlalchemy as sa
 
-from .._consumer.settlements import Failing, move_to_failed
-from .._jobs.context import CANCELLED
-from .._jobs.failure import Failure, Reason
-from .._waiting.turns import FAR
-from ..errors import LockTimeout
 from . import after, database_of, now
 from .schema import Tables
 
-__all__ = [
-    "CANCEL",
-    "PAUSE",
-    "RESTART",
-    "cancel_job",
-    "delete_old_controls",
-    "list_controls",
-    "make_due",
-    "paused_queues",
-    "remove_control",
-    "set_control",
-]
+__all__ = ["CANCEL", "PAUSE", "RESTART", "delete_old_controls", "list_controls", "paused_queues", "remove_control", "set_control"]
 
 PAUSE, CANCEL, RESTART = "pause:", "cancel:", "restart"
 CANCELS_KEPT = 600 * 1_000_000
@@ -74,37 +58,3 @@ def delete_old_controls(connection: sa.Connection, tables: Tables) -> None:
     is_old = controls.created_at < after(sa.literal(-CANCELS_KEPT, sa.BigInteger()))
     if old := connection.scalars(sa.select(controls.name).where(controls.name.like(f"{CANCEL}%"), is_old)).all():
         connection.execute(sa.delete(tables.controls).where(controls.name.in_(old)))
-
-
-def cancel_job(connection: sa.Connection, tables: Tables, id: int) -> Sequence[sa.Row[tuple[int, int | None, str | None]]]:
-    """
-    Move a job that waits or runs to the failed table, and tell its worker. Returns its id, batch and `ordered_by`, or nothing if there is
-    no such job.
-
-    Raises:
-        LockTimeout: a transaction holds its row or its unique key.
-    """
-    jobs = tables.jobs.c
-    columns = (jobs.id, jobs.batch_id, jobs.ordered_by, jobs.unique_key, jobs.reserved_by, jobs.reserved_until, jobs.reserved_token)
-    query = sa.select(*columns).where(jobs.id == id)
-    row = connection.execute(database_of(connection.dialect).lock(query)).one_or_none()
-    if row is None:
-        if connection.execute(query).first() is None:
-            return ()
-        raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its row")
-    failure = Failure(Reason.CANCELLED, None, CANCELLED)
-    if not move_to_failed(connection, tables, [Failing(id, row.unique_key is not None, row.batch_id, failure, row.reserved_by)]):
-        raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its unique key")
-    if row.reserved_until is not None:
-        set_control(connection, tables, f"{CANCEL}{id}", row.reserved_token)
-    return (row,)
-
-
-def make_due(connection: sa.Connection, tables: Tables, id: int) -> bool:
-    """
-    Let a waiting job be due now. Returns False if it does not wait for its time.
-    """
-    jobs = tables.jobs.c
-    waits = (jobs.id == id, jobs.reserved_until.is_(None), jobs.available_at > now(), jobs.available_at < FAR)
-    due_at = sa.case((jobs.due_at > now(), now()), else_=jobs.due_at)
-    return connection.execute(sa.update(tables.jobs).where(*waits).values(available_at=now(), due_at=due_at)).rowcount > 0

@@ -20,7 +20,7 @@ from sqlalchemy.sql.functions import FunctionElement
 from ..errors import UnusableDatabase
 from .schema import INNODB, Instant, Tables, built_once
 
-__all__ = ["after", "before", "insert_rows", "json_table_problem", "now", "now_read", "on_conflict"]
+__all__ = ["after", "before", "insert_rows", "json_table_problem", "microseconds", "now", "now_read", "on_conflict"]
 
 
 class _Reckoned(Instant):
@@ -237,3 +237,10 @@ def on_conflict(insert: postgresql.Insert | sqlite.Insert, update: str | None) -
     if update is None:
         return insert.on_conflict_do_nothing()
     return insert.on_conflict_do_update(index_elements=insert.table.primary_key, set_={update: insert.excluded[update]})
+
+
+def microseconds(seconds: float) -> int:
+    """
+    Seconds in the unit of the clock's arithmetic.
+    """
+    return round(seconds * 1_000_000)

@@ -6,26 +6,27 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session
 
-from .._consumer.consumer import Consumer, KeyStore
+from .._consumer.consumer import Consumer
 from .._jobs.event_bus import Listeners
 from ..errors import NotConfigured, NotTransactional, OptionError
 from . import consumer_url, producer_engine
 from .async_engines import OwnAsyncEngines, pool_capacity
 from .schema import Tables
 from .sessions import jobs_bind
-from .transactions import OwnEngine
+from .transactions import OwnEngine, Run
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
 
-__all__ = ["QueueDatabase", "SessionFactory", "is_async_instance"]
+__all__ = ["KeyStore", "QueueDatabase", "SessionFactory", "is_async_instance"]
 
+T = TypeVar("T")
 SessionFactory: TypeAlias = "Callable[[], Session] | Callable[[], AsyncSession]"
 
 NOT_CONFIGURED = "this queue has no database: give Queue(…) a URL or an engine, or call queue.configure(…)"
@@ -227,3 +228,20 @@ def _source(engine: Any) -> URL | Engine:
 
 def _same(one: URL | Engine, other: URL | Engine) -> bool:
     return one is other or (isinstance(one, URL) and one == other)
+
+
+class KeyStore:
+    """
+    Runs functions on the queue's tables, each in a short transaction: the `Store` of built-in middleware.
+    """
+
+    def __init__(self, tables: Tables, read: Run, write: Run) -> None:
+        self._tables = tables
+        self._read = read
+        self._write = write
+
+    def read(self, operation: Callable[[sa.Connection, Tables], T], /) -> T:
+        return self._read(lambda connection: operation(connection, self._tables))
+
+    def write(self, operation: Callable[[sa.Connection, Tables], T], /) -> T:
+        return self._write(lambda connection: operation(connection, self._tables))

@@ -10,7 +10,7 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from typing import ClassVar, TypeVar
+from typing import ClassVar, Protocol, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
@@ -20,7 +20,7 @@ from sqlalchemy.pool import QueuePool
 from ..errors import UnusableDatabase
 from . import READS, SLOW_CONNECT, ErrorKind, consumer_engine, database_of, follow_failovers, is_failover, kind_of
 
-__all__ = ["OwnEngine", "Transactions"]
+__all__ = ["OwnEngine", "Run", "Transactions"]
 
 T = TypeVar("T")
 
@@ -182,3 +182,11 @@ class Transactions:
                     raise
                 time.sleep(PAUSE * (tries - left) * (0.5 + random.random()))
         raise AssertionError("unreachable")
+
+
+class Run(Protocol):
+    """
+    Runs a function in a transaction.
+    """
+
+    def __call__(self, operation: Callable[[sa.Connection], T], /) -> T: ...

@@ -20,9 +20,9 @@ from sqlalchemy import Pool, event
 from .._database.invalidation import release_locks
 from .._jobs.backoff import delay_after, seconds
 from .._jobs.context import CallNext, Layer, RunningJob, make_current
+from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
 from .._jobs.failure import Failure, Reason, chain, forget_variables, one_line, shortened
-from .._jobs.job import Delivery
 from .._jobs.logs import log
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late

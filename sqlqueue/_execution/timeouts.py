@@ -20,7 +20,7 @@ from .._jobs.logs import log
 from ..errors import JobTimeout
 
 if TYPE_CHECKING:
-    from .._jobs.job import Delivery
+    from .._jobs.delivery import Delivery
 
 __all__ = ["AsyncWatch", "ThreadWatch", "Timeouts", "Watch"]
 

@@ -21,8 +21,8 @@ from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.sessions import producer_connection
 from .._jobs.context import RunningJob
+from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED
-from .._jobs.job import Delivery
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release
 from ..errors import NotTransactional, StaleDelivery
 from .greenlets import await_only

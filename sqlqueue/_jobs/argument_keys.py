@@ -13,7 +13,9 @@ from datetime import UTC, datetime, timedelta
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal
 from typing import Any
 
-from .serialization import JSON, Serializer, exact_seconds
+from .class_codecs import exact_seconds
+from .json_codecs import JSON
+from .serialization import Serializer
 
 __all__ = ["arguments_key", "literal_arguments_key"]
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 from .logs import log
 
 if TYPE_CHECKING:
-    from .job import Delivery
+    from .delivery import Delivery
     from .outcomes import Outcome
 
 __all__ = [

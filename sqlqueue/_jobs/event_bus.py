@@ -15,8 +15,8 @@ from .. import events
 from ..errors import RegistrationError
 from ..events import Event, JobDiscarded, JobFailed, JobProcessed, JobProgressed, JobReleased, JobRetrying, JobSettlementLost
 from .context import Progress
+from .delivery import Delivery
 from .failure import LONGEST_CHAIN, Failure, one_line
-from .job import Delivery
 from .logs import log
 from .outcomes import Outcome, Status
 

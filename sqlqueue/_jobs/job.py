@@ -4,18 +4,17 @@ A job in Python: registered, bound to its arguments, pushed and delivered.
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import datetime
 from functools import update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
 
 from ..errors import ArgumentError, RegistrationError
 from .context import JobContext
-from .options import NO_PUSH_OPTIONS, HandlerOptions, PushOptions, PushOptionValues, stored_key
+from .options import NO_PUSH_OPTIONS, HandlerOptions, PushOptions, PushOptionValues
 from .serialization import to_json
 from .signature import Signature
+from .stored_keys import stored_key
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 Called = ParamSpec("Called")
 R_co = TypeVar("R_co", covariant=True)
-JSON = Any
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,55 +214,3 @@ def default_name(function: Callable[..., Any]) -> str:
         where = "in __main__" if module == "__main__" else "inside a function"
         raise RegistrationError(f"a job defined {where} has no name that a worker would find: give it one with @queue.job(name=…)")
     return f"{module}.{qualname}"
-
-
-@dataclass(slots=True)  # not frozen, which takes seven times as long to make; there are thousands a second
-class Delivery:
-    """
-    A claimed job: its row, the number of the attempt, and the token of the claim. Do not change it.
-    """
-
-    id: int
-    name: str
-    queue: str
-    payload: Mapping[str, JSON] = field(repr=False)
-    attempt: int
-    max_attempts: int
-    token: str = field(repr=False)
-    lease_until: datetime
-    headers: Mapping[str, str] = field(repr=False)
-    deadline: datetime | None = None
-    unique: bool = field(default=False, repr=False)
-    """Whether the job holds a unique key."""
-    reclaimed_from: str | None = None
-    """The worker whose lease on this job ended before it settled; None for a job that nobody had."""
-    held_until: datetime | None = None
-    """When that lease ended."""
-    until_started: bool = field(default=False, repr=False)
-    """Whether it holds that key only until its handler starts."""
-    batch: int | None = None
-    """The id of the batch that the job is a member of."""
-    _is_chained: bool = field(default=False, repr=False, compare=False)
-    """Whether other links of a chain follow."""
-    _ordered_by: str | None = field(default=None, repr=False, compare=False)
-    """Its `ordered_by`, as it is stored."""
-    _may_wait: bool = field(default=True, repr=False, compare=False)
-    """Whether a worker may keep it in memory until a slot is free: it is small, and has another attempt if the process dies."""
-    _last_error: str | None = field(default=None, repr=False, compare=False)
-    """What the last failed attempt said."""
-    _expires: float | None = field(default=None, repr=False, compare=False)
-    """When its deadline passes, by this process's monotonic clock: reckoned from the database's clock at the claim."""
-    _claimed: float = field(default=0.0, repr=False, compare=False)
-    """When its lease began at the earliest, by the same clock."""
-    _lease: float = field(default=0.0, repr=False, compare=False)
-    """How many seconds it lasts."""
-
-    @property
-    def last_attempt(self) -> bool:
-        return self.attempt >= self.max_attempts
-
-    def _expires_within(self, seconds: float) -> bool:
-        """
-        Whether its deadline passes in that time.
-        """
-        return self._expires is not None and self._expires <= time.monotonic() + seconds

@@ -9,7 +9,6 @@ classes say the same to type checkers, as the arguments that callers give.
 
 from __future__ import annotations
 
-import hashlib
 import inspect
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -44,12 +43,8 @@ __all__ = [
     "check_key",
     "check_middleware",
     "check_queue_name",
-    "former_once_key",
+    "check_text",
     "read_options",
-    "shared_key",
-    "stored_key",
-    "stored_once_key",
-    "stored_order",
 ]
 
 JOB_NAME = re.compile(r"[A-Za-z0-9_.:-]{1,190}")
@@ -58,8 +53,6 @@ MOST_ATTEMPTS = 1_000_000
 MOST_AT_ONCE = 1000  # a row each
 HEADERS_LENGTH = 16 * 1024
 SHORTEST_TIMEOUT = 0.001
-KEY_LENGTH = 190
-PLAIN_KEY = re.compile(r"[!-~]{1,190}")
 SURROGATE = re.compile("[\ud800-\udfff]")
 
 # Between these every database stores an instant, and every session reads it as a datetime, whatever its time zone is.
@@ -167,11 +160,11 @@ def _check_deadline(value: object, name: str) -> datetime | float:
 
 def _check_unique(value: object, name: str) -> object:
     if not isinstance(value, bool):
-        _check_text(value.text if isinstance(value, Key) else value, name, "True, Key(…) or a text that is not empty")
+        check_text(value.text if isinstance(value, Key) else value, name, "True, Key(…) or a text that is not empty")
     return value
 
 
-def _check_text(text: object, name: str, wanted: str) -> str:
+def check_text(text: object, name: str, wanted: str) -> str:
     if not isinstance(text, str) or not text or SURROGATE.search(text):
         raise _refusal(name, wanted, text, str)
     return text
@@ -242,7 +235,7 @@ def check_key(name: str, value: object) -> str | Key | Callable[[JobContext], st
     if callable(value) and not isinstance(value, type):
         return value
     wanted = "a text that is not empty, Key(…) or a function of the context that returns a text"
-    _check_text(value.text if isinstance(value, Key) else value, name, wanted)
+    check_text(value.text if isinstance(value, Key) else value, name, wanted)
     return value  # type: ignore[return-value]
 
 
@@ -270,7 +263,7 @@ class PushOptions:
     max_attempts: int | None = _option(_integer(1, MOST_ATTEMPTS))
     deadline: datetime | float | None = _option(_check_deadline)
     headers: Mapping[str, str] | None = _option(_check_headers)
-    ordered_by: str | None = _option(lambda value, name: _check_text(value, name, "a text that is not empty"))
+    ordered_by: str | None = _option(lambda value, name: check_text(value, name, "a text that is not empty"))
 
     @classmethod
     def of(cls, options: Mapping[str, Any]) -> PushOptions:
@@ -408,59 +401,3 @@ def _checked(options: Mapping[str, Any], checks: _Checks) -> dict[str, Any]:
 def _with_defaults(options: T, defaults: T, names: Iterable[str]) -> T:
     given = {name: value for name in names if (value := getattr(options, name)) is not None}
     return replace(defaults, **given) if given else defaults  # type: ignore[type-var]  # a dataclass
-
-
-# --- keys as they are stored ------------------------------------------------------------------------------------------
-
-
-def stored_key(unique: str | Key, name: str) -> str:
-    """
-    The text under which a unique key is stored: readable when it is short and printable, a digest otherwise.
-    """
-    owner, key = ("", unique.text) if isinstance(unique, Key) else (name, unique)
-    return shared_key("unique", owner, key)
-
-
-def stored_once_key(key: str) -> str:
-    """
-    The text under which the key of `Queue.once` is stored.
-
-    Raises:
-        OptionError: not a text, or an empty one.
-    """
-    return shared_key("once", "", _check_text(key, "key", "a text that is not empty"))
-
-
-def stored_order(ordered_by: str | None) -> str | None:
-    """
-    The text under which the key of jobs that run in order is stored.
-    """
-    if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith("sha256:")):
-        return ordered_by
-    return "sha256:" + hashlib.sha256(ordered_by.encode()).hexdigest()
-
-
-def former_once_key(key: str) -> str | None:
-    """
-    Where release 0.1 stored a key of `Queue.once`, if the migration could not rename it: it is hashed now, or was then.
-    """
-    if not stored_once_key(key).startswith("once:/sha256:"):
-        return None
-    if PLAIN_KEY.fullmatch(f"once:{key}") and not key.startswith("sha256:"):
-        return f"once={key}"
-    return "once:sha256:" + hashlib.sha256(f"once:{key}".encode()).hexdigest()
-
-
-def shared_key(kind: str, owner: str, key: str, *, spare: int = 0) -> str:
-    """
-    The name of a row in the table of keys.
-
-    Args:
-        kind: what the key is for.
-        owner: the job that the key belongs to. Empty for a key of all jobs.
-        spare: how many characters more are going to be appended.
-    """
-    whole = f"{kind}:{owner}/{key}"
-    if PLAIN_KEY.fullmatch(whole) and len(whole) + spare <= KEY_LENGTH and not key.startswith("sha256:"):
-        return whole
-    return f"{kind}:/sha256:" + hashlib.sha256(whole.encode()).hexdigest()

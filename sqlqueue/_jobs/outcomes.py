@@ -13,7 +13,7 @@ from .backoff import seconds
 from .failure import Failure, Reason, one_line
 
 if TYPE_CHECKING:
-    from .job import Delivery
+    from .delivery import Delivery
 
 __all__ = ["DONE", "RETURNED", "SKIPPED", "Discard", "Fail", "NotStarted", "Outcome", "Release", "Status", "fail_if_too_late"]
 

@@ -13,13 +13,14 @@ from typing import Any
 
 from .._schedules.rules import Schedule
 from ..errors import OptionError, RegistrationError, UnknownJob
+from .annotations import UnsupportedAnnotation, is_event_class
 from .argument_keys import arguments_key
 from .backoff import Backoff
 from .context import Layer
 from .job import Job
 from .middleware import is_async_layer
 from .options import JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
-from .serialization import Serializer, UnsupportedAnnotation, is_event_class
+from .serialization import Serializer
 
 __all__ = ["Registry", "check_event"]
 

@@ -13,8 +13,10 @@ from threading import RLock
 from typing import Any, Optional
 
 from ..errors import ArgumentError, RegistrationError
+from .annotations import UnsupportedAnnotation, evaluate, unwrap
 from .argument_keys import arguments_key
-from .serialization import JSON, Serializer, UnsupportedAnnotation, evaluate, type_name, unwrap
+from .json_codecs import JSON, type_name
+from .serialization import Serializer
 
 __all__ = ["Signature", "signature_of"]
 

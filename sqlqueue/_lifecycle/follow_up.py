@@ -7,30 +7,21 @@ a minute.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, Protocol, TypeVar
-
-import sqlalchemy as sa
+from typing import Any, TypeVar
 
 from .._database import first_line
 from .._database.controls import CANCEL, list_controls
 from .._database.schema import Tables
+from .._database.transactions import Run
 from .._jobs.logs import log
 from .._waiting.turns import GROUP, pass_turns, stuck_turns, unpark
 from .._workflows.batches import fold, unfolded_batches
 
-__all__ = ["Run", "follow_up", "follow_up_all"]
+__all__ = ["follow_up", "follow_up_all"]
 
 T = TypeVar("T")
-
-
-class Run(Protocol):
-    """
-    Runs a function in a transaction.
-    """
-
-    def __call__(self, operation: Callable[[sa.Connection], T], /) -> T: ...
 
 
 def follow_up(

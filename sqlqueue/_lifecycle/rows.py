@@ -12,26 +12,21 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from .._database import after, database_of, insert_rows, insert_with_key, now, now_read, wake_row_of, wake_sleepers
+from .._database.expressions import microseconds
 from .._database.schema import Query, Tables, built_once
 from .._jobs.argument_keys import literal_arguments_key
 from .._jobs.job import BoundJob, Pushed
-from .._jobs.options import PushOptions, stored_key, stored_order
+from .._jobs.options import PushOptions
 from .._jobs.serialization import to_json
+from .._jobs.stored_keys import stored_key, stored_order
 from .._jobs.workflows import NO_PLACE, Place
 from .._unique.taking import KEY_ROUNDS, KeyOwner, KeyPolicy, find_owner, is_taken, own_key, policy_columns, policy_values, transfer_key
 from ..errors import LockTimeout
 
-__all__ = ["insert_job", "insert_jobs", "insert_keyed_job", "microseconds"]
+__all__ = ["insert_job", "insert_jobs", "insert_keyed_job"]
 
 MANY_ROWS = 500
 MANY_BYTES = 1024 * 1024
-
-
-def microseconds(seconds: float) -> int:
-    """
-    Seconds in the unit of the clock's arithmetic.
-    """
-    return round(seconds * 1_000_000)
 
 
 def insert_job(

@@ -17,17 +17,20 @@ from sqlalchemy.exc import StatementError
 from sqlalchemy.orm import Session, scoped_session
 
 from .._database import database_of
+from .._database.expressions import microseconds
 from .._database.schema import Tables
 from .._database.sessions import AnySession, check_async, check_session, producer_connection
+from .._jobs.annotations import is_event_class
 from .._jobs.backoff import seconds
 from .._jobs.event_bus import Listeners
 from .._jobs.headers import Headers
 from .._jobs.job import BoundJob, Pushed
-from .._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name, former_once_key, stored_once_key
+from .._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name
 from .._jobs.registry import Registry
-from .._jobs.serialization import check_json, is_event_class, to_json
+from .._jobs.serialization import check_json, to_json
+from .._jobs.stored_keys import former_once_key, stored_once_key
 from .._jobs.workflows import Workflow, jobs_in, replace_jobs, starting
-from .._lifecycle.rows import insert_job, insert_jobs, insert_keyed_job, microseconds
+from .._lifecycle.rows import insert_job, insert_jobs, insert_keyed_job
 from .._unique.taking import is_taken, take_once
 from .._workflows.batches import Change, Written, append_changes, write_workflows
 from ..errors import ArgumentError, UnknownJob

@@ -6,37 +6,29 @@ Each key is a row of its own, with the id of its job. A push changes it in the c
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import Database, after, database_of, now
+from .._database import after, database_of, now
 from .._database.schema import Query, Tables, built_once
 from ..errors import LockTimeout
 
 __all__ = [
     "ENDED",
     "KEY_ROUNDS",
-    "LONGEST_AGO",
     "PLAIN",
-    "SWEPT",
     "UNTIL_STARTED",
     "KeyOwner",
     "KeyPolicy",
-    "delete_expired",
-    "expired_keys",
     "find_owner",
-    "free_keys",
-    "free_keys_at_start",
     "is_taken",
+    "is_unheld",
     "kept",
     "own_key",
     "policy_columns",
     "policy_values",
-    "start",
     "take_key",
     "take_once",
     "transfer_key",
@@ -252,7 +244,7 @@ def _look(tables: Tables) -> Query:
 def _taken(tables: Tables) -> Query:
     keys = tables.keys.c
     for_ever = keys.job_id.is_(None) & keys.expires_at.is_(None)
-    return sa.select(keys.key).where(keys.key == sa.bindparam("taken"), for_ever | (keys.expires_at > now()) | ~_unheld(tables))
+    return sa.select(keys.key).where(keys.key == sa.bindparam("taken"), for_ever | (keys.expires_at > now()) | ~is_unheld(tables))
 
 
 @built_once
@@ -306,179 +298,6 @@ def _take_again(tables: Tables) -> sa.Update:
     return sa.update(tables.keys).where(keys.key == sa.bindparam("taken"), keys.expires_at <= now())
 
 
-GROUP = 500
-SWEPT, LOOKED_AT = 100, 1000
-LONGEST_AGO = datetime(1000, 1, 2, tzinfo=UTC)
-
-
-def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> set[int]:
-    """
-    Free the keys of jobs that leave the table. Returns the ids of jobs that have to stay, because their key is locked elsewhere.
-    """
-    if not ids:
-        return set()
-    names = {row.id: row.unique_key for row in connection.execute(_key_names(tables, database_of(connection.dialect)), {"ids": ids})}
-    if not names:
-        return set()
-    held = connection.execute(_locking_keys(tables, database_of(connection.dialect)), {"ids": sorted(set(names.values()))}).all()
-    free = {row.key for row in held}
-    missing = sorted(set(names.values()) - free)
-    # A missing key is gone, or locked elsewhere. A read without locks finds out which.
-    locked = (
-        set(connection.execute(_keys_present(tables, database_of(connection.dialect)), {"ids": missing}).scalars()) if missing else set()
-    )
-    ours = [row for row in held if names.get(row.job_id) == row.key]
-    _end_keys(connection, tables, [row.key for row in ours if not row.kept], [row.key for row in ours if row.kept])
-    return {id for id, name in names.items() if name in locked}
-
-
-def start(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
-    """
-    Free the key that a job holds until it starts. Returns False if it must not start now: its key or its row is locked elsewhere, or the
-    job is not this delivery's any more.
-    """
-    row = connection.execute(_locking_own_key(tables, database_of(connection.dialect)), {"ids": [id], "token": token}).one_or_none()
-    if row is None:
-        return False
-    if row.unique_key is None:
-        return True  # an earlier try, whose answer was lost, has freed it
-    _, blocked = free_keys_at_start(connection, tables, [(id, row.unique_key)], starting=True)
-    return not blocked
-
-
-def free_keys_at_start(
-    connection: sa.Connection, tables: Tables, jobs: Collection[tuple[int, str]], *, starting: bool
-) -> tuple[set[int], set[int]]:
-    """
-    Find those of the jobs (id, key) that hold their key until they start, and free the keys if they are `starting`. This transaction
-    has locked the jobs.
-
-    Returns:
-        Their ids, and the ids of jobs whose key a push has locked that is a duplicate. They must not start before that push is committed,
-        or they would not see what was written with it.
-    """
-    found: set[int] = set()
-    blocked: set[int] = set()
-    for group in _groups(sorted(jobs)):
-        ids = {id for id, _ in group}
-        marked = connection.execute(
-            _keys_until_started(tables, database_of(connection.dialect)), {"ids": sorted({key for _, key in group})}
-        )
-        holders = {row.key: row.job_id for row in marked if row.job_id in ids}
-        if not holders:
-            continue
-        locked = connection.execute(_locking_keys(tables, database_of(connection.dialect)), {"ids": sorted(holders)}).all()
-        ours = [row for row in locked if row.job_id in ids]
-        if starting and ours:
-            _end_keys(connection, tables, [row.key for row in ours if not row.kept], [row.key for row in ours if row.kept])
-            connection.execute(_forget_key(tables, database_of(connection.dialect)), {"ids": sorted(row.job_id for row in ours)})
-        found.update(row.job_id for row in ours)
-        blocked |= set(holders.values()) - {row.job_id for row in locked}
-    return found, blocked
-
-
-def expired_keys(connection: sa.Connection, tables: Tables, since: datetime) -> tuple[list[str], datetime]:
-    """
-    Some of the keys whose time was over after `since` and that no job holds.
-
-    Returns:
-        The keys, and since when to look next time: many keys that waiting jobs hold must not hide the others for ever.
-    """
-    rows = sorted(connection.execute(_expired(tables), {"since": since}), key=lambda row: row.expires_at)
-    free = [row.key for row in rows if not row.held]
-    if len(free) > SWEPT:
-        return free[:SWEPT], since
-    return free, rows[-1].expires_at if len(rows) == LOOKED_AT else LONGEST_AGO
-
-
-def delete_expired(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> int:
-    """
-    Delete those of the keys that are still expired and not locked. Returns how many were deleted.
-    """
-    ending = list(connection.execute(_locking_expired(tables, database_of(connection.dialect)), {"ids": sorted(keys)}).scalars())
-    if ending:
-        connection.execute(_delete_keys(tables, database_of(connection.dialect)), {"ids": sorted(ending)})
-    return len(ending)
-
-
-def _groups(jobs: Sequence[tuple[int, str]]) -> Iterator[Sequence[tuple[int, str]]]:
-    for start in range(0, len(jobs), GROUP):
-        yield jobs[start : start + GROUP]
-
-
-def _end_keys(connection: sa.Connection, tables: Tables, ending: list[str], kept: list[str]) -> None:
-    if ending:
-        connection.execute(_delete_keys(tables, database_of(connection.dialect)), {"ids": sorted(ending)})
-    if kept:
-        connection.execute(_mark_let_go(tables, database_of(connection.dialect)), {"ids": sorted(kept)})
-
-
-def _unheld(tables: Tables) -> sa.ColumnElement[bool]:
+def is_unheld(tables: Tables) -> sa.ColumnElement[bool]:
     jobs, keys = tables.jobs.c, tables.keys.c
     return ~sa.exists().where(jobs.id == keys.job_id, jobs.unique_key == keys.key)
-
-
-@built_once
-def _key_names(tables: Tables, database: Database) -> Query:
-    jobs = tables.jobs.c
-    return sa.select(jobs.id, jobs.unique_key).where(database.among(jobs.id), jobs.unique_key.is_not(None))
-
-
-@built_once
-def _locking_keys(tables: Tables, database: Database) -> Query:
-    keys = tables.keys.c
-    return database.lock_by_key(sa.select(keys.key, keys.job_id, kept(tables)), tables.keys)
-
-
-@built_once
-def _locking_own_key(tables: Tables, database: Database) -> Query:
-    jobs = tables.jobs.c
-    ours = sa.select(jobs.unique_key).where(jobs.reserved_token == sa.bindparam("token"), jobs.reserved_until.is_not(None))
-    return database.lock_by_key(ours, tables.jobs)
-
-
-@built_once
-def _keys_present(tables: Tables, database: Database) -> Query:
-    return sa.select(tables.keys.c.key).where(database.among(tables.keys.c.key))
-
-
-@built_once
-def _keys_until_started(tables: Tables, database: Database) -> Query:
-    keys = tables.keys.c
-    return sa.select(keys.key, keys.job_id).where(database.among(keys.key), keys.owner == UNTIL_STARTED)
-
-
-@built_once
-def _delete_keys(tables: Tables, database: Database) -> sa.Executable:
-    return database.delete_by_key(tables.keys)
-
-
-@built_once
-def _mark_let_go(tables: Tables, database: Database) -> sa.Update:
-    return sa.update(tables.keys).where(database.among(tables.keys.c.key)).values(owner=ENDED)
-
-
-@built_once
-def _forget_key(tables: Tables, database: Database) -> sa.Update:
-    return sa.update(tables.jobs).where(database.among(tables.jobs.c.id)).values(unique_key=None)
-
-
-@built_once
-def _expired(tables: Tables) -> Query:
-    keys, jobs = tables.keys.c, tables.jobs.c
-    first = (
-        sa.select(keys.key, keys.job_id, keys.expires_at)
-        .where(keys.expires_at <= now(), keys.expires_at > sa.bindparam("since", type_=keys.expires_at.type))
-        .order_by(keys.expires_at)
-        .limit(LOOKED_AT)
-        .subquery("expired")
-    )
-    holding = sa.and_(jobs.id == first.c.job_id, jobs.unique_key == first.c.key)
-    return sa.select(first.c.key, first.c.expires_at, jobs.id.is_not(None).label("held")).select_from(first.outerjoin(tables.jobs, holding))
-
-
-@built_once
-def _locking_expired(tables: Tables, database: Database) -> Query:
-    keys = tables.keys.c
-    still = sa.select(keys.key).where(keys.expires_at <= now(), _unheld(tables))
-    return database.lock_by_key(still, tables.keys)

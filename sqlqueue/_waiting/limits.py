@@ -15,8 +15,8 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import after, database_of, now
+from .._database.expressions import microseconds
 from .._database.schema import Query, Tables, built_once
-from .._lifecycle.rows import microseconds
 from ..middleware._rates import lock_key
 
 __all__ = ["SUFFIX", "Blocked", "Holder", "free_place", "park", "take_place"]

@@ -8,7 +8,7 @@ import threading
 from collections import Counter
 
 from .._admin.history import Ended
-from .._consumer.claims import Quarantine, quarantine_of
+from .._consumer.judging import Quarantine, quarantine_of
 from .._jobs.context import RunningJob
 from .._jobs.outcomes import Outcome, Status
 

@@ -19,7 +19,7 @@ from .._jobs.logs import log
 from .._lifecycle.follow_up import follow_up_all
 from .._schedules.scheduler import Scheduler
 from .._schedules.statements import delete_old_schedules
-from .._unique.taking import LONGEST_AGO
+from .._unique.freeing import LONGEST_AGO
 from .._workflows.batches import delete_old_batches
 from .in_flight import InFlight
 from .outages import REMINDER, first_line

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 from .._execution.event_loop import HandlerLoop
 from .._execution.timeouts import Timeouts
 from .._jobs.context import RunningJob
-from .._jobs.job import Delivery
+from .._jobs.delivery import Delivery
 from .._jobs.logs import log
 from .._jobs.outcomes import Outcome, Status
 from ..events import WorkerInterrupted, WorkerStopping

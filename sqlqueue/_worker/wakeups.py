@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from .._admin.workers import set_asleep
 from .._consumer.claims import ClaimRequest
 from .._database import CannotListen, Listener, database_of
-from .._jobs.job import Delivery
+from .._jobs.delivery import Delivery
 from .._jobs.logs import log
 from .outages import OutageMonitor, first_line
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import datetime
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -24,7 +23,6 @@ from .._lifecycle.rows import insert_job, insert_jobs, insert_keyed_job
 from ..errors import ArgumentError
 
 __all__ = [
-    "BatchInfo",
     "Change",
     "Written",
     "append_changes",
@@ -33,7 +31,6 @@ __all__ = [
     "delete_old_batches",
     "fold",
     "forget_batch",
-    "list_batches",
     "read_chains",
     "rejoin_batch",
     "stopped_batches",
@@ -42,7 +39,6 @@ __all__ = [
 ]
 
 GROUP = 500
-MOST_FAILED_IDS = 1000
 KEPT_FOR = 30 * 86_400 * 1_000_000
 """Microseconds for which a finished batch is kept."""
 
@@ -70,9 +66,6 @@ class Written:
     """The result for the caller if there was only one: the id of its first job or of the batch."""
     created: list[tuple[BoundJob, int | None]] = field(default_factory=list)
     """The new jobs, with their ids if these are known."""
-
-
-# --- writing ----------------------------------------------------------------------------------------------------------
 
 
 def write_workflows(connection: sa.Connection, tables: Tables, items: Iterable[Workflow], wakes: bool, batch: int | None = None) -> Written:
@@ -167,9 +160,6 @@ def read_chains(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -
     return found
 
 
-# --- counting ---------------------------------------------------------------------------------------------------------
-
-
 def append_changes(connection: sa.Connection, tables: Tables, changes: Mapping[int, Change]) -> None:
     """
     Note what a transaction changes in batches. Call `fold` for them after its commit.
@@ -247,68 +237,6 @@ def _take_changes(connection: sa.Connection, tables: Tables, id: int) -> Change:
         connection.execute(database_of(connection.dialect).delete_by_key(changes), {"ids": [row.id for row in rows]})
         total = Change(*map(sum, zip(total, *(row[1:] for row in rows), strict=True)))
     return total
-
-
-# --- for people -------------------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, slots=True)
-class BatchInfo:
-    """
-    How far a batch is.
-    """
-
-    id: int
-    name: str
-    total: int
-    """How many members it has."""
-    pending: int
-    """How many of them have not ended."""
-    failed: int
-    """How many have failed for good. Retried ones count as pending."""
-    skipped: int
-    """How many have not run, because the batch was cancelled or stopped, or their queue was cleared."""
-    failed_ids: tuple[int, ...]
-    """The ids of the first 1,000 jobs in the failed table."""
-    created_at: datetime
-    finished_at: datetime | None
-    """When no member was left to run, for the first time."""
-    cancelled: bool
-    succeeded: bool
-    """All members are done."""
-
-    @property
-    def finished(self) -> bool:
-        """
-        No member is left to run.
-        """
-        return self.finished_at is not None
-
-    @property
-    def progress(self) -> int:
-        """
-        How many members have ended, in percent.
-        """
-        return 100 * (self.total - self.pending) // self.total if self.total else 100
-
-
-def list_batches(connection: sa.Connection, tables: Tables, *where: sa.ColumnElement[bool], limit: int) -> list[BatchInfo]:
-    """
-    The newest first.
-    """
-    batches, changes, failed = tables.batches.c, tables.batch_changes.c, tables.failed.c
-    found = []
-    for row in connection.execute(sa.select(tables.batches).where(*where).order_by(batches.id.desc()).limit(limit)).all():
-        sums = (sa.func.coalesce(sa.func.sum(changes[name]), 0) for name in Change._fields)
-        unfolded = connection.execute(sa.select(*sums).where(changes.batch_id == row.id)).one()
-        counts = {name: getattr(row, name) + int(more) for name, more in zip(Change._fields, unfolded, strict=True)}
-        query = sa.select(failed.id).where(failed.batch_id == row.id).order_by(failed.id).limit(MOST_FAILED_IDS)
-        ids = connection.scalars(query).all() if counts["failed"] else ()
-        flags = {"cancelled": row.cancelled_at is not None, "succeeded": row.succeeded_at is not None}
-        found.append(
-            BatchInfo(row.id, row.name, failed_ids=tuple(ids), created_at=row.created_at, finished_at=row.finished_at, **counts, **flags)
-        )
-    return found
 
 
 def stopped_batches(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> set[int]:

@@ -9,8 +9,8 @@ from dataclasses import asdict
 
 import click
 
+from .._admin.batch_queries import BatchInfo
 from .._queue import Queue
-from .._workflows.batches import BatchInfo
 from .app import Failure, main, open_queue, takes_database
 from .output import cut, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
 

@@ -14,14 +14,14 @@ from typing import TypeAlias
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
-from .._consumer.claims import LOCKED_KEY_PAUSE
 from .._database import ErrorKind, kind_of
 from .._jobs.context import JobContext, RunningJob, Store, running_job
 from .._jobs.logs import log
 from .._jobs.middleware import Around
-from .._jobs.options import Key, shared_key
+from .._jobs.options import Key
 from .._jobs.outcomes import Release
-from .._unique.taking import start
+from .._jobs.stored_keys import shared_key
+from .._unique.freeing import LOCKED_KEY_PAUSE, start
 
 __all__ = ["LONGEST", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "released_in_trouble"]
 

@@ -7,7 +7,11 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from .._admin.job_queries import move_back
+import sqlalchemy as sa
+
+from .._database import before
+from .._database.expressions import microseconds
+from .._database.schema import Instant, Tables
 from .._jobs.backoff import seconds as duration
 from .._queue import Queue
 from ._drain import Target, call_async, transactions_on
@@ -72,3 +76,12 @@ class Clock:
 def _length(by: float | timedelta, days: float, hours: float, minutes: float, seconds: float) -> float:
     units = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
     return duration(by, "by", maximum=LONGEST) + duration(units, "by", maximum=LONGEST)
+
+
+def move_back(connection: sa.Connection, tables: Tables, seconds: float) -> None:
+    """
+    Let every moment in the tables be so many seconds earlier: to the rows it is as if the clock had gone on by that.
+    """
+    for table in tables.all:
+        if moments := [column for column in table.c if isinstance(column.type, Instant)]:
+            connection.execute(sa.update(table).values({column: before(column, microseconds(seconds)) for column in moments}))

@@ -18,20 +18,21 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.orm import Session, scoped_session
 
 from .._consumer.claims import Claim, ClaimRequest, report
-from .._consumer.consumer import Consumer, KeyStore, host_name
+from .._consumer.consumer import Consumer, host_name
 from .._consumer.deliveries import check_lease, check_queues
 from .._consumer.lanes import KnownLanes
 from .._consumer.leases import find_lanes, renew
 from .._consumer.settlements import LEAVING, Settlement, settle
 from .._database import database_of
-from .._database.queue_database import QueueDatabase
+from .._database.queue_database import KeyStore, QueueDatabase
 from .._database.sessions import AnySession, check_async, producer_connection
 from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._execution.handler_sessions import SessionType
 from .._execution.runner import emit_attempted, run_delivery
 from .._execution.transactional import Work, run_in_session
 from .._jobs.context import RunningJob
-from .._jobs.job import Delivery, Job
+from .._jobs.delivery import Delivery
+from .._jobs.job import Job
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
 from .._lifecycle.follow_up import follow_up

@@ -21,7 +21,7 @@ from .._database import now
 from .._database.addresses import is_same_database
 from .._database.sessions import jobs_bind, producer_connection
 from .._execution.greenlets import await_only, can_await
-from .._jobs.options import stored_once_key
+from .._jobs.stored_keys import stored_once_key
 from .._producer.pusher import Recipient
 from .._queue import Queue
 from .._unique.taking import is_taken

@@ -17,7 +17,8 @@ from .._execution.handler_sessions import SessionType, open_session
 from .._execution.runner import emit_attempted, run_delivery
 from .._execution.transactional import Work
 from .._jobs.context import RunningJob
-from .._jobs.job import BoundJob, Delivery, Pushed
+from .._jobs.delivery import Delivery
+from .._jobs.job import BoundJob, Pushed
 from .._jobs.outcomes import Status
 from .._jobs.serialization import from_json
 from .._jobs.workflows import Workflow

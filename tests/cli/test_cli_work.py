@@ -34,7 +34,7 @@ SHOP = """
     from sqlqueue import Queue
 
     queue = Queue()
-    here = Path(__file__).parents[1]
+    here = Path(__file__).parent
 
     @queue.job(name="note")
     def note(text: str) -> None:

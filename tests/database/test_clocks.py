@@ -49,7 +49,7 @@ HOST = """
     from sqlqueue import Fixed, JobContext, Queue, Release, Worker
 
     name, url, lease, failed = sys.argv[1], sys.argv[2], float(sys.argv[3]), int(sys.argv[4])
-    here = Path(__file__).parents[1]
+    here = Path(__file__).parent
     queue = Queue(url)
 
     def tell(what):

@@ -373,7 +373,7 @@ def test_a_job_that_cannot_ask_the_database_is_released(queue: Queue, engine: En
 
     for module, name in ((concurrency, "take_place"), (rate_limit, "take_permits"), (exceptions, "closed_for")):
         monkeypatch.setattr(module, name, fail)
-    monkeypatch.setattr("sqlqueue._consumer.transactions.PAUSE", 0.0)
+    monkeypatch.setattr("sqlqueue._database.transactions.PAUSE", 0.0)
     for number, middleware in enumerate([WithoutOverlapping(), RateLimited(1, per=1), ThrottlesExceptions(1, per=1)]):
         register(queue, lambda context: None, f"job-{number}", middleware=[middleware])
         push(queue, f"job-{number}")

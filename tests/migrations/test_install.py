@@ -218,7 +218,7 @@ def test_ddl_needs_no_driver() -> None:
 import sys
 sys.modules.update(dict.fromkeys(["psycopg", "pymysql"]))
 import sqlalchemy as sa
-from sqlqueue._schema import build_tables
+from sqlqueue._database.schema import build_tables
 from sqlqueue.install import OFFLINE_URLS, render_sql
 print(sum("CREATE TABLE" in render_sql(build_tables(sa.MetaData()), name) for name in OFFLINE_URLS))
 """

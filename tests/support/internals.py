@@ -20,8 +20,9 @@ from sqlqueue._admin.workers import register_worker
 from sqlqueue._consumer import claims as consumer_claims
 from sqlqueue._consumer import consumer, lanes, leases
 from sqlqueue._consumer import deliveries as operations
-from sqlqueue._consumer.claims import ClaimRequest, Quarantine, judge, quarantine_of
-from sqlqueue._consumer.consumer import Consumer, KeyStore
+from sqlqueue._consumer.claims import ClaimRequest
+from sqlqueue._consumer.consumer import Consumer
+from sqlqueue._consumer.judging import Quarantine, judge, quarantine_of
 from sqlqueue._consumer.lanes import LaneCache
 from sqlqueue._consumer.leases import ClaimedRow, Lane, Lease
 from sqlqueue._consumer.settlements import GROUP, Results, Settlement, complete_own, lock_delivery
@@ -47,6 +48,7 @@ from sqlqueue._database import (
 from sqlqueue._database import Database as ServerKind
 from sqlqueue._database import engines as database_engines
 from sqlqueue._database.base import LOCK_WAIT
+from sqlqueue._database.queue_database import KeyStore
 from sqlqueue._database.schema import INNODB, POSTGRESQL_STORAGE, Instant, Tables, build_tables
 from sqlqueue._database.transactions import TRIES
 from sqlqueue._execution import timeouts
@@ -60,10 +62,11 @@ from sqlqueue._jobs.backoff import Backoff, delay_after, seconds
 from sqlqueue._jobs.context import RunningJob, running_job
 from sqlqueue._jobs.event_bus import Listeners
 from sqlqueue._jobs.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
+from sqlqueue._jobs.json_codecs import JSON
 from sqlqueue._jobs.options import DEFAULT_ATTEMPTS, PushOptions
 from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status
 from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.serialization import JSON, check_json, from_json, to_json
+from sqlqueue._jobs.serialization import check_json, from_json, to_json
 from sqlqueue._jobs.signature import Signature
 from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.follow_up import follow_up_all
@@ -71,7 +74,8 @@ from sqlqueue._producer import after_commit
 from sqlqueue._schedules.rules import cron_schedule
 from sqlqueue._schedules.scheduler import Scheduler
 from sqlqueue._unique import taking as unique_keys
-from sqlqueue._unique.taking import LONGEST_AGO, UNTIL_STARTED, start
+from sqlqueue._unique.freeing import LONGEST_AGO, start
+from sqlqueue._unique.taking import UNTIL_STARTED
 from sqlqueue._waiting.limits import Blocked, Holder, free_place, park, take_place
 from sqlqueue._worker import Summary, maintenance, outages, steering, wakeups
 from sqlqueue._worker import claimer as claiming

@@ -1,0 +1,77 @@
+"""
+Reading how far batches are.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+import sqlalchemy as sa
+
+from .._database.schema import Tables
+from .._workflows.batches import Change
+
+__all__ = ["BatchInfo", "list_batches"]
+
+
+MOST_FAILED_IDS = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class BatchInfo:
+    """
+    How far a batch is.
+    """
+
+    id: int
+    name: str
+    total: int
+    """How many members it has."""
+    pending: int
+    """How many of them have not ended."""
+    failed: int
+    """How many have failed for good. Retried ones count as pending."""
+    skipped: int
+    """How many have not run, because the batch was cancelled or stopped, or their queue was cleared."""
+    failed_ids: tuple[int, ...]
+    """The ids of the first 1,000 jobs in the failed table."""
+    created_at: datetime
+    finished_at: datetime | None
+    """When no member was left to run, for the first time."""
+    cancelled: bool
+    succeeded: bool
+    """All members are done."""
+
+    @property
+    def finished(self) -> bool:
+        """
+        No member is left to run.
+        """
+        return self.finished_at is not None
+
+    @property
+    def progress(self) -> int:
+        """
+        How many members have ended, in percent.
+        """
+        return 100 * (self.total - self.pending) // self.total if self.total else 100
+
+
+def list_batches(connection: sa.Connection, tables: Tables, *where: sa.ColumnElement[bool], limit: int) -> list[BatchInfo]:
+    """
+    The newest first.
+    """
+    batches, changes, failed = tables.batches.c, tables.batch_changes.c, tables.failed.c
+    found = []
+    for row in connection.execute(sa.select(tables.batches).where(*where).order_by(batches.id.desc()).limit(limit)).all():
+        sums = (sa.func.coalesce(sa.func.sum(changes[name]), 0) for name in Change._fields)
+        unfolded = connection.execute(sa.select(*sums).where(changes.batch_id == row.id)).one()
+        counts = {name: getattr(row, name) + int(more) for name, more in zip(Change._fields, unfolded, strict=True)}
+        query = sa.select(failed.id).where(failed.batch_id == row.id).order_by(failed.id).limit(MOST_FAILED_IDS)
+        ids = connection.scalars(query).all() if counts["failed"] else ()
+        flags = {"cancelled": row.cancelled_at is not None, "succeeded": row.succeeded_at is not None}
+        found.append(
+            BatchInfo(row.id, row.name, failed_ids=tuple(ids), created_at=row.created_at, finished_at=row.finished_at, **counts, **flags)
+        )
+    return found

@@ -1,0 +1,145 @@
+"""
+Chooses the codec for an annotation.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import sys
+import types
+import typing
+from collections import abc
+from collections.abc import Callable
+from enum import Enum
+from typing import Annotated, Any, ForwardRef, Literal, NewType, Optional, TypeVar, Union
+
+from .annotations import UnsupportedAnnotation, alias_value, is_alias, is_typed_dict, parts_of
+from .class_codecs import BUILTIN_CODECS, enum_codec, pydantic_codec, record_codec
+from .json_codecs import ANY_CODEC, JSON, JSON_TYPES, STR_CODEC, Codec, dict_codec, scalar_codec, sequence_codec, union_codec
+
+__all__ = ["codec_for"]
+
+
+_LISTS = (list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable)
+_MAPPINGS = (dict, abc.Mapping, abc.MutableMapping)
+
+
+def codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
+    """
+    Args:
+        known: the codecs of classes and aliases that are being read. One may refer to itself.
+    """
+    if annotation is inspect.Parameter.empty or annotation is Any or annotation is object or isinstance(annotation, TypeVar | ForwardRef):
+        return ANY_CODEC  # a ForwardRef is left where an alias refers to itself: `Tree = "int | list[Tree]"`
+    is_class = isinstance(annotation, type)
+    for kind, codec in BUILTIN_CODECS.items():
+        # While freezegun holds the clock, `datetime` is a class of its own, to which all datetimes belong.
+        if annotation is kind or (is_class and isinstance(kind, type) and issubclass(annotation, kind) and issubclass(kind, annotation)):
+            return codec
+    if is_alias(annotation):
+        return _read_alias(annotation, known)
+    if not is_class:
+        return _read_form(annotation, lambda part: codec_for(part, known))
+    if annotation not in known:
+        known[annotation] = Codec(
+            annotation.__name__,
+            lambda value, levels: known[annotation].encode(value, levels),  # noqa: PLW0108  # which is not known yet
+            lambda value, levels: known[annotation].decode(value, levels),  # noqa: PLW0108
+            frozenset((dict,)),
+        )
+        known[annotation] = _read_class(annotation, lambda part: codec_for(part, known))
+    return known[annotation]
+
+
+def _read_alias(annotation: Any, known: dict[Any, Codec]) -> Codec:
+    alias, value = typing.get_origin(annotation) or annotation, alias_value(annotation)
+    if not any(part is alias for part in parts_of(alias_value(alias), [])):
+        return codec_for(value, known)
+    if annotation in known:
+        return known[annotation]
+
+    def encode(item: Any, levels: int) -> Any:
+        return codec.encode(item, levels)
+
+    def decode(item: JSON, levels: int) -> Any:
+        return codec.decode(item, levels)
+
+    # A union inside a recursive alias needs the JSON types of the alias itself. Start with none, and repeat until they stop growing.
+    reference = Codec(alias.__name__, encode, decode, frozenset(), restores=False)
+    while True:
+        codec = codec_for(value, known | {annotation: reference})
+        grown = dataclasses.replace(reference, reads=reference.reads | codec.reads, restores=reference.restores or codec.restores)
+        if grown == reference:
+            known[annotation] = codec
+            return codec
+        reference = grown
+
+
+def _read_form(annotation: Any, of: Callable[[Any], Codec]) -> Codec:  # noqa: PLR0911  # one for each form
+    """
+    Read an annotation that is made of others: `list[…]`, `… | None`.
+    """
+    origin, parts = typing.get_origin(annotation), typing.get_args(annotation)
+    name = getattr(origin, "_name", None)  # by name, as typing_extensions has classes of its own
+    if isinstance(annotation, NewType):
+        return of(annotation.__supertype__)
+    if origin is Annotated or name in ("Required", "NotRequired", "ReadOnly", "Final"):
+        return of(parts[0])
+    if (origin is Literal or name == "Literal") and {type(part) for part in parts} <= JSON_TYPES:
+        kinds = [type(part) for part in parts]  # 1 and True are equal, and not the same
+        return scalar_codec(f"Literal[{', '.join(map(repr, parts))}]", *kinds, values=list(zip(kinds, parts, strict=True)))
+    if origin in (Union, types.UnionType):
+        return _read_union(annotation, [of(part) for part in parts])
+    if origin in (*_LISTS, *_MAPPINGS) and not parts:  # typing.List
+        return of(origin)
+    if origin in _LISTS:
+        return sequence_codec(origin, of(parts[0]))
+    if origin in _MAPPINGS:
+        key = STR_CODEC if isinstance(parts[0], TypeVar) or parts[0] is Any else of(parts[0])
+        if key.reads == {str}:
+            return dict_codec(origin.__name__, key, of(parts[1]))
+    return pydantic_codec(annotation)
+
+
+def _read_union(annotation: Any, members: list[Codec]) -> Codec:
+    for member in members:
+        shared = frozenset(kind for other in members if other is not member for kind in other.reads & member.reads)
+        if not member.restores or not shared:
+            continue
+        if shared <= {dict, list}:  # pydantic looks inside
+            return pydantic_codec(annotation)
+        raise UnsupportedAnnotation("the types of this union look the same in JSON, and could not be told apart")
+    return union_codec(members)
+
+
+def _read_class(kind: Any, of: Callable[[Any], Codec]) -> Codec:
+    if kind in _LISTS:
+        return sequence_codec(kind, ANY_CODEC)
+    if kind in _MAPPINGS:
+        return dict_codec(kind.__name__, STR_CODEC, ANY_CODEC)
+    if kind is getattr(sys.modules.get("pydantic.networks"), "EmailStr", None):  # its values are of type str, to type checkers as well
+        return STR_CODEC
+    if issubclass(kind, Enum):
+        return enum_codec(kind)
+    is_dataclass = dataclasses.is_dataclass(kind)
+    if not is_dataclass and not is_typed_dict(kind):
+        return pydantic_codec(kind)
+    hints = typing.get_type_hints(kind, include_extras=True)
+    if is_dataclass:
+        parameters = inspect.signature(kind).parameters
+        if parameters.keys() != {field.name for field in dataclasses.fields(kind)}:
+            raise UnsupportedAnnotation(f"the constructor of {kind.__name__} takes other arguments than its fields")
+        required = {name for name, one in parameters.items() if one.default is inspect.Parameter.empty}
+        hints = {name: Optional[hints[name]] if one.default is None else hints[name] for name, one in parameters.items()}  # noqa: UP045
+    else:
+        # `__required_keys__` does not know of NotRequired where a module has `from __future__ import annotations`.
+        optional = {name for name, hint in hints.items() if getattr(typing.get_origin(hint), "_name", "") == "NotRequired"}
+        required = kind.__required_keys__ - optional
+    codecs = {}
+    for name, hint in hints.items():
+        try:
+            codecs[name] = of(hint)
+        except UnsupportedAnnotation as unsupported:
+            raise UnsupportedAnnotation(f"field {name!r} of {kind.__name__}: {unsupported}") from None
+    return record_codec(kind, codecs, required)

@@ -1,0 +1,243 @@
+"""
+Codecs for what JSON has itself: scalars, lists, dicts, and unions of them.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from functools import partial
+from math import isfinite
+from typing import Any, TypeAlias
+
+from .annotations import is_row
+
+__all__ = [
+    "ANY_CODEC",
+    "JSON",
+    "JSON_TYPES",
+    "MOST_LEVELS",
+    "STR_CODEC",
+    "Codec",
+    "Misfit",
+    "WrongType",
+    "any_json",
+    "checked_container",
+    "dict_codec",
+    "scalar_codec",
+    "sequence_codec",
+    "type_name",
+    "union_codec",
+]
+
+
+JSON: TypeAlias = "bool | int | float | str | list[JSON] | dict[str, JSON] | None"
+MOST_LEVELS = 32
+MOST_DIGITS = 4300  # Python refuses to read longer integers from text (sys.set_int_max_str_digits), whatever this process has set
+INT_BOUND = 10**MOST_DIGITS
+SURROGATE = re.compile("[\ud800-\udfff]")
+
+
+class Misfit(Exception):
+    """
+    JSON cannot carry this value, or it does not fit the annotation. The message never holds the value.
+    """
+
+    place = ""
+    """Where it is inside of the argument, as in `.total[3]`."""
+
+
+class WrongType(Misfit):
+    """
+    The value is of another type than the annotation.
+    """
+
+    def __init__(self, value: object, wanted: str) -> None:
+        fault = "a row of a table: pass its id" if is_row(type(value)) else wanted
+        super().__init__(f"is of type {type_name(value)}, {fault}")
+
+
+Convert: TypeAlias = Callable[[Any, int], Any]
+"""Takes a value and how many levels deep it may be nested. It raises ``Misfit``."""
+
+
+@dataclass(frozen=True, slots=True)
+class Codec:
+    """
+    How the values of one annotation become JSON and come back.
+    """
+
+    name: str
+    encode: Convert
+    decode: Convert
+    reads: frozenset[type]
+    """The types of JSON that `decode` takes. By them a union knows its members."""
+    restores: bool = True
+    """Whether what `decode` returns is something else than the JSON."""
+
+
+def type_name(value: object) -> str:
+    """
+    The name of a value's type, whatever its metaclass does.
+    """
+    return str(type.__dict__["__name__"].__get__(type(value)))
+
+
+# Instances of subclasses travel as their base type: a StrEnum as text, a Counter as a dict.
+_BASES: tuple[tuple[type, Callable[[Any], Any]], ...] = (
+    (str, str.__str__),
+    (int, int.__int__),
+    (float, float.__float__),
+    (list, list.copy),
+    (dict, lambda value: dict(value.items())),
+)
+JSON_TYPES = frozenset((type(None), bool, *(base for base, _ in _BASES)))
+
+
+def as_base(value: Any) -> Any:
+    """
+    The value as one of JSON's own types, or as it is if it belongs to none of them.
+    """
+    kind = type(value)
+    if kind is str:
+        if not value.isascii() and SURROGATE.search(value):
+            raise Misfit("has a lone surrogate, which is not valid Unicode")
+    elif kind is int:
+        if not -INT_BOUND < value < INT_BOUND:
+            raise Misfit(f"is an integer of more than {MOST_DIGITS} digits")
+    elif kind is float:
+        if not isfinite(value):
+            raise Misfit("is not a finite number")
+    elif kind not in JSON_TYPES and not is_row(kind):
+        for base, convert in _BASES:
+            if issubclass(kind, base):
+                return as_base(convert(value))
+    return value
+
+
+def scalar_codec(name: str, *kinds: type, values: Collection[Any] | None = None) -> Codec:
+    """
+    Args:
+        values: the only ones that are allowed.
+    """
+
+    def check(value: Any, levels: int) -> Any:
+        plain = as_base(value)
+        if type(plain) not in kinds or (values is not None and (type(plain), plain) not in values):
+            raise WrongType(value, f"not {name}")
+        return plain
+
+    return Codec(name, check, check, frozenset(kinds), restores=False)
+
+
+def checked_container(kind: type, name: str, value: Any, levels: int) -> Any:
+    plain = as_base(value)
+    if type(plain) is not kind:
+        raise WrongType(value, f"not {name}")
+    if levels < 1:
+        raise Misfit(f"is nested more than {MOST_LEVELS} levels deep, or contains itself")
+    return plain
+
+
+def _list(name: str, part: Codec) -> Codec:
+    def convert(convert_item: Convert, value: Any, levels: int) -> list[Any]:
+        items = checked_container(list, name, value, levels)
+        converted: list[Any] = []
+        try:
+            for item in items:
+                converted.append(convert_item(item, levels - 1))  # its length is the place of an error
+        except Misfit as misfit:
+            misfit.place = f"[{len(converted)}]{misfit.place}"
+            raise
+        return converted
+
+    return Codec(name, partial(convert, part.encode), partial(convert, part.decode), frozenset((list,)), part.restores)
+
+
+def sequence_codec(kind: type, part: Codec) -> Codec:
+    """
+    A list, or a str or dict where the annotation allows one: both are an `Iterable[str]`.
+    """
+    codec = _list(kind.__name__, part)
+    others = [other for other in (str, dict) if issubclass(other, kind) and str in part.reads and not part.restores]
+
+    def convert(convert_list: Convert, value: Any, levels: int) -> Any:
+        return any_json(value, levels) if type(value) in others else convert_list(value, levels)
+
+    return dataclasses.replace(codec, encode=partial(convert, codec.encode), decode=partial(convert, codec.decode)) if others else codec
+
+
+def dict_codec(name: str, key: Codec, part: Codec) -> Codec:
+    def convert(convert_key: Convert, convert_item: Convert, value: Any, levels: int) -> dict[Any, Any]:
+        entries = checked_container(dict, name, value, levels)
+        converted: dict[Any, Any] = {}
+        try:
+            for entry, item in entries.items():
+                try:
+                    new = convert_key(entry, levels)
+                except Misfit as misfit:
+                    raise Misfit(f"has a key that {misfit}") from None
+                converted[new] = convert_item(item, levels - 1)
+        except Misfit as misfit:
+            # A key can be as secret as a value: the entry is named by its number.
+            misfit.place = f".{{{len(converted)}}}{misfit.place}"
+            raise
+        return converted
+
+    encode, decode = partial(convert, key.encode, part.encode), partial(convert, key.decode, part.decode)
+    return Codec(name, encode, decode, frozenset((dict,)), key.restores or part.restores)
+
+
+def any_json(value: Any, levels: int) -> Any:
+    plain = as_base(value)
+    kind = type(plain)
+    if kind is list:
+        return LIST_CODEC.encode(plain, levels)
+    if kind is dict:
+        return DICT_CODEC.encode(plain, levels)
+    if kind not in JSON_TYPES:
+        raise WrongType(value, "which JSON cannot carry: annotate the parameter with its type, or pass text, numbers, lists and dicts")
+    return plain
+
+
+ANY_CODEC = Codec("JSON", any_json, lambda value, levels: value, JSON_TYPES, restores=False)
+STR_CODEC = scalar_codec("str", str)
+LIST_CODEC = _list("list", ANY_CODEC)
+DICT_CODEC = dict_codec("dict", STR_CODEC, ANY_CODEC)
+
+
+def _write_member(member: Codec, union_reads: frozenset[type], value: Any, levels: int) -> Any:
+    written = member.encode(value, levels)
+    if type(written) not in member.reads and type(written) in union_reads:
+        raise Misfit("would come back as another type of its union")
+    return written
+
+
+def union_codec(members: list[Codec]) -> Codec:
+    """
+    Values are written by the first member that takes them, and read by the first that reads their type.
+    """
+    name = " | ".join(dict.fromkeys(member.name for member in members))
+    reads = frozenset(kind for member in members for kind in member.reads)
+    writers: list[Convert] = [partial(_write_member, member, reads) for member in members]
+    everyone = [member.decode for member in members]  # for a type that a member reads only as a second choice
+    readers = {kind: [member.decode for member in members if kind in member.reads] or everyone for kind in JSON_TYPES}
+
+    def convert(converts: list[Convert], value: Any, levels: int) -> Any:
+        if value is None and type(None) in reads:
+            return None
+        nearest: Misfit | None = None
+        for convert_one in converts:
+            try:
+                return convert_one(value, levels)
+            except Misfit as misfit:
+                if misfit.place or type(misfit) is not WrongType:  # of this type, but something inside does not fit
+                    nearest = misfit
+        raise nearest or WrongType(value, f"not {name}")
+
+    def decode(value: Any, levels: int) -> Any:
+        return convert(readers[type(value)], value, levels)
+
+    return Codec(name, partial(convert, writers), decode, reads, any(member.restores for member in members))

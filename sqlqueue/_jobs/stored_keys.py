@@ -1,0 +1,69 @@
+"""
+How keys are spelled in the tables. Released versions have stored these spellings, so they never change.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+
+from .options import Key, check_text
+
+__all__ = ["former_once_key", "shared_key", "stored_key", "stored_once_key", "stored_order"]
+
+
+KEY_LENGTH = 190
+PLAIN_KEY = re.compile(r"[!-~]{1,190}")
+
+
+def stored_key(unique: str | Key, name: str) -> str:
+    """
+    The text under which a unique key is stored: readable when it is short and printable, a digest otherwise.
+    """
+    owner, key = ("", unique.text) if isinstance(unique, Key) else (name, unique)
+    return shared_key("unique", owner, key)
+
+
+def stored_once_key(key: str) -> str:
+    """
+    The text under which the key of `Queue.once` is stored.
+
+    Raises:
+        OptionError: not a text, or an empty one.
+    """
+    return shared_key("once", "", check_text(key, "key", "a text that is not empty"))
+
+
+def stored_order(ordered_by: str | None) -> str | None:
+    """
+    The text under which the key of jobs that run in order is stored.
+    """
+    if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith("sha256:")):
+        return ordered_by
+    return "sha256:" + hashlib.sha256(ordered_by.encode()).hexdigest()
+
+
+def former_once_key(key: str) -> str | None:
+    """
+    Where release 0.1 stored a key of `Queue.once`, if the migration could not rename it: it is hashed now, or was then.
+    """
+    if not stored_once_key(key).startswith("once:/sha256:"):
+        return None
+    if PLAIN_KEY.fullmatch(f"once:{key}") and not key.startswith("sha256:"):
+        return f"once={key}"
+    return "once:sha256:" + hashlib.sha256(f"once:{key}".encode()).hexdigest()
+
+
+def shared_key(kind: str, owner: str, key: str, *, spare: int = 0) -> str:
+    """
+    The name of a row in the table of keys.
+
+    Args:
+        kind: what the key is for.
+        owner: the job that the key belongs to. Empty for a key of all jobs.
+        spare: how many characters more are going to be appended.
+    """
+    whole = f"{kind}:{owner}/{key}"
+    if PLAIN_KEY.fullmatch(whole) and len(whole) + spare <= KEY_LENGTH and not key.startswith("sha256:"):
+        return whole
+    return f"{kind}:/sha256:" + hashlib.sha256(whole.encode()).hexdigest()

@@ -1,0 +1,218 @@
+"""
+`sqlqueue failed`: list, show, retry and forget failed jobs.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from dataclasses import asdict
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+import click
+
+from .._admin.failed_jobs import FailedJobs
+from .._jobs.failure import Reason
+from .._jobs.serialization import from_json
+from ..errors import ArgumentError
+from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, with_options
+from .job_options import JOB_ID, arguments_of, change_each, takes_arguments, takes_json
+from .output import cut, first_line_of, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
+
+
+@main.group()
+def failed() -> None:
+    """
+    List, show, retry and delete failed jobs.
+    """
+
+
+def _parse_moment(context: click.Context, option: click.Parameter, value: str | None) -> datetime | None:
+    if value is None:
+        return None
+    try:
+        moment = datetime.fromisoformat(value)
+    except ValueError:
+        raise WrongUsage(
+            f"--{option.name} must be a day as in 2026-01-31 or a time as in 2026-01-31T12:00:00+01:00, got {value!r}"
+        ) from None
+    return moment if moment.utcoffset() is not None else moment.replace(tzinfo=UTC)
+
+
+# Strings, because newer versions of click match an enum by its members' names.
+REASONS = click.Choice([reason.value for reason in Reason], case_sensitive=False)
+takes_ids: Decorator = with_options(
+    click.argument("ids", type=JOB_ID, nargs=-1, metavar="[ID]…"),
+    click.option("--id", "more_ids", type=JOB_ID, multiple=True, metavar="ID", help="The job with this id. Repeatable."),
+)
+takes_filters: Decorator = with_options(
+    click.option("--queue", metavar="QUEUE", help="Only jobs of this queue."),
+    click.option("--name", metavar="NAME", help="Only jobs with this name."),
+    click.option("--reason", type=REASONS, metavar="REASON", help=f"Only jobs with this reason: {', '.join(Reason)}."),
+    click.option("--error", metavar="TEXT", help="Only jobs with this text in the error's class or message."),
+    click.option("--since", metavar="DATE", callback=_parse_moment, help="Only jobs that failed since this day (2026-01-31) or UTC time."),
+    click.option("--before", metavar="DATE", callback=_parse_moment, help="Only jobs that failed before it."),
+)
+takes_dry_run: Decorator = click.option("--dry-run", is_flag=True, help="Only say how many jobs that would be.")
+
+
+@failed.command("list")
+@takes_filters
+@click.option("--group", is_flag=True, help="Count them by job and error instead.")
+@click.option("--limit", type=click.IntRange(min=1), default=50, show_default=True, help="Show at most this many.")
+@takes_json
+@takes_database
+def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:
+    """
+    List failed jobs, the newest first.
+    """
+    if group:
+        _list_groups(limit, as_json, filters)
+        return
+    jobs, width = open_queue().failed.list(**filters, limit=limit), terminal_width()
+    if as_json:
+        # Neither the payload, which holds argument values, nor the traceback, which `show` prints.
+        names = ("id", "queue", "name", "priority", "attempts", "max_attempts", "reason", "error_class", "error_message", "worker")
+        times = ("failed_at", "created_at", "due_at", "deadline")
+        print_json([{name: getattr(job, name) for name in (*names, *times)} for job in jobs])
+        return
+    if not jobs:
+        click.echo("no failed jobs")
+        return
+    rows = [(job.id, format_time(job.failed_at), job.queue, job.name, f"{job.attempts} of {job.max_attempts}", job.reason) for job in jobs]
+    head, *lines = table(("id", "failed at", "queue", "name", "attempts", "reason"), rows, numbers=[0])
+    click.echo(cut(head, width))
+    for job, line in zip(jobs, lines, strict=True):
+        click.echo(cut(line, width))
+        if error := ": ".join(filter(None, (printable(job.error_class or ""), first_line_of(job.error_message or "")))):
+            click.echo(cut(f"    {error}", width))
+
+
+def _list_groups(limit: int, as_json: bool, filters: dict[str, Any]) -> None:
+    groups, width = open_queue().failed.groups(**filters, limit=limit), terminal_width()
+    if as_json:
+        print_json([asdict(group) for group in groups])
+        return
+    rows = [(one.count, one.name, one.reason, printable(one.error_class or "-"), format_time(one.last_failed_at)) for one in groups]
+    head = ("jobs", "name", "reason", "error", "last")
+    print_lines(cut(line, width) for line in (table(head, rows, numbers=[0]) if rows else ["no failed jobs"]))
+
+
+@failed.command()
+@click.argument("id", type=JOB_ID)
+@takes_arguments
+@takes_database
+def show(id: int, with_arguments: bool) -> None:
+    """
+    Show one failed job with its traceback.
+    """
+    job = open_queue().failed.get(id)
+    if job is None:
+        raise Failure(f"there is no failed job {id}")
+    rows = {
+        "id": job.id,
+        "name": job.name,
+        "queue": job.queue,
+        "reason": job.reason,
+        "failed at": format_time(job.failed_at),
+        "worker": job.worker,
+        "attempts": f"{job.attempts} of {job.max_attempts}",
+        "priority": job.priority,
+        "pushed at": format_time(job.created_at),
+        "due at": format_time(job.due_at),
+        "deadline": format_time(job.deadline),
+        "unique key": job.unique_key,
+        "headers": job.headers,
+        "arguments": json.dumps(arguments_of(id), ensure_ascii=False) if with_arguments else _describe_arguments(job.payload),
+        "error": job.error_class,
+    }
+    message = (job.error_message or "").rstrip()
+    if "\n" not in message:
+        rows["error"] = ": ".join(filter(None, (job.error_class, message)))
+        message = ""
+    print_fields(rows)
+    for text in (message, (job.traceback or "").rstrip()):
+        if text:
+            click.echo(f"\n{printable(text, keep_newlines=True)}")
+
+
+@failed.command()
+@takes_ids
+@takes_filters
+@click.option("--all", "everything", is_flag=True, help="All failed jobs.")
+@click.option("--rate", type=click.FloatRange(min=0, min_open=True), metavar="N", help="At most N jobs a second.")
+@takes_dry_run
+@takes_database
+def retry(ids: Sequence[int], more_ids: Sequence[int], everything: bool, rate: float | None, dry_run: bool, **filters: Any) -> None:
+    """
+    Put failed jobs back on their queues.
+
+    They start again with their first attempt, and keep their ids.
+    """
+    ids = (*ids, *more_ids)
+    _check_selection(ids, filters, everything)
+    failures = open_queue().failed
+    if dry_run:
+        _say_how_many(failures, "put back", ids, filters)
+    else:
+        _change(partial(failures.retry, rate=rate), "put back", ids, filters, everything)
+
+
+@failed.command()
+@takes_ids
+@takes_filters
+@click.option("--all", "everything", is_flag=True, help="All failed jobs. Asks first.")
+@click.option("--yes", is_flag=True, help="Do not ask.")
+@takes_dry_run
+@takes_database
+def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: bool, dry_run: bool, **filters: Any) -> None:
+    """
+    Delete failed jobs.
+    """
+    ids = (*ids, *more_ids)
+    _check_selection(ids, filters, everything)
+    failures = open_queue().failed
+    if dry_run:
+        _say_how_many(failures, "deleted", ids, filters)
+        return
+    if everything and not yes and (count := failures.count()):
+        click.confirm(f"Delete {plural(count, 'failed job')} for good? (--yes does not ask)", abort=True, err=True)
+    _change(failures.forget, "deleted", ids, filters, everything)
+
+
+def _say_how_many(failures: FailedJobs, done: str, ids: Sequence[int], filters: dict[str, Any]) -> None:
+    count = sum(failures.get(id) is not None for id in set(ids)) if ids else failures.count(**filters)
+    click.echo(f"{plural(count, 'job')} would be {done}")
+
+
+def _check_selection(ids: Sequence[int], filters: dict[str, Any], everything: bool) -> None:
+    if [bool(ids), any(value is not None for value in filters.values()), everything].count(True) != 1:
+        raise WrongUsage("say which jobs: --id, or filters such as --queue, --name and --before, or --all")
+
+
+def _change(change: Callable[..., int], done: str, ids: Sequence[int], filters: dict[str, Any], everything: bool) -> None:
+    """
+    Retry or delete the selected jobs, and print how many there were.
+    """
+    if ids:
+        change_each(ids, lambda id: change(id=id), done, "there is no failed job")
+    else:
+        count = change(**filters, all=everything)
+        click.echo(f"{plural(count, 'job')} {done}")
+        if not count and filters["name"]:
+            names = sorted({group.name for group in open_queue().failed.groups()})
+            if names and filters["name"] not in names:
+                click.echo(f"the failed jobs are named: {', '.join(names)}")
+
+
+def _describe_arguments(payload: str) -> str:
+    """
+    Name the arguments and say how large they are. Their values are not shown.
+    """
+    size = plural(len(payload.encode("utf-8", "surrogatepass")), "byte")
+    try:
+        return f"{', '.join(from_json(payload)) or 'none'} ({size}, shown with --arguments)"
+    except ArgumentError:
+        return f"{size} that are not a JSON object"

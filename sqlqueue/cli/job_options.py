@@ -1,0 +1,45 @@
+"""
+Options and helpers that the commands about jobs share.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import click
+
+from .._jobs.json_codecs import JSON
+from ..errors import LockTimeout
+from .app import Decorator, Failure, open_queue
+from .output import plural
+
+__all__ = ["JOB_ID", "arguments_of", "change_each", "takes_arguments", "takes_json"]
+
+
+JOB_ID = click.IntRange(1, 2**63 - 1)
+takes_json: Decorator = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+takes_arguments: Decorator = click.option(
+    "--arguments", "with_arguments", is_flag=True, help="Print the arguments, except sensitive ones. Needs --app."
+)
+
+
+def change_each(ids: Sequence[int], change: Callable[[int], int], done: str, problem: str) -> None:
+    """
+    Change jobs one by one, and name those that are not there.
+    """
+    missing: list[int] = []
+    locked: list[str] = []
+    for id in dict.fromkeys(ids):
+        try:
+            if not change(id):
+                missing.append(id)
+        except LockTimeout as error:
+            locked.append(str(error))
+    if count := len(set(ids)) - len(missing) - len(locked):
+        click.echo(f"{plural(count, 'job')} {done}")
+    if missing or locked:
+        raise Failure("; ".join([*([f"{problem} {', '.join(map(str, missing))}"] if missing else []), *locked]))
+
+
+def arguments_of(id: int) -> dict[str, JSON] | None:
+    return open_queue(needs_app=True).arguments(id)

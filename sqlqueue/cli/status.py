@@ -1,0 +1,140 @@
+"""
+`sqlqueue status`, `workers` and `health`: how the queues and the workers are doing.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import asdict
+
+import click
+
+from .._admin.job_queries import QueueStats
+from .._consumer.consumer import host_name
+from .._queue import Queue
+from .app import Failure, main, open_queue, takes_database
+from .job_options import takes_json
+from .jobs import MOST_BATCHES, MOST_RUNNING
+from .output import cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
+
+COUNTED_TO = 10_000
+WATCH_PAUSE = 2.0
+
+
+@main.command()
+@click.option("--exact", is_flag=True, help=f"Count all jobs. Without it, counting stops at {COUNTED_TO:,}.")
+@click.option("--watch", is_flag=True, help="Refresh it until Ctrl-C, with the running jobs and how many end in a second.")
+@takes_json
+@takes_database
+def status(exact: bool, watch: bool, as_json: bool) -> None:
+    """
+    Count the jobs of each queue, and the failed jobs.
+    """
+    queue, limit = open_queue(), None if exact else COUNTED_TO
+    if as_json:
+        stats, workers = queue.stats(limit), queue.workers()
+        queues = [asdict(row) | {"oldest_due_seconds": age} for row, age in zip(stats, _ages(queue, stats), strict=True)]
+        batches = queue.batches.list(unfinished=True, limit=MOST_BATCHES)
+        unfinished = [{"id": batch.id, "name": batch.name, "progress": batch.progress} for batch in batches]
+        report = {"queues": queues, "failed": queue.failed.count(limit=limit), "unfinished_batches": unfinished, "counted_to": limit}
+        print_json(report | {"workers": sum(worker.alive for worker in workers), "paused": queue.paused()})
+        return
+    lines = _status(queue, limit)
+    print_lines(lines)
+    if watch:
+        _watch(queue, limit, len(lines))
+
+
+def _status(queue: Queue, limit: int | None) -> list[str]:
+    def number(count: int) -> str:
+        return str(count) if limit is None or count < limit else f"{limit:,}+"
+
+    stats, failures = queue.stats(limit), queue.failed.count(limit=limit)
+    rows = [
+        (row.queue, *map(number, (row.pending, row.delayed, row.reserved, row.total)), "-" if age is None else format_age(age))
+        for row, age in zip(stats, _ages(queue, stats), strict=True)
+    ]
+    head = ("queue", "pending", "delayed", "reserved", "total", "oldest due")
+    lines = [*table(head, rows, numbers=range(1, 6))] if rows else ["no jobs"]
+    lines.append(f"{number(failures)} failed{': sqlqueue failed list' if failures else ''}")
+    lines += [f"{name} is paused: sqlqueue resume {name}" for name in queue.paused()]
+    live = [worker for worker in queue.workers() if worker.alive]
+    running = sum(len(worker.running) for worker in live)
+    lines.append(f"{plural(len(live), 'worker')} with {plural(running, 'running job')}" if live else "no workers")
+    for batch in queue.batches.list(unfinished=True, limit=MOST_BATCHES):
+        lines.append(f"batch {batch.id} {printable(batch.name)}".rstrip() + f": {batch.progress} % of {plural(batch.total, 'member')}")
+    return lines
+
+
+def _ages(queue: Queue, stats: Sequence[QueueStats]) -> list[float | None]:
+    """
+    For how many seconds the oldest job of each queue has been due.
+    """
+    moment = queue._database.consumer.now()
+    return [None if row.oldest_due is None else max((moment - row.oldest_due).total_seconds(), 0.0) for row in stats]
+
+
+def _watch(queue: Queue, limit: int | None, height: int) -> None:
+    """
+    Write the status again and again in the same place.
+    """
+    seen, rates = {worker.name: worker for worker in queue.workers()}, dict[str, float]()
+    with suppress(KeyboardInterrupt):
+        while True:
+            time.sleep(WATCH_PAUSE)
+            found = {worker.name: worker for worker in queue.workers() if worker.alive}
+            for name, worker in found.items():
+                before = seen.get(name, worker)
+                if worker.heartbeat > before.heartbeat:
+                    rates[name] = (worker.ended - before.ended) / (worker.heartbeat - before.heartbeat).total_seconds()
+            seen = found
+            running = [f"  {id} {name}" for worker in found.values() for id, name in worker.running.items()]
+            lines = [*_status(queue, limit), f"{sum(rates[name] for name in rates.keys() & found.keys()):.1f} runs end in a second"]
+            lines += [*running[:MOST_RUNNING], f"  and {len(running) - MOST_RUNNING} more"] if len(running) > MOST_RUNNING else running
+            # Up to the first line of last time, and delete from there.
+            click.echo(f"\x1b[{height}F\x1b[J", nl=False, color=True)
+            print_lines(cut(line, terminal_width()) for line in lines)
+            height = len(lines)
+
+
+@main.command()
+@takes_json
+@takes_database
+def workers(as_json: bool) -> None:
+    """
+    Show the running workers and their jobs.
+    """
+    queue = open_queue()
+    found, moment = queue.workers(), queue._database.consumer.now()
+    if as_json:
+        print_json([asdict(worker) for worker in found])
+        return
+    rows = [
+        (
+            worker.name,
+            ", ".join(worker.queues) or "all",
+            worker.version,
+            format_age((moment - worker.since).total_seconds()),
+            f"{format_age((moment - worker.heartbeat).total_seconds())} ago{'' if worker.alive else ': dead'}",
+            ", ".join(f"{id} {name}" for id, name in worker.running.items()) or "-",
+        )
+        for worker in found
+    ]
+    print_lines(table(("worker", "queues", "version", "up", "heartbeat", "running"), rows) if rows else ["no workers"])
+
+
+@main.command()
+@takes_database
+def health() -> None:
+    """
+    Exit 0 if a worker of this host is alive, for the health check of a container.
+    """
+    queue = open_queue()
+    host = host_name().rpartition(":")[0]
+    here = [worker for worker in queue.workers() if worker.name.startswith(f"{host}:")]
+    if not any(worker.alive for worker in here):
+        last = f": the last one was heard of at {format_time(here[-1].heartbeat)}" if here else ""
+        raise Failure(f"no worker of {host} is alive{last}")
+    click.echo("healthy")
