@@ -74,7 +74,7 @@ class QueueNames:
         configured = _Moved("_database.is_configured", "queue.configure(), which may be repeated with the same database")
         source = _Moved("_database.source", "the engine or URL that you gave the queue")
         session_factory = _Moved("_database.session_factory", "queue.begin()")
-        consumer = _Moved("_database.consumer", "queue.claim() and queue.close()")
+        consumer = _Moved("_consumer", "queue.claim() and queue.close()")
         store = _Moved("_database.store", "sqlqueue.middleware")
         listeners = _Moved("_listeners", "queue.on() and queue.off()")
         registry = _Moved("_registry", "the jobs that queue.job returns")
@@ -118,7 +118,7 @@ class HeadersNames:
     The former methods of `queue.headers`.
     """
 
-    _readers: tuple[Any, ...] = ()
+    _readers: list[Any]
     """Middleware that runs outside of all other."""
 
     if not TYPE_CHECKING:
@@ -126,7 +126,7 @@ class HeadersNames:
         def read(self, function: F) -> F:
             warn("queue.headers.read", "a middleware that reads context.headers")
             _module("_jobs.event_bus").plain_function(function, "headers.read")
-            self._readers = (*self._readers, _module("_jobs.middleware").Around(lambda context: _reading(function, dict(context.headers))))
+            self._readers.append(_module("_jobs.middleware").Around(lambda context: _reading(function, dict(context.headers))))
             return function
 
 

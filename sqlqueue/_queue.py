@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
@@ -22,10 +22,11 @@ from ._admin.failed_jobs import FailedJobs
 from ._admin.job_queries import JobInfo, QueueStats
 from ._admin.reports import Reports
 from ._admin.workers import WorkerInfo
+from ._consumer.consumer import Consumer
 from ._consumer.deliveries import Deliveries
 from ._database.queue_database import QueueDatabase, SessionFactory
 from ._database.schema import build_tables
-from ._database.sessions import AnySession, session_first
+from ._database.sessions import session_first
 from ._deprecated import QueueNames
 from ._jobs.backoff import Backoff
 from ._jobs.context import JobContext, Middleware
@@ -48,9 +49,10 @@ from ._jobs.options import (
     read_options,
 )
 from ._jobs.registry import Registry, check_event
+from ._jobs.session_types import AnySession
 from ._jobs.workflows import Batch, Chain, checked_part
 from ._producer.pusher import Pusher
-from ._schedules.rules import cron_schedule, interval_schedule
+from ._schedules.rules import DeclaredSchedules, cron_schedule, interval_schedule
 from ._schedules.schedules import Schedules
 from .errors import OptionError, RegistrationError
 from .events import Event
@@ -60,10 +62,10 @@ if TYPE_CHECKING:
 
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 
-    from ._database.sessions import AnyAsyncSession
+    from ._jobs.session_types import AnyAsyncSession
     from .testing import Drained, InlineRuns, Pushes
 
-__all__ = ["Queue"]
+__all__ = ["Queue", "QueueParts", "parts_of"]
 
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
@@ -75,6 +77,21 @@ B = TypeVar("B", bound=Event)
 C = TypeVar("C", bound=Event)
 
 MAX_PAYLOAD = 1024 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class QueueParts:
+    """
+    The parts of a queue that workers, the command line, the dashboard and the testing kit use.
+    """
+
+    database: QueueDatabase
+    registry: Registry
+    listeners: Listeners
+    pusher: Pusher
+    consumer: Consumer
+    reports: Reports
+    schedules: DeclaredSchedules
 
 
 class Queue(QueueNames):
@@ -147,15 +164,20 @@ class Queue(QueueNames):
             code.backoff or DEFAULT_BACKOFF,
         )
         self._registry.lifespan = lifespan
-        self._database = QueueDatabase(tables, self._listeners, session_factory)
+        self._database = QueueDatabase(tables, session_factory)
+        self._consumer = Consumer(self._database, self._listeners)
+        self._declared = DeclaredSchedules()
         self._pusher = Pusher(tables, self._registry, self._listeners, max_payload=max_payload)
-        self._deliveries = Deliveries(self._database, self._registry, self._listeners)
+        self._deliveries = Deliveries(self._database, self._consumer, self._registry, self._listeners)
         self._reports = Reports(self._database, self._registry)
         self._controls = Controls(self._database)
-        self.failed: FailedJobs = FailedJobs(lambda: self._database.consumer, tables)
+        self.failed: FailedJobs = FailedJobs(self._database)
         self.batches: Batches = Batches(self._database, self._pusher)
-        self.schedules: Schedules = Schedules(self._database, self._registry, self._pusher)
+        self.schedules: Schedules = Schedules(self._database, self._registry, self._pusher, self._declared)
         self.headers: Headers = self._pusher.headers
+        self._parts = QueueParts(
+            self._database, self._registry, self._listeners, self._pusher, self._consumer, self._reports, self._declared
+        )
         if engine is not None:
             self.configure(engine)
 
@@ -184,6 +206,7 @@ class Queue(QueueNames):
         Change the database of the queue while it is not in use: for programs that take a database URL from their command line.
         """
         self._database.reconfigure(engine)
+        self._consumer.reset()
 
     def close(self) -> None:
         """
@@ -310,9 +333,9 @@ class Queue(QueueNames):
                 if job.signature.required:
                     raise RegistrationError(f"{known_as} needs arguments: use queue.schedule(…, {function.__name__}.bind(…))")
                 if isinstance(schedule, str):
-                    self._registry.schedule(cron_schedule(known_as, schedule, job.bind, timezone="UTC", catch_up=False))
+                    self._declared.add(cron_schedule(known_as, schedule, job.bind, timezone="UTC", catch_up=False))
                 else:
-                    self._registry.schedule(interval_schedule(known_as, schedule, job.bind, catch_up=False))
+                    self._declared.add(interval_schedule(known_as, schedule, job.bind, catch_up=False))
             return job
 
         return register if function is None else register(function)
@@ -354,9 +377,9 @@ class Queue(QueueNames):
             raise TypeError("schedule() takes a name, a cron expression and a job; or a name, a job and every=")
         work = checked_part(what[-1], "what a schedule pushes")
         if every is None:
-            self._registry.schedule(cron_schedule(name, what[0], lambda: work, timezone=timezone, catch_up=catch_up))
+            self._declared.add(cron_schedule(name, what[0], lambda: work, timezone=timezone, catch_up=catch_up))
         else:
-            self._registry.schedule(interval_schedule(name, every, lambda: work, catch_up=catch_up))
+            self._declared.add(interval_schedule(name, every, lambda: work, catch_up=catch_up))
 
     def route(self, job: Job[..., Any] | str, **options: Unpack[JobOptionValues]) -> None:
         """
@@ -882,6 +905,13 @@ class Queue(QueueNames):
         """
         found: Drained = await _kit().drain_async(self, on, queues=queues, limit=limit, lease=lease)
         return found
+
+
+def parts_of(queue: Queue) -> QueueParts:
+    """
+    For the layers above the queue, which hand its parts to their own. Not an attribute, so that editors do not offer it to users.
+    """
+    return queue._parts  # noqa: SLF001  # see above
 
 
 def _kit() -> Any:

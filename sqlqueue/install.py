@@ -22,7 +22,7 @@ from . import migrations
 from ._database import OFFLINE_URLS, schema_of
 from ._database.schema import Tables
 from ._deprecated import Operations, RevisionAsPath, create_tables, render_ddl, render_operations, tables_exist
-from ._queue import Queue
+from ._queue import Queue, parts_of
 from .errors import OptionError, SqlQueueError, UnusableDatabase
 
 __all__ = ["InstallError", "Revision", "migrate", "render_sql", "write_revision"]
@@ -96,7 +96,7 @@ def _upgrade(context: MigrationContext, tables: Tables, after: int, unversioned:
 
 
 def _tables(given: Queue | Tables) -> Tables:
-    return given._database.tables if isinstance(given, Queue) else given
+    return parts_of(given).database.tables if isinstance(given, Queue) else given
 
 
 def _names(tables: Tables) -> tuple[str, str | None]:

@@ -16,7 +16,7 @@ from ._jobs.context import JobContext
 from ._jobs.failure import shortened
 from ._jobs.middleware import Around
 from ._jobs.outcomes import Discard, Release
-from ._queue import Queue
+from ._queue import Queue, parts_of
 from ._version import __version__
 
 __all__ = ["instrument"]
@@ -59,9 +59,9 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
             except (Release, Discard):
                 raise
             except BaseException as error:
-                if not queue._registry.find(context.name).signature.sensitive:
+                if not parts_of(queue).registry.find(context.name).signature.sensitive:
                     span.record_exception(shortened(error))
                 span.set_status(StatusCode.ERROR, type(error).__name__)
                 raise
 
-    queue._registry.middleware = (Around(run), *queue._registry.middleware)
+    parts_of(queue).registry.middleware = (Around(run), *parts_of(queue).registry.middleware)

@@ -16,7 +16,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from sqlalchemy.exc import SQLAlchemyError
 
-from ._queue import Queue
+from ._queue import Queue, parts_of
 from .errors import SqlQueueError
 from .events import FinalEvent, JobAttempted, JobDiscarded, JobFailed, JobProcessed, JobReleased, JobRetrying, JobSettlementLost
 
@@ -113,7 +113,7 @@ class _Queues(Collector):
         workers = GaugeMetricFamily("sqlqueue_workers", "Workers by state. Dead ones are listed for ten minutes.", labels=["state"])
         is_up = 1
         try:
-            moment = self._queue._database.consumer.now()
+            moment = parts_of(self._queue).database.now()
             for row in self._queue.stats(limit=COUNTED_TO):
                 for state in ("pending", "delayed", "reserved"):
                     jobs.add_metric([row.queue, state], getattr(row, state))

@@ -9,9 +9,9 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from .._database.queue_database import QueueDatabase
-from .._database.sessions import AnySession
 from .._jobs.context import current_job
 from .._jobs.options import check_id, check_integer
+from .._jobs.session_types import AnySession
 from .._jobs.workflows import Workflow, batch
 from .._producer.pusher import Pusher
 from .._workflows import batches as workflows
@@ -19,7 +19,7 @@ from ..errors import OptionError
 from .batch_queries import BatchInfo, list_batches
 
 if TYPE_CHECKING:
-    from .._database.sessions import AnyAsyncSession
+    from .._jobs.session_types import AnyAsyncSession
 
 __all__ = ["Batches"]
 
@@ -39,7 +39,7 @@ class Batches:
         """
         tables = self._database.tables
         where = tables.batches.c.id == check_id(id)
-        return next(iter(self._database.consumer.read(lambda connection: list_batches(connection, tables, where, limit=1))), None)
+        return next(iter(self._database.read(lambda connection: list_batches(connection, tables, where, limit=1))), None)
 
     async def get_async(self, id: int) -> BatchInfo | None:
         """
@@ -57,7 +57,7 @@ class Batches:
         check_integer(limit, "limit")
         tables = self._database.tables
         where = (tables.batches.c.finished_at.is_(None),) if unfinished else ()
-        return self._database.consumer.read(lambda connection: list_batches(connection, tables, *where, limit=limit))
+        return self._database.read(lambda connection: list_batches(connection, tables, *where, limit=limit))
 
     def add(self, session: AnySession, id: int | None, jobs: Iterable[Workflow], /) -> int:
         """
@@ -90,10 +90,10 @@ class Batches:
 
         `on_finish` is pushed when none is left, `on_success` and the links behind the batch are not.
         """
-        return self._database.consumer.write(lambda connection: workflows.cancel_batch(connection, self._database.tables, check_id(id)))
+        return self._database.write(lambda connection: workflows.cancel_batch(connection, self._database.tables, check_id(id)))
 
     def forget(self, id: int) -> bool:
         """
         Delete the record of a batch that has finished. Returns False if there is none.
         """
-        return self._database.consumer.write(lambda connection: workflows.forget_batch(connection, self._database.tables, check_id(id)))
+        return self._database.write(lambda connection: workflows.forget_batch(connection, self._database.tables, check_id(id)))

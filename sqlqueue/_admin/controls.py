@@ -38,27 +38,27 @@ class Controls:
 
     def pause(self, queue: str) -> None:
         name = f"{store.PAUSE}{check_queue_name(queue)}"
-        self._database.consumer.write(lambda connection: store.set_control(connection, self._database.tables, name))
+        self._database.write(lambda connection: store.set_control(connection, self._database.tables, name))
 
     def resume(self, queue: str) -> bool:
         name = f"{store.PAUSE}{check_queue_name(queue)}"
-        return self._database.consumer.write(lambda connection: store.remove_control(connection, self._database.tables, name))
+        return self._database.write(lambda connection: store.remove_control(connection, self._database.tables, name))
 
     def paused(self) -> list[str]:
         """
         The names of the paused queues.
         """
-        names = self._database.consumer.read(lambda connection: store.list_controls(connection, self._database.tables))
+        names = self._database.read(lambda connection: store.list_controls(connection, self._database.tables))
         return sorted(store.paused_queues(names))
 
     def restart_workers(self) -> None:
-        self._database.consumer.write(lambda connection: store.set_control(connection, self._database.tables, store.RESTART))
+        self._database.write(lambda connection: store.set_control(connection, self._database.tables, store.RESTART))
 
     def cancel(self, id: int) -> bool:
         """
         Move a job that waits or runs to the failed table. Returns False if there is none.
         """
-        write, tables = self._database.consumer.write, self._database.tables
+        write, tables = self._database.write, self._database.tables
         cancelled = write(lambda connection: cancel_job(connection, tables, check_id(id)))
         # While a handler still runs, its worker keeps the turn of its key.
         ordered = [(row.id, row.ordered_by) for row in cancelled if row.reserved_until is None]
@@ -72,12 +72,12 @@ class Controls:
         check_queue_name(queue)
         deleted, above = 0, 0
         while True:
-            rows, last = self._database.consumer.write(
+            rows, last = self._database.write(
                 lambda connection, above=above: clear_group(connection, self._database.tables, queue, above)  # type: ignore[misc]
             )
             deleted += len(rows)
             ended = {"ordered": [(row.id, row.ordered_by) for row in rows], "batches": [row.batch_id for row in rows]}
-            follow_up(self._database.consumer.write, self._database.tables, **ended)
+            follow_up(self._database.write, self._database.tables, **ended)
             if last is None:
                 return deleted
             above = last
@@ -86,7 +86,7 @@ class Controls:
         """
         Let a job be due now that waits for its time. Returns False if there is none.
         """
-        return self._database.consumer.write(lambda connection: make_due(connection, self._database.tables, check_id(id)))
+        return self._database.write(lambda connection: make_due(connection, self._database.tables, check_id(id)))
 
 
 def cancel_job(connection: sa.Connection, tables: Tables, id: int) -> Sequence[sa.Row[tuple[int, int | None, str | None]]]:

@@ -10,9 +10,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._consumer.consumer import Consumer
 from .._database import database_of
 from .._database.controls import PAUSE, list_controls, set_control
+from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from ..errors import SqlQueueError
 from .workers import list_workers
@@ -23,7 +23,7 @@ GROUP = 1000
 MARK, COMPLETE = "copied_from", "complete"
 
 
-def copy_queue(source: Consumer, target: Consumer, tables: Tables, tell: Callable[[int, int], object]) -> dict[str, int]:
+def copy_queue(source: QueueDatabase, target: QueueDatabase, tables: Tables, tell: Callable[[int, int], object]) -> dict[str, int]:
     """
     Copy jobs, failed jobs, unique keys, batches, schedules and pauses. Returns how many rows of each table the target has then.
 
@@ -35,8 +35,8 @@ def copy_queue(source: Consumer, target: Consumer, tables: Tables, tell: Callabl
     Raises:
         SqlQueueError: a worker uses one of the databases, the target has jobs of its own, or the copy is complete already.
     """
-    for consumer, role in ((source, "source"), (target, "target")):
-        if any(worker.alive for worker in consumer.read(lambda connection: list_workers(connection, tables))):
+    for database, role in ((source, "source"), (target, "target")):
+        if any(worker.alive for worker in database.read(lambda connection: list_workers(connection, tables))):
             raise SqlQueueError(f"a worker uses the {role}: stop all workers first, and wait a minute if one was killed")
     copied = (tables.jobs, tables.failed, tables.keys, tables.turns, tables.batches, tables.batch_changes, tables.schedules)
     name = hashlib.sha256(str(source.engine.url).encode()).hexdigest()
@@ -70,7 +70,7 @@ def _finish(connection: sa.Connection, tables: Tables) -> None:
     set_control(connection, tables, MARK, COMPLETE)
 
 
-def _groups(source: Consumer, target: Consumer, table: sa.Table) -> Iterator[list[dict[str, Any]]]:
+def _groups(source: QueueDatabase, target: QueueDatabase, table: sa.Table) -> Iterator[list[dict[str, Any]]]:
     """
     The rows of the source in the order of their keys, from the first one on that the target may not have.
     """

@@ -10,8 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from .._consumer.consumer import Consumer
-from .._database.schema import Tables
+from .._database.queue_database import QueueDatabase
 from .._jobs.failure import Reason
 from .._jobs.options import check_integer, check_job_name, check_queue_name
 from .._lifecycle.retries import forget_failed, retry_failed
@@ -55,9 +54,9 @@ class FailedJobs:
     class. An `id` is the one that the push returned. Methods take one or several.
     """
 
-    def __init__(self, consumer: Callable[[], Consumer], tables: Tables) -> None:
-        self._consumer = consumer
-        self._tables = tables
+    def __init__(self, database: QueueDatabase) -> None:
+        self._database = database
+        self._tables = database.tables
 
     def list(self, *, limit: int = 50, **filters: Unpack[FailedFilters]) -> builtins.list[FailedJob]:
         """
@@ -65,7 +64,7 @@ class FailedJobs:
         """
         where = self._matching(filters)
         check_integer(limit, "limit")
-        return self._consumer().read(lambda connection: driver.list_failed(connection, self._tables, where, limit=limit))
+        return self._database.read(lambda connection: driver.list_failed(connection, self._tables, where, limit=limit))
 
     def groups(self, *, limit: int = 50, **filters: Unpack[FailedFilters]) -> builtins.list[FailedGroup]:
         """
@@ -73,7 +72,7 @@ class FailedJobs:
         """
         where = self._matching(filters)
         check_integer(limit, "limit")
-        return self._consumer().read(lambda connection: driver.group_failed(connection, self._tables, where, limit=limit))
+        return self._database.read(lambda connection: driver.group_failed(connection, self._tables, where, limit=limit))
 
     def get(self, id: int) -> FailedJob | None:
         """
@@ -81,14 +80,14 @@ class FailedJobs:
         """
         if not (known := _existing(id)):
             return None
-        return self._consumer().read(lambda connection: driver.get_failed(connection, self._tables, known[0]))
+        return self._database.read(lambda connection: driver.get_failed(connection, self._tables, known[0]))
 
     def count(self, queue: str | None = None, /, *, limit: int | None = None, **filters: Unpack[FailedFilters]) -> int:
         """
         How many there are, counted no further than to `limit`.
         """
         where = self._matching({"queue": queue, **filters} if queue is not None else filters)
-        return self._consumer().read(lambda connection: driver.count_failed(connection, self._tables, where, limit=limit))
+        return self._database.read(lambda connection: driver.count_failed(connection, self._tables, where, limit=limit))
 
     def retry(self, *, id: Ids | None = None, all: bool = False, rate: float | None = None, **filters: Unpack[FailedFilters]) -> int:
         """
@@ -110,7 +109,7 @@ class FailedJobs:
             for number in group:
                 if rate is not None and retried:
                     time.sleep(1 / rate)
-                retried += self._consumer().write(
+                retried += self._database.write(
                     lambda connection, number=number: retry_failed(connection, self._tables, number)  # type: ignore[misc]
                 )
         return retried
@@ -124,7 +123,7 @@ class FailedJobs:
         """
         forgotten = 0
         for group in self._selected(id, all, filters):
-            forgotten += self._consumer().write(
+            forgotten += self._database.write(
                 lambda connection, group=group: forget_failed(connection, self._tables, group)  # type: ignore[misc]
             )
         return forgotten
@@ -148,7 +147,7 @@ class FailedJobs:
 
     def _by_filter(self, where: driver.Conditions) -> Iterator[Sequence[int]]:
         above = 0
-        while group := self._consumer().read(
+        while group := self._database.read(
             lambda connection, above=above: driver.select_failed(connection, self._tables, where, above=above)  # type: ignore[misc]
         ):
             yield group

@@ -40,9 +40,9 @@ class Reports:
         Counts a queue, by name. Queues without jobs are not listed.
         """
         if limit is None:
-            return self._database.consumer.read(lambda connection: reports.queue_stats(connection, self._database.tables))
+            return self._database.read(lambda connection: reports.queue_stats(connection, self._database.tables))
         check_integer(limit, "limit")
-        return self._database.consumer.read(lambda connection: reports.limited_stats(connection, self._database.tables, limit))
+        return self._database.read(lambda connection: reports.limited_stats(connection, self._database.tables, limit))
 
     def get(self, id: int) -> JobInfo | None:
         """
@@ -50,14 +50,14 @@ class Reports:
         """
         check_id(id)
         tables = self._database.tables
-        found = self._database.consumer.read(lambda connection: reports.get_jobs(connection, tables, [tables.jobs.c.id == id], 1))
+        found = self._database.read(lambda connection: reports.get_jobs(connection, tables, [tables.jobs.c.id == id], 1))
         return found[0] if found else None
 
     def arguments(self, id: int) -> dict[str, JSON] | None:
         """
         The arguments of a job, without sensitive ones.
         """
-        found = self._database.consumer.read(lambda connection: reports.get_payload(connection, self._database.tables, id))
+        found = self._database.read(lambda connection: reports.get_payload(connection, self._database.tables, id))
         if found is None:
             return None
         name, payload = found
@@ -77,7 +77,7 @@ class Reports:
             "name": None if name is None else check_job_name(name),
             "key": None if key is None else _stored(key, name),
         }
-        return self._database.consumer.read(
+        return self._database.read(
             lambda connection: reports.find_jobs(connection, self._database.tables, state=state, limit=limit, **filters)
         )
 
@@ -85,27 +85,27 @@ class Reports:
         """
         How many runs have ended in the last hours, the newest first.
         """
-        return self._database.consumer.read(lambda connection: read_history(connection, self._database.tables, hours))
+        return self._database.read(lambda connection: read_history(connection, self._database.tables, hours))
 
     def workers(self) -> list[WorkerInfo]:
         """
         The workers that are running.
         """
-        return self._database.consumer.read(lambda connection: list_workers(connection, self._database.tables))
+        return self._database.read(lambda connection: list_workers(connection, self._database.tables))
 
     def pending(self, queue: str | None = None) -> int:
         """
         How many jobs could be claimed now: due, and not held under a running lease.
         """
         name = None if queue is None else check_queue_name(queue)
-        return self._database.consumer.read(lambda connection: reports.count_pending(connection, self._database.tables, name))
+        return self._database.read(lambda connection: reports.count_pending(connection, self._database.tables, name))
 
     def size(self, queue: str) -> int:
         """
         How many jobs wait: pending and delayed.
         """
         check_queue_name(queue)
-        return self._database.consumer.read(lambda connection: reports.count_size(connection, self._database.tables, queue))
+        return self._database.read(lambda connection: reports.count_size(connection, self._database.tables, queue))
 
     def wait_empty(self, timeout: float | timedelta, queue: str | None = None) -> bool:
         """
@@ -113,7 +113,7 @@ class Reports:
         """
         name = None if queue is None else check_queue_name(queue)
         until = time.monotonic() + seconds(timeout, "timeout")
-        while self._database.consumer.read(lambda connection: reports.has_jobs(connection, self._database.tables, name)):
+        while self._database.read(lambda connection: reports.has_jobs(connection, self._database.tables, name)):
             if time.monotonic() > until:
                 return False
             time.sleep(EMPTY_PAUSE)

@@ -160,7 +160,7 @@ class Claim:
         Let the jobs wait that are `ordered_by` a key, and whose turn has not come. Call it once, at the end: transactions that lock keys in
         several steps could lock each other out.
         """
-        if ordered := {delivery.id: delivery._ordered_by for *_, delivery in self._taken if delivery._ordered_by is not None}:
+        if ordered := {delivery.id: delivery.ordered_by for *_, delivery in self._taken if delivery.ordered_by is not None}:
             self._waiting = take_turns(self._connection, self._tables, ordered)
 
     def _sort(self, known: KnownLanes, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease) -> bool:

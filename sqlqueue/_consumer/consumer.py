@@ -16,13 +16,14 @@ from dataclasses import replace
 from datetime import datetime
 
 import sqlalchemy as sa
-from sqlalchemy.engine import URL, Engine
+from sqlalchemy.engine import Engine
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
-from .._database import ClaimFilter, ErrorKind, database_of, first_line, is_failover, kind_of, now
+from .._database import ClaimFilter, ErrorKind, database_of, first_line, is_failover, kind_of
 from .._database.controls import list_controls, paused_queues
-from .._database.schema import Tables, in_utc
-from .._database.transactions import Run, Transactions
+from .._database.queue_database import QueueDatabase
+from .._database.schema import in_utc
+from .._database.transactions import Run
 from .._jobs.context import Progress
 from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
@@ -54,13 +55,19 @@ class Consumer:
     Claims, settles and renews.
     """
 
-    def __init__(self, source: URL | Engine, tables: Tables, listeners: Listeners) -> None:
-        self._transactions = transactions = Transactions(source)
-        self.read: Run = transactions.read
-        self.write: Run = transactions.write
-        self.close: Callable[[], None] = transactions.close
-        self._tables = tables
+    def __init__(self, database: QueueDatabase, listeners: Listeners) -> None:
+        self._database = database
+        self.read: Run = database.read
+        self.write: Run = database.write
+        self.close: Callable[[], None] = database.close
+        self._tables = database.tables
         self._listeners = listeners
+        self.reset()
+
+    def reset(self) -> None:
+        """
+        Forget what is known about the rows, for another database.
+        """
         self.paused: frozenset[str] = frozenset()
         """Queues from which nothing is claimed. A worker keeps this up to date."""
         self._lanes = LaneCache()
@@ -76,14 +83,7 @@ class Consumer:
         """
         The queue's own engine in this process.
         """
-        return self._transactions.engine
-
-    def now(self) -> datetime:
-        """
-        The present moment by the clock of the database. That of this host may be wrong.
-        """
-        moment: datetime = self.read(lambda connection: connection.execute(sa.select(now())).scalar_one())
-        return moment
+        return self._database.engine
 
     # --- claiming ---------------------------------------------------------------------------------------------------------
 
@@ -312,7 +312,7 @@ class Consumer:
             repeated = {id for id, token in leases if (id, token) in maybe_applied} if maybe_applied else frozenset()
             return settle(connection, self._tables, group, worker, repeated=repeated, is_last_try=is_last_try)
 
-        results = self._transactions.write(write, maybe_applied=note)
+        results = self._database.write(write, maybe_applied=note)
         if results.has_returned:
             self._lanes.invalidate()
         if maybe_applied:

@@ -21,7 +21,7 @@ from .._jobs.registry import Registry
 from .._lifecycle.follow_up import follow_up
 from ..errors import LockTimeout, OptionError, SqlQueueError, StaleDelivery
 from .claims import ClaimRequest
-from .consumer import host_name
+from .consumer import Consumer, host_name
 from .leases import lease_end
 from .settlements import Settlement
 
@@ -39,8 +39,9 @@ class Deliveries:
     Claims jobs and settles them for a loop of the application's own.
     """
 
-    def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners) -> None:
+    def __init__(self, database: QueueDatabase, consumer: Consumer, registry: Registry, listeners: Listeners) -> None:
         self._database = database
+        self._consumer = consumer
         self._registry = registry
         self._listeners = listeners
 
@@ -63,12 +64,12 @@ class Deliveries:
         while True:
             never_rerun = self._registry.not_repeated()
             request = ClaimRequest(names, limit, length, host_name(), never_rerun=never_rerun, starting=True)
-            deliveries = self._database.consumer.claim(request)
+            deliveries = self._consumer.claim(request)
             left = until - time.monotonic()
             if deliveries or left <= 0:
                 return deliveries
             time.sleep(min(pause, left))
-            pause = min(pause * 2, database_of(self._database.consumer.engine.dialect).poll_max)
+            pause = min(pause * 2, database_of(self._database.engine.dialect).poll_max)
 
     def complete(self, delivery: Delivery) -> None:
         """
@@ -98,11 +99,9 @@ class Deliveries:
         length = check_lease(lease)
         until = time.monotonic() + length / 6
         while True:
-            renewed, lost = self._database.consumer.renew([(delivery.id, delivery.token)], length)
+            renewed, lost = self._consumer.renew([(delivery.id, delivery.token)], length)
             if renewed:
-                end = self._database.consumer.read(
-                    lambda connection: lease_end(connection, self._database.tables, delivery.id, delivery.token)
-                )
+                end = self._database.read(lambda connection: lease_end(connection, self._database.tables, delivery.id, delivery.token))
                 return replace(delivery, lease_until=end or delivery.lease_until)
             if lost:
                 raise StaleDelivery("renew", delivery.id)
@@ -113,15 +112,15 @@ class Deliveries:
     def _settle(self, operation: str, delivery: Delivery, outcome: Outcome) -> None:
         until = time.monotonic() + DEFAULT_LEASE / 6
         while True:
-            results = self._database.consumer.settle([Settlement(delivery, outcome)], worker=host_name())
+            results = self._consumer.settle([Settlement(delivery, outcome)], worker=host_name())
             if results.settled:
                 if outcome.status in (Status.DONE, Status.FAILED):
-                    write, tables = self._database.consumer.write, self._database.tables
+                    write, tables = self._database.write, self._database.tables
                     follow_up(write, tables, batches=[delivery.batch], following=results.following)
                 self._listeners.emit_outcome(delivery, host_name(), outcome)
                 return
             if results.stale:
-                follow_up(self._database.consumer.write, self._database.tables, following=results.following)
+                follow_up(self._database.write, self._database.tables, following=results.following)
                 self._listeners.emit_outcome(delivery, host_name(), outcome, lost=True)
                 raise StaleDelivery(operation, delivery.id)
             if time.monotonic() > until:

@@ -97,13 +97,13 @@ def judge(
         reclaimed_from=(row.reserved_by or "an unknown worker") if abandoned else None,
         held_until=in_utc(row.reserved_until) if abandoned else None,
         batch=row.batch_id,
-        _is_chained=bool(row.chained),
-        _ordered_by=row.ordered_by,
-        _may_wait=not (last_attempt or abandoned or row.name in never_rerun or len(row.payload) > SMALL),
-        _last_error=row.last_error,
-        _expires=None if deadline is None else lease.began + (deadline - now).total_seconds(),
-        _claimed=lease.began,
-        _lease=lease.seconds,
+        is_chained=bool(row.chained),
+        ordered_by=row.ordered_by,
+        may_wait=not (last_attempt or abandoned or row.name in never_rerun or len(row.payload) > SMALL),
+        last_error=row.last_error,
+        expires=None if deadline is None else lease.began + (deadline - now).total_seconds(),
+        claimed_at=lease.began,
+        lease_seconds=lease.seconds,
     )
 
 

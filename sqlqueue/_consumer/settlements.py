@@ -117,7 +117,7 @@ def settle(
     others: dict[int, Settlement] = {}
     for settlement in group:
         delivery, outcome = settlement
-        if outcome.status is Status.DONE and not (delivery.unique or delivery._is_chained):
+        if outcome.status is Status.DONE and not (delivery.unique or delivery.is_chained):
             done.setdefault(delivery.token, []).append(delivery.id)
             if delivery.batch is not None:
                 members[delivery.id] = delivery.batch
@@ -143,7 +143,7 @@ def settle(
     if len(results.settled) < len(group):
         _sort_out_rest(connection, tables, group, results, repeated)
     ended = results.gone | {delivery.id for delivery, outcome in group if outcome.status in LEAVING and delivery.id in results.settled}
-    if ordered := {one.id: one._ordered_by for one, _ in group if one._ordered_by is not None and one.id in ended}:
+    if ordered := {one.id: one.ordered_by for one, _ in group if one.ordered_by is not None and one.id in ended}:
         results.following = pass_turns(connection, tables, ordered)
     return results
 
@@ -156,7 +156,7 @@ def _write(connection: sa.Connection, tables: Tables, ours: Sequence[Settlement]
     failed: list[dict[str, Any]] = []
     released: list[dict[str, Any]] = []
     returned: list[dict[str, Any]] = []
-    going_on = [one.delivery.id for one in ours if one.delivery._is_chained and one.outcome.status in (Status.DONE, Status.DISCARDED)]
+    going_on = [one.delivery.id for one in ours if one.delivery.is_chained and one.outcome.status in (Status.DONE, Status.DISCARDED)]
     chains = read_chains(connection, tables, going_on) if going_on else {}
     for delivery, given in ours:
         outcome = given
@@ -384,10 +384,10 @@ def complete_own(connection: sa.Connection, tables: Tables, delivery: Delivery) 
 def _complete_own(connection: sa.Connection, tables: Tables, delivery: Delivery) -> bool:
     id, lease = delivery.id, (delivery.id, delivery.token)
     key = _on_own_row(connection, tables, lease, "SELECT {plan} unique_key FROM {jobs} WHERE {ours}").scalar() if delivery.unique else None
-    chains = read_chains(connection, tables, [id]) if delivery._is_chained else {}
+    chains = read_chains(connection, tables, [id]) if delivery.is_chained else {}
     if _on_own_row(connection, tables, lease, "DELETE {plan} FROM {jobs} WHERE {ours}").rowcount != 1:
         return False
-    if delivery._is_chained and not chains:
+    if delivery.is_chained and not chains:
         raise ArgumentError("the rest of the chain is damaged")
     continue_chains(connection, tables, chains.values())
     if delivery.batch is not None and not chains:

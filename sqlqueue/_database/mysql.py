@@ -61,9 +61,9 @@ class MySQL(Database):
         # PyMySQL's connect_timeout ends with the TCP handshake. Only read_timeout limits the wait for the server's greeting, and
         # there is no public way to lift it afterwards.
         connection = connect(*args, **arguments | {"read_timeout": arguments.get("connect_timeout") or CONNECT_TIMEOUT})
-        connection._read_timeout = arguments.get("read_timeout")
+        connection._read_timeout = arguments.get("read_timeout")  # noqa: SLF001  # see above
         wants_tls = arguments.get("ssl") and not arguments.get("ssl_disabled") and not connection.unix_socket
-        if wants_tls and not isinstance(connection._sock, ssl.SSLSocket):  # older releases of PyMySQL fall back silently
+        if wants_tls and not isinstance(connection._sock, ssl.SSLSocket):  # noqa: SLF001  # older PyMySQL falls back silently
             connection.close()
             raise connection.OperationalError(2026, "SSL is required, and the server does not offer it")
         return connection
@@ -265,7 +265,7 @@ def _hinted(query: Query, table: sa.Table, hint: str) -> Query:
 
 
 def _set_up(connection: Any, record: Any) -> None:
-    give_up_when_silent(connection._sock.fileno())
+    give_up_when_silent(connection._sock.fileno())  # noqa: SLF001  # PyMySQL has no fileno()
     # An application may connect with a smaller character set, and error texts hold any character.
     if getattr(connection, "charset", "utf8mb4") != "utf8mb4":
         connection.set_character_set("utf8mb4")

@@ -6,20 +6,20 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session
 
-from .._consumer.consumer import Consumer
-from .._jobs.event_bus import Listeners
 from ..errors import NotConfigured, NotTransactional, OptionError
 from . import consumer_url, producer_engine
 from .async_engines import OwnAsyncEngines, pool_capacity
+from .expressions import now
 from .schema import Tables
 from .sessions import jobs_bind
-from .transactions import OwnEngine, Run
+from .transactions import OwnEngine, Run, Transactions
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
@@ -40,9 +40,8 @@ class QueueDatabase:
     The tables of a queue and the database they are in, which can be set later.
     """
 
-    def __init__(self, tables: Tables, listeners: Listeners, session_factory: SessionFactory | None) -> None:
+    def __init__(self, tables: Tables, session_factory: SessionFactory | None) -> None:
         self.tables = tables
-        self._listeners = listeners
         self.session_factory = session_factory
         self.source: URL | Engine | None = None
         """As it was configured. None if the queue has no database."""
@@ -50,7 +49,7 @@ class QueueDatabase:
         """The tables for built-in middleware. None if the queue has no database."""
         self.interrupted: dict[int, int] = {}
         """How often a failover has undone the transaction of a job in this process, by its id."""
-        self._consumer: Consumer | None = None
+        self._transactions: Transactions | None = None
         self._producer: OwnEngine | None = None
         self._async_source: AsyncEngine | OwnAsyncEngines | None = None
 
@@ -89,8 +88,8 @@ class QueueDatabase:
         """
         Close the queue's own connections. The application's engine stays open.
         """
-        if self._consumer is not None:
-            self._consumer.close()
+        if self._transactions is not None:
+            self._transactions.close()
         if self._producer is not None:
             self._producer.close()
         if isinstance(self._async_source, OwnAsyncEngines):
@@ -99,21 +98,40 @@ class QueueDatabase:
     def _set_source(self, engine: str | URL | Engine | AsyncEngine) -> None:
         self.source = source = _source(engine)
         self._async_source = OwnAsyncEngines(engine) if isinstance(engine, str | URL) else None if isinstance(engine, Engine) else engine
-        self._consumer = Consumer(source, self.tables, self._listeners)
-        self.store = KeyStore(self.tables, self._consumer.read, self._consumer.write)
+        self._transactions = Transactions(source)
+        self.store = KeyStore(self.tables, self._transactions.read, self._transactions.write)
         self._producer = OwnEngine(lambda: producer_engine(source))
 
     @property
-    def consumer(self) -> Consumer:
+    def engine(self) -> Engine:
         """
-        The queue's own connections.
+        The queue's own engine in this process.
+        """
+        return self._configured().engine
 
-        Raises:
-            NotConfigured: the queue has no database.
+    def read(self, operation: Callable[[sa.Connection], T], /) -> T:
         """
-        if self._consumer is None:
+        Run a function in a read-only transaction on the queue's own connections.
+        """
+        return self._configured().read(operation)
+
+    def write(self, operation: Callable[[sa.Connection], T], /, *, maybe_applied: Callable[[], None] | None = None) -> T:
+        """
+        Run a function in a short transaction on the queue's own connections. See `Transactions.write`.
+        """
+        return self._configured().write(operation, maybe_applied=maybe_applied)
+
+    def now(self) -> datetime:
+        """
+        The database's clock. That of this host may be wrong.
+        """
+        timestamp: datetime = self.read(lambda connection: connection.execute(sa.select(now())).scalar_one())
+        return timestamp
+
+    def _configured(self) -> Transactions:
+        if self._transactions is None:
             raise NotConfigured(NOT_CONFIGURED)
-        return self._consumer
+        return self._transactions
 
     def new_session(self, kind: type[Session] = Session) -> Session:
         """

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import wraps
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
+from typing import Any, TypeVar, cast
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
@@ -18,14 +18,8 @@ from ..errors import NotTransactional
 from . import database_of
 from .schema import Tables, built_once
 
-if TYPE_CHECKING:
-    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
+__all__ = ["check_async", "check_session", "jobs_bind", "producer_connection", "session_first", "sync_session"]
 
-    AnyAsyncSession: TypeAlias = AsyncSession | AsyncConnection | async_scoped_session[Any]
-
-__all__ = ["AnySession", "check_async", "check_session", "jobs_bind", "producer_connection", "session_first", "sync_session"]
-
-AnySession: TypeAlias = "Session | scoped_session[Any] | sa.Connection"
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -73,12 +67,12 @@ def jobs_bind(session: Session, tables: Tables) -> sa.Engine | sa.Connection:
     if session.bind is not None and not binds and not has_router:
         return session.bind
     # Asked with an UPDATE and as in a flush. By either of them routers that send reads to a replica know a write.
-    flushing, session._flushing = session._flushing, True
+    flushing, session._flushing = session._flushing, True  # noqa: SLF001  # routers read it
     try:
         target = session.get_bind(clause=_update(tables))
         others = _binds_of_classes(session) if has_router else [*binds.items(), ("other work", session.bind or target)]
     finally:
-        session._flushing = flushing
+        session._flushing = flushing  # noqa: SLF001  # routers read it
     for work, bind in others:
         # Compared by identity: a Session gives an Engine with execution options a connection of its own.
         if bind is not target:
@@ -141,7 +135,7 @@ def session_first(method: F) -> F:
     @wraps(method)
     def checked(queue: Any, /, *args: Any, **kwargs: Any) -> Any:
         if args:
-            queue._pusher.check_session(args[0], method.__name__)
+            queue._pusher.check_session(args[0], method.__name__)  # noqa: SLF001  # it is the method's self
         return method(queue, *args, **kwargs)
 
     return cast(F, checked)

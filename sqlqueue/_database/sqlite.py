@@ -145,7 +145,7 @@ def _autocommit_mode(connection: sa.Connection) -> Any:
         if not connection.dialect.is_async:
             raise
     # With check_same_thread, the default in memory, only aiosqlite's thread may read it. aiosqlite has no public way to ask.
-    return connection.connection.run_async(lambda wrapper: wrapper._execute(getattr, driver, "autocommit"))
+    return connection.connection.run_async(lambda wrapper: wrapper._execute(getattr, driver, "autocommit"))  # noqa: SLF001  # see above
 
 
 def _later(microseconds: str) -> str:

@@ -91,7 +91,7 @@ def _wrap_pool_class() -> None:
     pool.connect = _redirected(pool.connect)
     pool.dispose = _redirected(pool.dispose)
     if (invalidate := getattr(pool, "_invalidate", None)) is not None:  # drops all connections after a disconnect
-        pool._invalidate = _redirected(invalidate)
+        pool._invalidate = _redirected(invalidate)  # noqa: SLF001  # no event comes before it
 
 
 def _redirected(method: Callable[..., Any]) -> Callable[..., Any]:

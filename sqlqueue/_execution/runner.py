@@ -13,11 +13,12 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from sqlalchemy import Pool, event
 
 from .._database.invalidation import release_locks
+from .._database.queue_database import QueueDatabase
 from .._jobs.backoff import delay_after, seconds
 from .._jobs.context import CallNext, Layer, RunningJob, make_current
 from .._jobs.delivery import Delivery
@@ -26,7 +27,7 @@ from .._jobs.failure import Failure, Reason, chain, forget_variables, one_line, 
 from .._jobs.logs import log
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
-from .._queue import Queue
+from .._jobs.registry import Registry
 from ..errors import JobTimeout, UnknownJob
 from ..events import JobAttempted, JobTimedOut
 from ..middleware.concurrency import ConcurrencyLimit
@@ -40,7 +41,7 @@ from .lifespan import REOPEN_PAUSE, Lifespan
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts, Watch
 from .transactional import InSession, run_in_session
 
-__all__ = ["emit_attempted", "is_async", "run_delivery", "run_delivery_async"]
+__all__ = ["Application", "emit_attempted", "is_async", "run_delivery", "run_delivery_async"]
 
 NOT_STARTED_DELAY = 1.0
 
@@ -48,18 +49,29 @@ NOT_STARTED_DELAY = 1.0
 event.listen(Pool, "invalidate", release_locks)
 
 
-def is_async(queue: Queue, name: str) -> bool:
+class Application(Protocol):
+    """
+    What it takes to run a job.
+    """
+
+    @property
+    def registry(self) -> Registry: ...
+    @property
+    def database(self) -> QueueDatabase: ...
+
+
+def is_async(registry: Registry, name: str) -> bool:
     """
     Whether a job's handler runs on an event loop.
     """
     try:
-        return queue._registry.find(name).signature.is_async
+        return registry.find(name).signature.is_async
     except UnknownJob:
         return False
 
 
 def run_delivery(
-    queue: Queue,
+    app: Application,
     running: RunningJob,
     *,
     caught: Callable[[BaseException], None] | None = None,
@@ -80,11 +92,11 @@ def run_delivery(
     """
     if timeouts is None:
         with closing(Timeouts()) as own:
-            return run_delivery(queue, running, caught=caught, timeouts=own, in_session=in_session, loop=loop)
-    if is_async(queue, running.delivery.name):
+            return run_delivery(app, running, caught=caught, timeouts=own, in_session=in_session, loop=loop)
+    if is_async(app.registry, running.delivery.name):
         options = {"caught": caught, "timeouts": timeouts, "in_session": in_session}
-        return await_only(_run_on_this_loop(queue, running, **options)) if can_await() else _run_on_own_loop(queue, running, **options)
-    run = _Run(queue, running, timeouts, caught)
+        return await_only(_run_on_this_loop(app, running, **options)) if can_await() else _run_on_own_loop(app, running, **options)
+    run = _Run(app, running, timeouts, caught)
     try:
         # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
         variables = contextvars.copy_context()
@@ -95,7 +107,7 @@ def run_delivery(
 
 
 async def run_delivery_async(
-    queue: Queue,
+    app: Application,
     running: RunningJob,
     *,
     ended: Callable[[Outcome], object],
@@ -113,7 +125,7 @@ async def run_delivery_async(
         in_thread: makes a blocking call without blocking the loop.
     """
     running.in_thread = in_thread
-    run = _Run(queue, running, timeouts, caught)
+    run = _Run(app, running, timeouts, caught)
     try:
         await lifespan.open()
     except BaseException:  # logged there. The job has not run, so it has used no attempt
@@ -131,13 +143,13 @@ async def run_delivery_async(
         ended(run.judge())
 
 
-async def _run_on_this_loop(queue: Queue, running: RunningJob, **options: Any) -> Outcome:
+async def _run_on_this_loop(app: Application, running: RunningJob, **options: Any) -> Outcome:
     """
     Run an async job in a task, so that its context variables and cancellations do not reach the caller.
     """
     outcomes: list[Outcome] = []
-    lifespan = Lifespan(queue._registry.lifespan)
-    work = run_delivery_async(queue, running, ended=outcomes.append, lifespan=lifespan, in_thread=greenlet_spawn, **options)
+    lifespan = Lifespan(app.registry.lifespan)
+    work = run_delivery_async(app, running, ended=outcomes.append, lifespan=lifespan, in_thread=greenlet_spawn, **options)
     try:
         async with asyncio.TaskGroup() as group:
             group.create_task(work)
@@ -146,14 +158,14 @@ async def _run_on_this_loop(queue: Queue, running: RunningJob, **options: Any) -
     return outcomes[0]
 
 
-def _run_on_own_loop(queue: Queue, running: RunningJob, **options: Any) -> Outcome:
+def _run_on_own_loop(app: Application, running: RunningJob, **options: Any) -> Outcome:
     """
     Run an async job on a loop in another thread, as this one may have a loop already. The blocking calls of its middleware are made in
     this thread: the database connection may be a test's own.
     """
     outcomes: list[Outcome] = []
-    loop, calls = HandlerLoop(lifespan=queue._registry.lifespan), BlockingCalls(0)
-    work = partial(run_delivery_async, queue, running, ended=outcomes.append, lifespan=loop.lifespan, in_thread=calls.run, **options)
+    loop, calls = HandlerLoop(lifespan=app.registry.lifespan), BlockingCalls(0)
+    work = partial(run_delivery_async, app, running, ended=outcomes.append, lifespan=loop.lifespan, in_thread=calls.run, **options)
     loop.start(work, lambda task: calls.close())
     calls.serve()
     loop.close()
@@ -165,12 +177,12 @@ class _Run:
     One run of a handler, and what is needed to judge how it ended.
     """
 
-    def __init__(self, queue: Queue, running: RunningJob, timeouts: Timeouts, caught: Callable[[BaseException], None] | None) -> None:
-        self._queue = queue
-        self._registry = queue._registry
+    def __init__(self, app: Application, running: RunningJob, timeouts: Timeouts, caught: Callable[[BaseException], None] | None) -> None:
+        self._database = app.database
+        self._registry = app.registry
         self._running = running
         self._delivery = running.delivery
-        self._options = queue._registry.code(running.delivery.name)
+        self._options = app.registry.code(running.delivery.name)
         self._timeouts = timeouts
         self._caught = caught
         self._watch: Watch | None = None
@@ -182,7 +194,7 @@ class _Run:
         """
         Find the job, restore its arguments, and wrap its handler in middleware. Returns the function to call, or to await for an async job.
         """
-        running, database = self._running, self._queue._database
+        running, database = self._running, self._database
         job = self._registry.find(self._delivery.name)
         signature = job.signature
         arguments = signature.decode(self._delivery.payload)
@@ -214,7 +226,7 @@ class _Run:
         options = self._options
         of_queue = self._registry.queue_middleware.get(self._delivery.queue, ())
         return (
-            *self._queue.headers._readers,
+            *self._registry.header_readers,
             # Outside of the others: a job that waits for its place should use up nothing else.
             *([ConcurrencyLimit(options.limit, options.limit_key)] if options.limit is not None else ()),
             *self._registry.middleware,
@@ -251,7 +263,7 @@ class _Run:
                     with contextlib.suppress(Exception):
                         session.sync.invalidate()
 
-        result = in_session(self._queue._database, self._running, kind, work)
+        result = in_session(self._database, self._running, kind, work)
         self._is_committed = True
         return result
 

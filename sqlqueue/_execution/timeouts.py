@@ -288,7 +288,7 @@ def _set_async_exception(thread: int, kind: type[BaseException]) -> None:
 
 
 def _frames_of_thread(thread: int) -> Iterator[FrameType]:
-    frame = sys._current_frames().get(thread)
+    frame = sys._current_frames().get(thread)  # noqa: SLF001  # documented by Python
     while frame is not None:
         yield frame
         frame = frame.f_back

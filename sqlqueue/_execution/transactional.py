@@ -69,7 +69,7 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
     try:
         if running.lost and not is_locked:
             raise NotStarted("its lease ended before there was one")
-        if delivery._expires_within(0):
+        if delivery.expires_within(0):
             raise NotStarted("its deadline passed before there was one")
         if running.is_withdrawn:
             raise NotStarted("its queue was paused or its batch stopped before there was one")
@@ -135,7 +135,7 @@ def _was_committed(database: QueueDatabase, running: RunningJob) -> bool:
     """
     id, token = running.lease
     with contextlib.suppress(Exception):
-        ask = partial(database.consumer.write, lambda connection: lock_delivery(connection, database.tables, id, token))
+        ask = partial(database.write, lambda connection: lock_delivery(connection, database.tables, id, token))
         is_ours = ask() if running.in_thread is None else await_only(running.in_thread(ask))
         return not is_ours and running.lease_left > 0
     return False
@@ -153,7 +153,7 @@ def _begin(database: QueueDatabase, delivery: Delivery, kind: SessionType) -> tu
         opened = open_session(database, kind)
         connection = _connection_of(opened.sync, database.tables)
         database_of(connection.dialect).guard(connection)
-        is_locked = any(sign in (delivery._last_error or "") for sign in MISSED_A_LOCK) or needs_lock(connection)
+        is_locked = any(sign in (delivery.last_error or "") for sign in MISSED_A_LOCK) or needs_lock(connection)
         if is_locked and not lock_delivery(connection, database.tables, delivery.id, delivery.token):
             raise NotTransactional(
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "

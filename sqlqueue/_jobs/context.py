@@ -149,7 +149,7 @@ class RunningJob:
 
         A job past its deadline is only returned. The next claim fails it, by the database's clock.
         """
-        return not (self.lost or self.is_withdrawn or self.lease_left < 0 or self.delivery._expires_within(0))
+        return not (self.lost or self.is_withdrawn or self.lease_left < 0 or self.delivery.expires_within(0))
 
     @property
     def is_running(self) -> bool:
@@ -345,7 +345,7 @@ def running_job(context: JobContext) -> RunningJob | None:
     """
     Return the internal state of the run that a context belongs to. None if the job was called directly, without a worker.
     """
-    return context._job
+    return context._job  # noqa: SLF001  # hidden from users, not from this module
 
 
 def make_current(context: JobContext) -> None:

@@ -39,27 +39,28 @@ class Delivery:
     """Whether it holds that key only until its handler starts."""
     batch: int | None = None
     """The id of the batch that the job is a member of."""
-    _is_chained: bool = field(default=False, repr=False, compare=False)
+    # The remaining fields are the worker's bookkeeping, and not part of the API.
+    is_chained: bool = field(default=False, repr=False, compare=False)
     """Whether other links of a chain follow."""
-    _ordered_by: str | None = field(default=None, repr=False, compare=False)
+    ordered_by: str | None = field(default=None, repr=False, compare=False)
     """Its `ordered_by`, as it is stored."""
-    _may_wait: bool = field(default=True, repr=False, compare=False)
+    may_wait: bool = field(default=True, repr=False, compare=False)
     """Whether a worker may keep it in memory until a slot is free: it is small, and has another attempt if the process dies."""
-    _last_error: str | None = field(default=None, repr=False, compare=False)
+    last_error: str | None = field(default=None, repr=False, compare=False)
     """What the last failed attempt said."""
-    _expires: float | None = field(default=None, repr=False, compare=False)
+    expires: float | None = field(default=None, repr=False, compare=False)
     """When its deadline passes, by this process's monotonic clock: reckoned from the database's clock at the claim."""
-    _claimed: float = field(default=0.0, repr=False, compare=False)
+    claimed_at: float = field(default=0.0, repr=False, compare=False)
     """When its lease began at the earliest, by the same clock."""
-    _lease: float = field(default=0.0, repr=False, compare=False)
+    lease_seconds: float = field(default=0.0, repr=False, compare=False)
     """How many seconds it lasts."""
 
     @property
     def last_attempt(self) -> bool:
         return self.attempt >= self.max_attempts
 
-    def _expires_within(self, seconds: float) -> bool:
+    def expires_within(self, seconds: float) -> bool:
         """
         Whether its deadline passes in that time.
         """
-        return self._expires is not None and self._expires <= time.monotonic() + seconds
+        return self.expires is not None and self.expires <= time.monotonic() + seconds

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import TypeVar
 
 from .._deprecated import HeadersNames
+from .context import Layer
 from .event_bus import complain, plain_function
 from .options import PushOptions
 
@@ -37,7 +38,8 @@ class Headers(HeadersNames):
         ```
     """
 
-    def __init__(self) -> None:
+    def __init__(self, readers: list[Layer]) -> None:
+        self._readers = readers
         self.functions: tuple[Fill, ...] = ()
 
     def fill(self, function: F) -> F:

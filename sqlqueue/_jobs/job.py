@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import update_wrapper
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeVar
 
 from ..errors import ArgumentError, RegistrationError
 from .context import JobContext
@@ -19,9 +19,9 @@ from .stored_keys import stored_key
 if TYPE_CHECKING:
     from typing import Unpack
 
-    from .._database.sessions import AnyAsyncSession, AnySession
-    from .._producer.pusher import Pusher
+    from .session_types import AnyAsyncSession, AnySession
 
+T = TypeVar("T")
 P = ParamSpec("P")
 Called = ParamSpec("Called")
 R_co = TypeVar("R_co", covariant=True)
@@ -39,6 +39,30 @@ class Pushed:
     """False when another job holds the unique key. Then nothing was written, or with `on_conflict="replace"` that job was changed."""
 
 
+class Routes(Protocol):
+    """
+    What a job needs of its queue's registry.
+    """
+
+    routing: object
+
+    def push_options(self, name: str, given: PushOptions, /) -> PushOptions: ...
+    def arguments_key(self, name: str, payload: str, /) -> str: ...
+
+
+class PushTarget(Protocol):
+    """
+    What a job pushes through.
+    """
+
+    @property
+    def registry(self) -> Routes: ...
+    def check_session(self, session: object, method: str, /) -> None: ...
+    def push(self, session: AnySession, job: BoundJob, /) -> Pushed: ...
+    def push_workflow(self, session: AnySession, workflow: Any, /) -> Pushed | None: ...
+    async def run_sync(self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T], /) -> T: ...
+
+
 @dataclass(frozen=True, slots=True)
 class BoundJob:
     """
@@ -49,7 +73,7 @@ class BoundJob:
     payload: str = field(repr=False)
     options: PushOptions = field(repr=False)
     """All options of the push, the queue's defaults included."""
-    pusher: Pusher = field(repr=False, compare=False)
+    pusher: PushTarget = field(repr=False, compare=False)
 
     def push(self, session: AnySession, /) -> Pushed:
         """
@@ -90,7 +114,7 @@ class Job(Generic[P, R_co]):
         ```
     """
 
-    def __init__(self, pusher: Pusher, function: Callable[..., R_co], name: str, row: PushOptions, code: HandlerOptions) -> None:
+    def __init__(self, pusher: PushTarget, function: Callable[..., R_co], name: str, row: PushOptions, code: HandlerOptions) -> None:
         self.name = name
         self.function = function
         self.signature: Signature = Signature(function, context_type=JobContext)

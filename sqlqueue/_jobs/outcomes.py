@@ -7,13 +7,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
 from .backoff import seconds
+from .delivery import Delivery
 from .failure import Failure, Reason, one_line
-
-if TYPE_CHECKING:
-    from .delivery import Delivery
 
 __all__ = ["DONE", "RETURNED", "SKIPPED", "Discard", "Fail", "NotStarted", "Outcome", "Release", "Status", "fail_if_too_late"]
 
@@ -100,11 +97,11 @@ def fail_if_too_late(delivery: Delivery, outcome: Outcome) -> Outcome:
     """
     Return the outcome, or a failure if the job's deadline passes before it would be due again.
     """
-    if outcome.status not in (Status.RETRYING, Status.RELEASED) or not delivery._expires_within(outcome.delay):
+    if outcome.status not in (Status.RETRYING, Status.RELEASED) or not delivery.expires_within(outcome.delay):
         return outcome
     text = "its deadline comes before the next attempt"
     if outcome.failure is None:
-        last = f"; the last error was: {delivery._last_error}" if delivery._last_error else ""
+        last = f"; the last error was: {delivery.last_error}" if delivery.last_error else ""
         return replace(outcome, status=Status.FAILED, failure=Failure(Reason.DEADLINE_EXCEEDED, None, text + last), note=text)
     late = replace(outcome.failure, reason=Reason.DEADLINE_EXCEEDED)
     return replace(outcome, status=Status.FAILED, failure=late, note=f"{text}: {one_line(late.last_error)}")

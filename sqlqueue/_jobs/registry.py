@@ -11,7 +11,6 @@ from contextlib import AbstractAsyncContextManager
 from functools import lru_cache
 from typing import Any
 
-from .._schedules.rules import Schedule
 from ..errors import OptionError, RegistrationError, UnknownJob
 from .annotations import UnsupportedAnnotation, is_event_class
 from .argument_keys import arguments_key
@@ -69,8 +68,8 @@ class Registry:
         self._late_checks: list[Callable[[], None]] = []
         self.lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None
         """What is open while async handlers run."""
-        self.schedules: Mapping[str, Schedule] = {}
-        """By their names."""
+        self.header_readers: list[Layer] = []
+        """The outermost middleware, from the deprecated `queue.headers.read`."""
 
     # --- jobs and routes --------------------------------------------------------------------------------------------------
 
@@ -147,17 +146,6 @@ class Registry:
         Whether a job has this name, or has had it.
         """
         return name in self._jobs or name in self._renamed
-
-    def schedule(self, schedule: Schedule) -> None:
-        """
-        Raises:
-            RegistrationError: another schedule has the name.
-        """
-        with self._lock:
-            known = self.schedules.get(schedule.name)
-            if known is not None and known.rule != schedule.rule:
-                raise RegistrationError(f"two schedules are named {schedule.name}: {known.rule}, and {schedule.rule}")
-            self.schedules = {**self.schedules, schedule.name: schedule}
 
     def stray_routes(self) -> list[str]:
         """

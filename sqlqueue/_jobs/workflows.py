@@ -13,12 +13,11 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
 
 from ..errors import ArgumentError, OptionError
-from .job import BoundJob, Job, Pushed
+from .job import BoundJob, Job, Pushed, PushTarget
 from .options import PushOptions
 
 if TYPE_CHECKING:
-    from .._database.sessions import AnyAsyncSession, AnySession
-    from .._producer.pusher import Pusher
+    from .session_types import AnyAsyncSession, AnySession
 
 __all__ = [
     "CALLBACKS",
@@ -79,7 +78,7 @@ class _Pushable:
         pusher = self._pusher()
         return NOTHING if pusher is None else await pusher.run_sync(session, "push", lambda sync: _pushed(pusher, sync, self))
 
-    def _pusher(self) -> Pusher | None:
+    def _pusher(self) -> PushTarget | None:
         first = next(jobs_in(cast("Workflow", self)), None)
         return None if first is None else first.pusher
 
@@ -87,8 +86,8 @@ class _Pushable:
 NOTHING = Pushed(0, created=False)
 
 
-def _pushed(pusher: Pusher, session: AnySession, workflow: Any) -> Pushed:
-    return pusher.push_workflows(session, [workflow]).pushed or NOTHING
+def _pushed(pusher: PushTarget, session: AnySession, workflow: Any) -> Pushed:
+    return pusher.push_workflow(session, workflow) or NOTHING
 
 
 @dataclass(frozen=True, slots=True)

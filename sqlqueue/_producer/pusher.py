@@ -19,7 +19,7 @@ from sqlalchemy.orm import Session, scoped_session
 from .._database import database_of
 from .._database.expressions import microseconds
 from .._database.schema import Tables
-from .._database.sessions import AnySession, check_async, check_session, producer_connection
+from .._database.sessions import check_async, check_session, producer_connection
 from .._jobs.annotations import is_event_class
 from .._jobs.backoff import seconds
 from .._jobs.event_bus import Listeners
@@ -28,6 +28,7 @@ from .._jobs.job import BoundJob, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name
 from .._jobs.registry import Registry
 from .._jobs.serialization import check_json, to_json
+from .._jobs.session_types import AnySession
 from .._jobs.stored_keys import former_once_key, stored_once_key
 from .._jobs.workflows import Workflow, jobs_in, replace_jobs, starting
 from .._lifecycle.rows import insert_job, insert_jobs, insert_keyed_job
@@ -38,7 +39,7 @@ from ..events import Event, JobCommitted, JobPushed, JobPushing
 from .after_commit import LocalWakeups, OpenTransaction, follow_transaction, open_transaction
 
 if TYPE_CHECKING:
-    from .._database.sessions import AnyAsyncSession
+    from .._jobs.session_types import AnyAsyncSession
 
 __all__ = ["Interceptor", "Pusher", "Recipient"]
 
@@ -77,7 +78,7 @@ class Pusher:
 
     def __init__(self, tables: Tables, registry: Registry, listeners: Listeners, *, max_payload: int) -> None:
         check_integer(max_payload, "max_payload")
-        self.headers: Headers = Headers()
+        self.headers: Headers = Headers(registry.header_readers)
         self.local_wakeups: LocalWakeups = LocalWakeups()
         self.registry = registry
         self._tables = tables
@@ -234,6 +235,12 @@ class Pusher:
             jobs = [job for job, _ in written.created] or [job for workflow in workflows for job in jobs_in(workflow)]
             self._after_writing(opened, jobs, written.created)
         return written
+
+    def push_workflow(self, session: AnySession, workflow: Workflow, /) -> Pushed | None:
+        """
+        `push_workflows` for one chain or batch.
+        """
+        return self.push_workflows(session, [workflow]).pushed
 
     def once(self, session: AnySession, key: str, expire_after: float | timedelta | None) -> bool:
         """

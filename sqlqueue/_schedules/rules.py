@@ -4,7 +4,8 @@ Schedules as values: what is pushed again and again, and when.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
 from zoneinfo import ZoneInfo
@@ -14,9 +15,9 @@ from cronsim import CronSim, CronSimError
 from .._jobs.backoff import seconds
 from .._jobs.options import check_job_name
 from .._jobs.workflows import Workflow
-from ..errors import OptionError
+from ..errors import OptionError, RegistrationError
 
-__all__ = ["Schedule", "cron_schedule", "interval_schedule"]
+__all__ = ["DeclaredSchedules", "Schedule", "cron_schedule", "interval_schedule"]
 
 EPOCH = datetime(2000, 1, 1, tzinfo=UTC)
 LONGEST = 366 * 86_400
@@ -91,3 +92,24 @@ def _zone(timezone: str) -> tzinfo:
         raise OptionError(
             f"timezone must be a name such as Europe/Berlin that this system knows, got {timezone!r}; 'pip install tzdata' adds all names"
         ) from None
+
+
+class DeclaredSchedules:
+    """
+    The schedules in this process's code.
+    """
+
+    def __init__(self) -> None:
+        self.by_name: Mapping[str, Schedule] = {}
+        self._lock = threading.Lock()
+
+    def add(self, schedule: Schedule) -> None:
+        """
+        Raises:
+            RegistrationError: another schedule has the name.
+        """
+        with self._lock:
+            known = self.by_name.get(schedule.name)
+            if known is not None and known.rule != schedule.rule:
+                raise RegistrationError(f"two schedules are named {schedule.name}: {known.rule}, and {schedule.rule}")
+            self.by_name = {**self.by_name, schedule.name: schedule}

@@ -17,7 +17,7 @@ from .._jobs.workflows import with_headers
 from .._producer.pusher import Pusher
 from ..errors import OptionError
 from . import statements as store
-from .rules import Schedule
+from .rules import DeclaredSchedules, Schedule
 from .statements import ScheduleInfo
 
 __all__ = ["Schedules", "push_due"]
@@ -31,7 +31,8 @@ class Schedules:
     List, pause, resume and run schedules. `queue.schedule(…)` declares them.
     """
 
-    def __init__(self, database: QueueDatabase, registry: Registry, pusher: Pusher) -> None:
+    def __init__(self, database: QueueDatabase, registry: Registry, pusher: Pusher, declared: DeclaredSchedules) -> None:
+        self._declared = declared
         self._database = database
         self._registry = registry
         self._pusher = pusher
@@ -40,7 +41,7 @@ class Schedules:
         """
         All schedules that a worker has written down, by name.
         """
-        return self._database.consumer.read(lambda connection: store.list_schedules(connection, self._database.tables))[1]
+        return self._database.read(lambda connection: store.list_schedules(connection, self._database.tables))[1]
 
     def pause(self, name: str) -> bool:
         """
@@ -62,9 +63,9 @@ class Schedules:
             OptionError: the code of this process has no such schedule.
         """
         self._registry.import_all()
-        if (schedule := self._registry.schedules.get(name)) is None:
+        if (schedule := self._declared.by_name.get(name)) is None:
             raise OptionError(
-                f"the code of this process has no schedule {name}; it has: {', '.join(sorted(self._registry.schedules)) or 'none'}"
+                f"the code of this process has no schedule {name}; it has: {', '.join(sorted(self._declared.by_name)) or 'none'}"
             )
 
         def push(connection: sa.Connection) -> Pushed:
@@ -74,10 +75,10 @@ class Schedules:
                 store.move_on(connection, self._database.tables, name, row.next_at, (moment, pushed.id))
             return pushed
 
-        return self._database.consumer.write(push)
+        return self._database.write(push)
 
     def _set_paused(self, name: str, *, paused: bool) -> bool:
-        return self._database.consumer.write(lambda connection: store.set_paused(connection, self._database.tables, name, paused=paused))
+        return self._database.write(lambda connection: store.set_paused(connection, self._database.tables, name, paused=paused))
 
 
 def push_due(database: QueueDatabase, pusher: Pusher, schedule: Schedule, due: datetime, moment: datetime) -> None:
@@ -98,7 +99,7 @@ def push_due(database: QueueDatabase, pusher: Pusher, schedule: Schedule, due: d
             log.warning("schedule %s was due at %s, and no worker was there; the next time is %s", schedule.name, due, following)
         store.move_on(connection, database.tables, row.name, following, pushed)
 
-    database.consumer.write(push)
+    database.write(push)
 
 
 def _push(pusher: Pusher, connection: sa.Connection, schedule: Schedule, due: datetime) -> Pushed:

@@ -12,22 +12,21 @@ import sys
 import threading
 import time
 from functools import partial
-from typing import TYPE_CHECKING
 
 from .._consumer.claims import ClaimRequest
+from .._consumer.consumer import Consumer
 from .._consumer.settlements import Settlement
 from .._database import database_of
 from .._jobs.context import RunningJob
 from .._jobs.outcomes import RETURNED, Outcome, Status
+from .._jobs.registry import Registry
 from ..events import WorkerLooping
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor
+from .settings import Emit, Settings
 from .settler import Settler
 from .slots import Slots
 from .wakeups import ChangeListener
-
-if TYPE_CHECKING:
-    from .worker import Worker
 
 __all__ = ["MAX_JOBS", "Claimer", "memory_in_use"]
 
@@ -51,9 +50,22 @@ class Claimer:
     """
 
     def __init__(
-        self, worker: Worker, *, in_flight: InFlight, slots: Slots, settler: Settler, outages: OutageMonitor, listener: ChangeListener
+        self,
+        settings: Settings,
+        *,
+        consumer: Consumer,
+        registry: Registry,
+        emit: Emit,
+        in_flight: InFlight,
+        slots: Slots,
+        settler: Settler,
+        outages: OutageMonitor,
+        listener: ChangeListener,
     ) -> None:
-        self._worker = worker
+        self._settings = settings
+        self._consumer = consumer
+        self._registry = registry
+        self._emit = emit
         self._in_flight = in_flight
         self._slots = slots
         self._settler = settler
@@ -64,7 +76,7 @@ class Claimer:
         """
         Claim until `stop` is set, or until a limit is reached. Returns which limit.
         """
-        worker, slots, listener = self._worker, self._slots, self._listener
+        settings, slots, listener = self._settings, self._slots, self._listener
         began = last_found = time.monotonic()
         next_poll = 0.0
         not_before = 0.0  # what wakes us does not bring the next poll forward beyond this
@@ -81,10 +93,10 @@ class Claimer:
             # are few and large.
             busy, prefetch = self._load(is_ordered)
             prefetch = prefetch if now < prefetch_until else 0
-            refill_at = worker.concurrency + prefetch // 2
-            wanted = worker.concurrency + prefetch - busy if busy <= refill_at else 0
+            refill_at = settings.concurrency + prefetch // 2
+            wanted = settings.concurrency + prefetch - busy if busy <= refill_at else 0
             wanted = min(wanted, MOST_AT_ONCE, self._jobs_left()) if self._settler.backlog < MOST_UNSETTLED else 0
-            free = min(max(worker.concurrency - busy, 0), wanted)
+            free = min(max(settings.concurrency - busy, 0), wanted)
 
             # When: at once if there are more jobs and few of ours are left, otherwise when it is time.
             few = refill_at if prefetch else 0
@@ -92,7 +104,7 @@ class Claimer:
                 if is_full and (prefetch or free):
                     slots.wake_at = few
                 else:
-                    slots.wake_at = -1 if free else worker.concurrency - 1
+                    slots.wake_at = -1 if free else settings.concurrency - 1
                 if self._load(is_ordered)[0] <= slots.wake_at < busy:
                     continue  # so few are left by now, and nobody has woken us
                 pause = min(next_poll - now, LIMITS_EVERY if free else FULL_PAUSE) if wanted else FULL_PAUSE
@@ -102,7 +114,7 @@ class Claimer:
 
             try:
                 claimed = self.claim(free, wanted - free, stop, announced=not is_full, sparing=True)
-                if not claimed and worker.stop_when_empty and self._is_empty():
+                if not claimed and settings.stop_when_empty and self._is_empty():
                     return "empty"
             except DATABASE_ERRORS as error:
                 self._outages.failed(error)
@@ -113,11 +125,11 @@ class Claimer:
             took, now = time.monotonic() - now, time.monotonic()
             if claimed:
                 last_found = now
-                is_ordered = any(held.delivery._ordered_by is not None for held in claimed)
+                is_ordered = any(held.delivery.ordered_by is not None for held in claimed)
             if free:
                 # Prefetching passes over jobs that may not wait. So there has to be a claim without it now and then, and as long as such
                 # claims bring any of them nothing overtakes the others.
-                prefetch_until = now + IN_ORDER_EVERY if all(held.delivery._may_wait for held in claimed) else 0.0
+                prefetch_until = now + IN_ORDER_EVERY if all(held.delivery.may_wait for held in claimed) else 0.0
             is_full = len(claimed) >= wanted
             # After a claim more may come together if we wait as long as it took. And wakeups in vain have to become fewer.
             not_before = now + min(took if claimed else (now - last_found) / 20, LONGEST_LINGER)
@@ -146,16 +158,16 @@ class Claimer:
             announced: try first what a notification has named. After a full claim there may be more urgent jobs.
             sparing: the caller claims again soon, so this claim may miss a due job.
         """
-        worker, consumer = self._worker, self._worker.queue._database.consumer
-        worker._emit(WorkerLooping, free=free)
+        settings, consumer = self._settings, self._consumer
+        self._emit(WorkerLooping, free=free)
         request = ClaimRequest(
-            worker.queues,
+            settings.queues,
             free,
-            worker.lease,
-            worker.name,
+            settings.lease,
+            settings.name,
             prefetch=prefetch,
             quarantine=self._in_flight.quarantine(),
-            never_rerun=worker.queue._registry.not_repeated(),
+            never_rerun=self._registry.not_repeated(),
             count_failed=partial(self._in_flight.count, Status.FAILED),
             held=self._in_flight,
             sparing=sparing,
@@ -165,7 +177,7 @@ class Claimer:
         claimed: list[RunningJob] = []
         late: list[Settlement] = []
         for delivery in deliveries:
-            held = RunningJob(delivery, delivery._claimed, delivery._lease)
+            held = RunningJob(delivery, delivery.claimed_at, delivery.lease_seconds)
             earlier = self._in_flight.get(delivery.id)
             if stop.is_set():
                 late.append(Settlement(delivery, RETURNED))
@@ -177,26 +189,26 @@ class Claimer:
                 self._in_flight.add(held)
         if late:  # here, as the settler may have ended
             with contextlib.suppress(*DATABASE_ERRORS):  # then they come back when their leases end
-                self._in_flight.count(Status.RETURNED, len(consumer.settle(late, worker=worker.name).settled))
+                self._in_flight.count(Status.RETURNED, len(consumer.settle(late, worker=settings.name).settled))
         return claimed
 
     def _reached_limit(self, seconds: float) -> str | None:
         """
         Returns the limit that has been reached, in words.
         """
-        worker = self._worker
-        if worker.max_time is not None and seconds >= worker.max_time:
+        settings = self._settings
+        if settings.max_time is not None and seconds >= settings.max_time:
             return "max time"
         # A job that has not started may still be returned, even during this check. Then another one is claimed in its place.
         if self._jobs_left() <= 0 and all(held.started is not None for held in self._in_flight.running()) and self._jobs_left() <= 0:
             return MAX_JOBS
-        return "max memory" if worker.max_memory is not None and memory_in_use() > worker.max_memory else None
+        return "max memory" if settings.max_memory is not None and memory_in_use() > settings.max_memory else None
 
     def _jobs_left(self) -> int:
         """
         How many more jobs may be started.
         """
-        return sys.maxsize if self._worker.max_jobs is None else self._worker.max_jobs - self._slots.given
+        return sys.maxsize if self._settings.max_jobs is None else self._settings.max_jobs - self._slots.given
 
     def _is_empty(self) -> bool:
         """
@@ -204,18 +216,18 @@ class Claimer:
         """
         if self._in_flight or self._settler.backlog:
             return False
-        due_in = self._worker.queue._database.consumer.due_in(self._worker.queues)
+        due_in = self._consumer.due_in(self._settings.queues)
         return due_in is None or due_in > 0
 
     def _pause(self, silence: float) -> float:
         """
         Seconds until the next poll if nothing wakes us: the more, the longer no job was found. Never beyond the next due job.
         """
-        consumer = self._worker.queue._database.consumer
+        consumer = self._consumer
         growth, longest = (0.5, LONGEST_IDLE_PAUSE) if self._listener.is_idle else (0.025, database_of(consumer.engine.dialect).poll_max)
         pause = max(silence * growth, FIRST_PAUSE) * (0.75 + random.random() / 2)
-        soonest = consumer.soonest(self._worker.queues)
-        return min(pause, self._worker.poll_max or longest, math.inf if soonest is None else max(soonest, 0.001))
+        soonest = consumer.soonest(self._settings.queues)
+        return min(pause, self._settings.poll_max or longest, math.inf if soonest is None else max(soonest, 0.001))
 
 
 def memory_in_use() -> float:

@@ -6,17 +6,15 @@ from __future__ import annotations
 
 import threading
 import time
-from typing import TYPE_CHECKING
 
 from .._consumer.claims import WAITING_LEASE
+from .._consumer.consumer import Consumer
 from .._consumer.settlements import GROUP
 from .._jobs.context import RunningJob
 from .._jobs.logs import log
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor, first_line
-
-if TYPE_CHECKING:
-    from .worker import Worker
+from .settings import Settings
 
 __all__ = ["LeaseRenewer"]
 
@@ -28,11 +26,12 @@ class LeaseRenewer:
     Renews the leases of all jobs in flight when a third is over.
     """
 
-    def __init__(self, worker: Worker, in_flight: InFlight, outages: OutageMonitor) -> None:
-        self._worker = worker
+    def __init__(self, settings: Settings, *, consumer: Consumer, in_flight: InFlight, outages: OutageMonitor) -> None:
+        self._settings = settings
+        self._consumer = consumer
         self._in_flight = in_flight
         self._outages = outages
-        self._waiting_lease = min(worker.lease, WAITING_LEASE)
+        self._waiting_lease = min(settings.lease, WAITING_LEASE)
 
     def run(self, stop: threading.Event) -> None:
         """
@@ -51,7 +50,7 @@ class LeaseRenewer:
         Raises:
             UnusableDatabase: there is no hope.
         """
-        lease, waiting_lease = self._worker.lease, self._waiting_lease
+        lease, waiting_lease = self._settings.lease, self._waiting_lease
         held = self._in_flight.all()
         running = [
             one
@@ -72,11 +71,11 @@ class LeaseRenewer:
         asked = time.monotonic()
         while held.outcome is None:
             try:
-                if self._renew([held], self._worker.lease):
+                if self._renew([held], self._settings.lease):
                     return held.confirmed >= asked
             except DATABASE_ERRORS as error:
                 log.warning("job %d could not be renewed by its handler: %s", held.delivery.id, first_line(error))
-            if time.monotonic() - asked > self._worker.lease / 6:
+            if time.monotonic() - asked > self._settings.lease / 6:
                 break
             time.sleep(BLOCKED_PAUSE)
         return False
@@ -92,7 +91,7 @@ class LeaseRenewer:
             asked = time.monotonic()
             with self._outages.asking():
                 leases = [held.lease for held in group.values()]
-                renewed, lost = self._worker.queue._database.consumer.renew(leases, seconds, progress)
+                renewed, lost = self._consumer.renew(leases, seconds, progress)
             for id in renewed:
                 group[id].confirm(asked, seconds)
                 group[id].written_progress = progress.get(id, group[id].written_progress)

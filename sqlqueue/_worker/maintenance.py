@@ -8,13 +8,14 @@ import random
 import threading
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 
 from .._admin.history import delete_old_history, write_history
 from .._admin.workers import delete_dead_workers, deregister_worker, register_worker, write_heartbeat
+from .._consumer.consumer import Consumer
 from .._database.controls import delete_old_controls
+from .._database.queue_database import QueueDatabase
 from .._jobs.logs import log
 from .._lifecycle.follow_up import follow_up_all
 from .._schedules.scheduler import Scheduler
@@ -23,11 +24,9 @@ from .._unique.freeing import LONGEST_AGO
 from .._workflows.batches import delete_old_batches
 from .in_flight import InFlight
 from .outages import REMINDER, first_line
+from .settings import Settings
 from .steering import Steering
 from .wakeups import ChangeListener
-
-if TYPE_CHECKING:
-    from .worker import Worker
 
 __all__ = ["Maintenance"]
 
@@ -43,8 +42,20 @@ class Maintenance:
     Registers the worker, and runs each of a list of tasks at its interval, also while all slots are busy.
     """
 
-    def __init__(self, worker: Worker, in_flight: InFlight, listener: ChangeListener, steering: Steering) -> None:
-        self._worker = worker
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        database: QueueDatabase,
+        consumer: Consumer,
+        scheduler: Scheduler,
+        in_flight: InFlight,
+        listener: ChangeListener,
+        steering: Steering,
+    ) -> None:
+        self._settings = settings
+        self._database = database
+        self._consumer = consumer
         self._in_flight = in_flight
         self._listener = listener
         self._expired_since = LONGEST_AGO
@@ -53,7 +64,7 @@ class Maintenance:
         self._steering: Task = ("steering", STEERING, steering.run)
         self._tasks: list[Task] = [
             ("heartbeat", HEARTBEAT, self._write_heartbeat),
-            ("schedules", SCHEDULES, Scheduler(worker).run),
+            ("schedules", SCHEDULES, scheduler.run),
             ("expired keys", CLEANING, self._delete_expired_keys),
             ("dead workers", CLEANING, lambda: self._write(delete_dead_workers)),
             ("what dead workers have left", CLEANING, self._follow_up),
@@ -73,7 +84,7 @@ class Maintenance:
         steering.start()
         self._repeat(self._tasks, stop)
         self._attempt("history", self._write_history)
-        self._attempt("deregister", lambda: self._write(deregister_worker, self._worker.name))
+        self._attempt("deregister", lambda: self._write(deregister_worker, self._settings.name))
         steering.join()
 
     def _repeat(self, tasks: list[Task], stop: threading.Event) -> None:
@@ -89,37 +100,37 @@ class Maintenance:
         """
         Insert the worker's row.
         """
-        self._attempt("register", lambda: self._write(register_worker, self._worker.name, self._worker.queues))
+        self._attempt("register", lambda: self._write(register_worker, self._settings.name, self._settings.queues))
 
     def _write_heartbeat(self) -> None:
         """
         Say that the worker is alive, and what it runs. If others took it for dead, it registers again.
         """
-        worker = self._worker
+        settings = self._settings
         started = sorted((held.started, held.label) for held in self._in_flight.running() if held.started is not None)
         running = dict(label for _, label in started[:MOST_LISTED])
 
         def write(connection: sa.Connection) -> None:
-            tables = worker.queue._database.tables
-            if not write_heartbeat(connection, tables, worker.name, running, self._in_flight.counts.total()):
-                register_worker(connection, tables, worker.name, worker.queues, asleep=self._listener.is_idle)
+            tables = self._database.tables
+            if not write_heartbeat(connection, tables, settings.name, running, self._in_flight.counts.total()):
+                register_worker(connection, tables, settings.name, settings.queues, asleep=self._listener.is_idle)
 
-        worker.queue._database.consumer.write(write)
+        self._database.write(write)
 
     def _write_history(self) -> None:
         if recent := self._in_flight.take_recent():
             self._write(write_history, recent)
 
     def _delete_expired_keys(self) -> None:
-        self._expired_since = self._worker.queue._database.consumer.sweep_keys(self._expired_since)
+        self._expired_since = self._consumer.sweep_keys(self._expired_since)
 
     def _follow_up(self) -> None:
-        database = self._worker.queue._database
-        follow_up_all(database.consumer.write, database.tables)
+        database = self._database
+        follow_up_all(database.write, database.tables)
 
     def _write(self, operation: Callable[..., None], *arguments: object) -> None:
-        database = self._worker.queue._database
-        database.consumer.write(lambda connection: operation(connection, database.tables, *arguments))
+        database = self._database
+        database.write(lambda connection: operation(connection, database.tables, *arguments))
 
     def _attempt(self, name: str, task: Callable[[], None]) -> None:
         """

@@ -11,20 +11,21 @@ import threading
 import time
 from collections.abc import Iterable
 from queue import Empty
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from .._consumer.consumer import Consumer
 from .._consumer.settlements import GROUP, LEAVING, Results, Settlement
 from .._database import ErrorKind
+from .._database.queue_database import QueueDatabase
 from .._jobs.context import CANCELLED, RunningJob
+from .._jobs.event_bus import Listeners
 from .._jobs.logs import job_log, log, log_ended
 from .._jobs.outcomes import Outcome, Status
 from .._lifecycle.follow_up import follow_up
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor, error_kind, first_line
+from .settings import Settings
 from .wakeups import Wakeup
-
-if TYPE_CHECKING:
-    from .worker import Worker
 
 __all__ = ["Settler"]
 
@@ -40,8 +41,21 @@ class Settler:
     Settles ended jobs in groups.
     """
 
-    def __init__(self, worker: Worker, in_flight: InFlight, outages: OutageMonitor, wakeup: Wakeup) -> None:
-        self._worker = worker
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        database: QueueDatabase,
+        consumer: Consumer,
+        listeners: Listeners,
+        in_flight: InFlight,
+        outages: OutageMonitor,
+        wakeup: Wakeup,
+    ) -> None:
+        self._settings = settings
+        self._database = database
+        self._consumer = consumer
+        self._listeners = listeners
         self._in_flight = in_flight
         self._outages = outages
         self._wakeup = wakeup
@@ -129,7 +143,7 @@ class Settler:
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
             with self._outages.asking():
-                results = self._worker.queue._database.consumer.settle(settlements, worker=self._worker.name, is_last_try=is_last_try)
+                results = self._consumer.settle(settlements, worker=self._settings.name, is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
             if error_kind(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
                 self._outages.failed(error)
@@ -144,7 +158,7 @@ class Settler:
             if held.outcome is not None and held.outcome.status in LEAVING and held.delivery.id in results.settled
         ]
         written = {one.delivery.id for one in settlements} & results.settled  # these have passed their turns on
-        ordered = [(one.id, one._ordered_by) for one in leaving if one._ordered_by is not None and one.id not in written]
+        ordered = [(one.id, one.ordered_by) for one in leaving if one.ordered_by is not None and one.id not in written]
         if ordered or results.following:
             self._follow_up(ordered=ordered, following=results.following)
         if batches := {delivery.batch for delivery in leaving if delivery.batch is not None}:
@@ -157,7 +171,7 @@ class Settler:
         for held in group:
             if held.outcome is not None and held.delivery.id not in results.blocked:
                 self.finish(held, held.outcome, None if held.delivery.id in results.settled else problem)
-        if any(delivery._is_chained or delivery._ordered_by is not None for delivery in leaving):
+        if any(delivery.is_chained or delivery.ordered_by is not None for delivery in leaving):
             self._wakeup.set()  # there may be others to claim now
         return [held for held in group if held.delivery.id in results.blocked]
 
@@ -165,8 +179,8 @@ class Settler:
         """
         Let the jobs follow for which the ended ones have made room, and claim them soon.
         """
-        database = self._worker.queue._database
-        follow_up(database.consumer.write, database.tables, **ended)
+        database = self._database
+        follow_up(database.write, database.tables, **ended)
         self._wakeup.set()
 
     def finish(self, held: RunningJob, outcome: Outcome, problem: str | None = None) -> None:
@@ -195,7 +209,7 @@ class Settler:
                 attempt=delivery.attempt,
                 error=outcome.error,
             )
-        listeners = self._worker.queue._listeners
+        listeners = self._listeners
         if listeners.kinds and held.started is not None:  # of a job that had not started there is nothing to tell
-            listeners.emit_outcome(delivery, self._worker.name, outcome, lost=problem is not None)
+            listeners.emit_outcome(delivery, self._settings.name, outcome, lost=problem is not None)
         self._in_flight.remove(held, Status.LOST if problem is not None else outcome.status)

@@ -11,23 +11,22 @@ import time
 from collections import deque
 from collections.abc import Callable
 from queue import Empty
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .._execution.event_loop import HandlerLoop, current_task_canceller
 from .._execution.loop_pools import use_separate_pools
-from .._execution.runner import emit_attempted, is_async, run_delivery, run_delivery_async
+from .._execution.runner import Application, emit_attempted, is_async, run_delivery, run_delivery_async
 from .._execution.timeouts import Timeouts
 from .._jobs.context import RunningJob
+from .._jobs.event_bus import Listeners
 from .._jobs.logs import log
 from .._jobs.outcomes import RETURNED, Outcome
 from ..events import JobProcessing, JobProgressed
 from .in_flight import InFlight
 from .lease_renewer import LeaseRenewer
+from .settings import Settings
 from .settler import Settler
 from .wakeups import Wakeup
-
-if TYPE_CHECKING:
-    from .worker import Worker
 
 __all__ = ["Slots"]
 
@@ -45,8 +44,10 @@ class Slots:
 
     def __init__(
         self,
-        worker: Worker,
+        settings: Settings,
         *,
+        app: Application,
+        listeners: Listeners,
         in_flight: InFlight,
         renewer: LeaseRenewer,
         settler: Settler,
@@ -55,7 +56,9 @@ class Slots:
         wakeup: Wakeup,
         fail: Callable[[BaseException], None],
     ) -> None:
-        self._worker = worker
+        self._settings = settings
+        self._app = app
+        self._listeners = listeners
         self._in_flight = in_flight
         self._renewer = renewer
         self._settler = settler
@@ -83,7 +86,7 @@ class Slots:
         self._loop = loop
         self._places: stdlib_queue.SimpleQueue[None] = stdlib_queue.SimpleQueue()
         """A semaphore for async jobs that run without a slot. threading.Semaphore is written in Python, and is slow for every job."""
-        for _ in range(worker.async_concurrency - worker.concurrency):
+        for _ in range(settings.async_concurrency - settings.concurrency):
             self._places.put(None)
 
     @property
@@ -91,9 +94,9 @@ class Slots:
         """
         How many jobs should wait for a slot, so that none is ever idle: as many as start within a tenth of a second.
         """
-        if self._average is None or (self.busy >= self._worker.concurrency and time.monotonic() - self._last_start > PREFETCH_SECONDS):
+        if self._average is None or (self.busy >= self._settings.concurrency and time.monotonic() - self._last_start > PREFETCH_SECONDS):
             return 0
-        estimate = min(int(self._worker.concurrency * PREFETCH_SECONDS / max(self._average, 1e-6)), MOST_PREFETCHED)
+        estimate = min(int(self._settings.concurrency * PREFETCH_SECONDS / max(self._average, 1e-6)), MOST_PREFETCHED)
         if self._runs_at_overdue is None:
             return estimate
         # Grow back slowly, or a workload that keeps fooling the estimate would be claimed and returned over and over.
@@ -123,7 +126,7 @@ class Slots:
             if time.monotonic() > start_by:
                 self._runs_at_overdue = self.given - self.busy
                 self._end(held, RETURNED)
-            elif is_async(self._worker.queue, held.delivery.name):
+            elif is_async(self._app.registry, held.delivery.name):
                 self._run_async(held, start_by)
             else:
                 self.run_here(held)
@@ -138,7 +141,7 @@ class Slots:
         Run a job in this thread.
         """
         if self._start(held):
-            self._end(held, run_delivery(self._worker.queue, held, timeouts=self._timeouts, loop=self._loop))
+            self._end(held, run_delivery(self._app, held, timeouts=self._timeouts, loop=self._loop))
 
     def return_waiting(self) -> None:
         """
@@ -174,7 +177,7 @@ class Slots:
         """
         Let all threads end after their jobs.
         """
-        for _ in range(self._worker.concurrency):
+        for _ in range(self._settings.concurrency):
             self._waiting.put(None)
 
     def _start(self, held: RunningJob) -> bool:
@@ -187,13 +190,13 @@ class Slots:
         delivery = held.delivery
         held.started = self._last_start = time.monotonic()
         held.renew = self._renewer.renew_one
-        if JobProgressed in self._worker.queue._listeners.kinds:
-            held.emit_progress = self._worker.queue._listeners.progress_of(delivery, self._worker.name)
+        if JobProgressed in self._listeners.kinds:
+            held.emit_progress = self._listeners.progress_of(delivery, self._settings.name)
         if delivery.reclaimed_from is not None:
             until = "" if delivery.held_until is None else f" until {delivery.held_until:%Y-%m-%d %H:%M:%S} UTC"
             attempt = f"attempt {delivery.attempt} of {delivery.max_attempts}"
             log.warning("job %d (%s) was held by %s%s, runs again as %s", *held.label, delivery.reclaimed_from, until, attempt)
-        self._worker.queue._listeners.emit(JobProcessing, delivery, worker=self._worker.name)
+        self._listeners.emit(JobProcessing, delivery, worker=self._settings.name)
         return True
 
     def _end(self, held: RunningJob, outcome: Outcome, share: float = 1.0) -> None:
@@ -203,19 +206,19 @@ class Slots:
         Args:
             share: the part of a slot that it has needed.
         """
-        worker = self._worker
+        settings = self._settings
         if outcome is RETURNED:
             with self._guard:
                 self.given -= 1
         if held.started is not None:
             held.took = time.monotonic() - held.started
             took = min(held.took * share, LONG)
-            self._average = took if self._average is None else self._average + (took - self._average) / (worker.concurrency + 6)
-            if worker.queue._listeners.kinds:
-                emit_attempted(worker.queue._listeners, held.delivery, worker.name, outcome, held.took)
+            self._average = took if self._average is None else self._average + (took - self._average) / (settings.concurrency + 6)
+            if self._listeners.kinds:
+                emit_attempted(self._listeners, held.delivery, settings.name, outcome, held.took)
         if self._in_flight.end(held, outcome):
             delivery = held.delivery
-            has_followers = delivery.batch is not None or delivery._ordered_by is not None or delivery._is_chained
+            has_followers = delivery.batch is not None or delivery.ordered_by is not None or delivery.is_chained
             if outcome.committed and not has_followers and not held.is_async:  # listeners must not block an event loop
                 self._settler.finish(held, outcome)
             else:
@@ -231,11 +234,11 @@ class Slots:
         A transactional job keeps its slot until it has a connection. Otherwise the worker would hoard jobs that only wait for the pool,
         and the application's requests would wait behind them.
         """
-        worker, loop = self._worker, self._loop
+        settings, loop = self._settings, self._loop
         outcomes: list[Outcome] = []
         held.is_async = True
         connected = None
-        if worker.queue._registry.find(held.delivery.name).signature.session_type is not None:
+        if self._app.registry.find(held.delivery.name).signature.session_type is not None:
             connected = threading.Event()
             held.on_connected = connected.set
 
@@ -249,7 +252,7 @@ class Slots:
                 with contextlib.suppress(GeneratorExit):
                     held.interrupt = current_task_canceller()
                     options: Any = {"timeouts": self._timeouts, "lifespan": loop.lifespan, "in_thread": loop.blocking_calls.run}
-                    await run_delivery_async(worker.queue, held, ended=outcomes.append, **options)
+                    await run_delivery_async(self._app, held, ended=outcomes.append, **options)
 
         def end(task: Any) -> None:
             self._places.put(None)
@@ -257,7 +260,7 @@ class Slots:
             if not task.cancelled() and (error := task.exception()) is not None:
                 self._fail(error)
             else:  # without an outcome it has not begun: another job's handler has cancelled all tasks that it found
-                self._end(held, outcomes[0] if outcomes else RETURNED, worker.concurrency / worker.async_concurrency)
+                self._end(held, outcomes[0] if outcomes else RETURNED, settings.concurrency / settings.async_concurrency)
 
         if self._start(held):
             loop.start(run, end)

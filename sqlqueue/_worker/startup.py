@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -17,34 +17,34 @@ from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._jobs.job import Job
 from .._jobs.logs import log
+from .._jobs.registry import Registry
 from .._version import __version__
 from ..errors import UnusableDatabase
 from ..events import WorkerStarting
 from .outages import DATABASE_ERRORS, HOW_TO_MIGRATE, OutageMonitor
-
-if TYPE_CHECKING:
-    from .worker import Worker
+from .settings import Emit, Settings
 
 __all__ = ["check_async_jobs", "start_up"]
 
 PAUSE = 0.5
 
 
-def start_up(worker: Worker, outages: OutageMonitor, stop: threading.Event) -> bool:
+def start_up(
+    settings: Settings, database: QueueDatabase, registry: Registry, *, emit: Emit, outages: OutageMonitor, stop: threading.Event
+) -> bool:
     """
     Wait for a database that can be used. Returns False if `stop` was set before.
 
     Raises:
         UnusableDatabase: it cannot be reached in time, or cannot be used.
     """
-    database = worker.queue._database
     while not stop.is_set():
         try:
             with outages.asking():
-                label = database.consumer.read(lambda connection: _check_tables(connection, database.tables))
+                label = database.read(lambda connection: _check_tables(connection, database.tables))
                 _check_server(database)
-            _announce(worker, label)
-            worker._emit(WorkerStarting, concurrency=worker.concurrency)
+            _announce(settings, registry, label)
+            emit(WorkerStarting, concurrency=settings.concurrency)
             return True
         except (*DATABASE_ERRORS, UnusableDatabase) as error:
             outages.failed(error)
@@ -74,7 +74,7 @@ def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, asy
 
 def _check_server(database: QueueDatabase) -> None:
     try:
-        with database.consumer.engine.connect() as connection:
+        with database.engine.connect() as connection:
             obstacle = find_obstacle(connection, database.tables)
     except DATABASE_ERRORS as error:
         if kind_of(error).is_transient:
@@ -99,10 +99,10 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
     return database_label(connection)
 
 
-def _announce(worker: Worker, label: str) -> None:
-    registry, queues = worker.queue._registry, worker.queues
+def _announce(settings: Settings, registry: Registry, label: str) -> None:
+    queues = settings.queues
     watched = f"{'queue' if len(queues) == 1 else 'queues'} {', '.join(queues)}" if queues else "all queues"
-    line = f"sqlqueue {__version__}: {label}, {watched}, {worker.concurrency} at once, worker {worker.name}"
+    line = f"sqlqueue {__version__}: {label}, {watched}, {settings.concurrency} at once, worker {settings.name}"
     others = sorted(set(registry.queues()) - set(queues)) if queues else []
     if others:
         log.warning("%s; not watched here, although registered jobs go there: %s", line, ", ".join(others))

@@ -5,14 +5,12 @@ Carries out requests to all workers: paused queues, restarts, cancelled jobs.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
+from .._consumer.consumer import Consumer
 from .._database.controls import CANCEL, RESTART, list_controls, paused_queues
+from .._database.queue_database import QueueDatabase
 from .._workflows.batches import stopped_batches
 from .in_flight import InFlight
-
-if TYPE_CHECKING:
-    from .worker import Worker
 
 __all__ = ["Steering"]
 
@@ -26,8 +24,11 @@ class Steering:
         wake: called when a queue is not paused any more.
     """
 
-    def __init__(self, worker: Worker, in_flight: InFlight, *, restart: Callable[[], object], wake: Callable[[], object]) -> None:
-        self._worker = worker
+    def __init__(
+        self, database: QueueDatabase, consumer: Consumer, in_flight: InFlight, *, restart: Callable[[], object], wake: Callable[[], object]
+    ) -> None:
+        self._database = database
+        self._consumer = consumer
         self._in_flight = in_flight
         self._restart = restart
         self._wake = wake
@@ -39,7 +40,7 @@ class Steering:
         """
         Look once.
         """
-        consumer, tables = self._worker.queue._database.consumer, self._worker.queue._database.tables
+        consumer, tables = self._consumer, self._database.tables
         controls = consumer.read(lambda connection: list_controls(connection, tables))
         consumer.paused = paused = paused_queues(controls)
         if self._paused - paused:  # not the consumer's set, which all workers of this process share

@@ -13,8 +13,8 @@ import signal
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from queue import Empty
-from typing import TYPE_CHECKING
 
 from .._execution.event_loop import HandlerLoop
 from .._execution.timeouts import Timeouts
@@ -22,21 +22,21 @@ from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.logs import log
 from .._jobs.outcomes import Outcome, Status
+from .._queue import QueueParts
+from .._schedules.scheduler import Scheduler
 from ..events import WorkerInterrupted, WorkerStopping
 from .claimer import MAX_JOBS, Claimer
 from .in_flight import InFlight
 from .lease_renewer import LeaseRenewer
 from .maintenance import Maintenance
 from .outages import DATABASE_ERRORS, OutageMonitor
+from .settings import Settings
 from .settler import Settler
 from .signals import in_main_thread
 from .slots import Slots
 from .startup import start_up
 from .steering import Steering
 from .wakeups import ChangeListener
-
-if TYPE_CHECKING:
-    from .worker import Worker
 
 __all__ = ["Supervisor"]
 
@@ -54,10 +54,15 @@ class Supervisor:
     more, and running jobs go on. Then it stops waiting for them.
     """
 
-    def __init__(self, worker: Worker, patience: float, *, is_embedded: bool = False, host: asyncio.Task[None] | None = None) -> None:
+    def __init__(
+        self, settings: Settings, parts: QueueParts, patience: float, *, is_embedded: bool = False, host: asyncio.Task[None] | None = None
+    ) -> None:
         self.host_loop = None if host is None else host.get_loop()
         """The application's event loop, if async handlers run there."""
-        self._worker = worker
+        database, consumer, registry, listeners = parts.database, parts.consumer, parts.registry, parts.listeners
+        self._settings, self._consumer, self._registry = settings, consumer, registry
+        self._local_wakeups = parts.pusher.local_wakeups
+        self._emit = partial(listeners.emit, worker=settings.name, queues=settings.queues)
         self._is_embedded = is_embedded
         """It runs inside another program, which nobody starts again when the worker ends."""
         self.process = os.getpid()
@@ -78,15 +83,35 @@ class Supervisor:
         self._stuck: set[RunningJob] = set()
         self.in_flight = InFlight()
         self.outages = OutageMonitor(patience)
+        self._start_up = partial(start_up, settings, database, registry, emit=self._emit, outages=self.outages, stop=self.stopping)
         self._timeouts = Timeouts(self._note_stuck)
-        self._listener = ChangeListener(worker, self.outages)
-        self._steering = Steering(worker, self.in_flight, restart=self._restart, wake=self._listener.wakeup.set)
-        self._maintenance = Maintenance(worker, self.in_flight, self._listener, self._steering)
-        self._renewer = LeaseRenewer(worker, self.in_flight, self.outages)
-        self._settler = Settler(worker, self.in_flight, self.outages, self._listener.wakeup)
-        self._loop = HandlerLoop(host, lifespan=worker.queue._registry.lifespan, on_death=self.fail)
+        self._listener = ChangeListener(settings, database=database, consumer=consumer, registry=registry, outages=self.outages)
+        self._steering = Steering(database, consumer, self.in_flight, restart=self._restart, wake=self._listener.wakeup.set)
+        scheduler = Scheduler(database, parts.pusher, parts.schedules)
+        self._maintenance = Maintenance(
+            settings,
+            database=database,
+            consumer=consumer,
+            scheduler=scheduler,
+            in_flight=self.in_flight,
+            listener=self._listener,
+            steering=self._steering,
+        )
+        self._renewer = LeaseRenewer(settings, consumer=consumer, in_flight=self.in_flight, outages=self.outages)
+        self._settler = Settler(
+            settings,
+            database=database,
+            consumer=consumer,
+            listeners=listeners,
+            in_flight=self.in_flight,
+            outages=self.outages,
+            wakeup=self._listener.wakeup,
+        )
+        self._loop = HandlerLoop(host, lifespan=self._registry.lifespan, on_death=self.fail)
         self._slots = Slots(
-            worker,
+            settings,
+            app=parts,
+            listeners=listeners,
             in_flight=self.in_flight,
             renewer=self._renewer,
             settler=self._settler,
@@ -96,13 +121,21 @@ class Supervisor:
             fail=self.fail,
         )
         self._claimer = Claimer(
-            worker, in_flight=self.in_flight, slots=self._slots, settler=self._settler, outages=self.outages, listener=self._listener
+            settings,
+            consumer=consumer,
+            registry=registry,
+            emit=self._emit,
+            in_flight=self.in_flight,
+            slots=self._slots,
+            settler=self._settler,
+            outages=self.outages,
+            listener=self._listener,
         )
         self._claiming = self._thread("claim", self._claim)
         self._settling = self._thread("settle", lambda: self._settler.run(self._closing))
         self._renewing = self._thread("renew", lambda: self._renewer.run(self._closing))
         self._maintaining = self._thread("maintain", lambda: self._maintenance.run(self._closing))
-        self._running = [self._thread(f"slot-{number + 1}", self._slots.run) for number in range(worker.concurrency)]
+        self._running = [self._thread(f"slot-{number + 1}", self._slots.run) for number in range(settings.concurrency)]
 
     def run(self) -> bool:
         """
@@ -124,10 +157,10 @@ class Supervisor:
             UnusableDatabase: the database cannot be used.
         """
         claimed: list[RunningJob] = []
-        if start_up(self._worker, self.outages, self.stopping):
+        if self._start_up():
             self._look_at_controls()
             claimed = self._claimer.claim(1, 0, self.stopping)
-            self._worker._emit(WorkerStopping, reason="once")
+            self._emit(WorkerStopping, reason="once")
         self._settling.start()
         self._renewing.start()
         for held in claimed:
@@ -187,36 +220,36 @@ class Supervisor:
         return threading.Thread(target=work, name=f"sqlqueue-{name}", daemon=True)
 
     def _claim(self) -> None:
-        worker = self._worker
+        settings = self._settings
         try:
-            if start_up(worker, self.outages, self.stopping):
+            if self._start_up():
                 self.has_started = True
                 self._maintenance.register()
                 self._look_at_controls()
                 self._maintaining.start()
-                wakeups = worker.queue._pusher.local_wakeups
-                with wakeups.subscribe(worker.queues, self._listener.wakeup.set) if worker.notify else contextlib.nullcontext():
+                wakeups = self._local_wakeups
+                with wakeups.subscribe(settings.queues, self._listener.wakeup.set) if settings.notify else contextlib.nullcontext():
                     limit = self._claimer.run(self.stopping)
                 self.reason = self.reason or limit
                 if limit != MAX_JOBS:
                     self._slots.drain()
                 with contextlib.suppress(*DATABASE_ERRORS):
-                    worker.queue._database.consumer.give_back()
+                    self._consumer.give_back()
         finally:
             self._listener.close()
             if self.has_started:
-                worker._emit(WorkerStopping, reason=self.reason or "error")
+                self._emit(WorkerStopping, reason=self.reason or "error")
 
     def _watch(self) -> bool:
         """
         Wait for the end of the worker, and act on signals. Returns False if jobs were cut short.
         """
-        timeout = math.inf if self._worker.shutdown_timeout is None else self._worker.shutdown_timeout
+        timeout = math.inf if self._settings.shutdown_timeout is None else self._settings.shutdown_timeout
         signals = 0
         is_clean = False
         try:
             while not self._has_ended():
-                tick = min(1.0, self._worker.lease / 12) if self._claiming.is_alive() and not self.stopping.is_set() else ENDING_TICK
+                tick = min(1.0, self._settings.lease / 12) if self._claiming.is_alive() and not self.stopping.is_set() else ENDING_TICK
                 with contextlib.suppress(Empty):
                     if (number := self.signals.get(timeout=tick)) is not None:
                         signals += 1
@@ -250,7 +283,7 @@ class Supervisor:
         """
         running = [held for held in self.in_flight.running() if held not in self._stuck]
         # A job that must not be repeated is cut off in the middle, as by the death of its worker.
-        once = self._worker.queue._registry.not_repeated()
+        once = self._registry.not_repeated()
         repeated = [held for held in running if held.delivery.name not in once]
         log.warning("%s: handing back %d running jobs, due again in %g s", why, len(repeated), HAND_BACK_DELAY)
         for held in repeated:
@@ -260,7 +293,7 @@ class Supervisor:
                 held.interrupt()  # now, as its transaction may hold a lock that the settlement needs
         # In a thread of its own, as a listener must not keep the process from ending.
         ids = tuple(held.delivery.id for held in running)
-        self._thread("emit", lambda: self._worker._emit(WorkerInterrupted, reason=why, running=ids)).start()
+        self._thread("emit", lambda: self._emit(WorkerInterrupted, reason=why, running=ids)).start()
 
     def _close(self, is_clean: bool) -> None:
         """
@@ -286,6 +319,6 @@ class Supervisor:
                 thread.join(max(until - time.monotonic(), 0.0))
 
     def _note_stuck(self, delivery: Delivery) -> None:
-        if self._worker.exit_on_stuck and (held := self.in_flight.get(delivery.id)) is not None:
+        if self._settings.exit_on_stuck and (held := self.in_flight.get(delivery.id)) is not None:
             self._stuck.add(held)
             self.stop(f"job {delivery.id} ({delivery.name}) is stuck")

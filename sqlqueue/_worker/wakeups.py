@@ -8,17 +8,17 @@ import contextlib
 import socket
 import time
 import weakref
-from typing import TYPE_CHECKING
 
 from .._admin.workers import set_asleep
 from .._consumer.claims import ClaimRequest
+from .._consumer.consumer import Consumer
 from .._database import CannotListen, Listener, database_of
+from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
 from .._jobs.logs import log
+from .._jobs.registry import Registry
 from .outages import OutageMonitor, first_line
-
-if TYPE_CHECKING:
-    from .worker import Worker
+from .settings import Settings
 
 __all__ = ["ChangeListener", "Wakeup"]
 
@@ -69,13 +69,18 @@ class ChangeListener:
     at intervals that grow slowly.
     """
 
-    def __init__(self, worker: Worker, outages: OutageMonitor) -> None:
-        self._worker = worker
+    def __init__(
+        self, settings: Settings, *, database: QueueDatabase, consumer: Consumer, registry: Registry, outages: OutageMonitor
+    ) -> None:
+        self._settings = settings
+        self._database = database
+        self._consumer = consumer
+        self._registry = registry
         self._outages = outages
         self.wakeup = Wakeup()
         self.is_idle = False
         """Any push ends a pause: on PostgreSQL, as the worker is registered as idle."""
-        self._can_listen = worker.notify and not worker.stop_when_empty
+        self._can_listen = settings.notify and not settings.stop_when_empty
         self._watch: Listener | None = None
         self._busy_since: float | None = None
         self._retry_at = 0.0
@@ -93,8 +98,8 @@ class ChangeListener:
         try:
             with self._outages.asking():
                 if self._watch is None:
-                    engine, tables = self._worker.queue._database.consumer.engine, self._worker.queue._database.tables
-                    self._watch = database_of(engine.dialect).listen(engine, tables, self._worker.queues, self.wakeup.socket)
+                    engine, tables = self._database.engine, self._database.tables
+                    self._watch = database_of(engine.dialect).listen(engine, tables, self._settings.queues, self.wakeup.socket)
                     self._can_listen = self._watch is not None  # where only polls help, they always will
                 self._set_idle(True)
         except CannotListen as error:
@@ -125,13 +130,13 @@ class ChangeListener:
         """
         Claim up to `limit` of the jobs that a notification has named, on the connection that received it. This saves the search for lanes.
         """
-        worker, watch = self._worker, self._watch
+        settings, watch = self._settings, self._watch
         lanes = [] if watch is None else watch.announced()
         if watch is None or watch.connection is None or len(lanes) != 1 or not limit:
             return []
         try:
-            request = ClaimRequest(worker.queues, limit, worker.lease, worker.name, never_rerun=worker.queue._registry.not_repeated())
-            return worker.queue._database.consumer.claim_announced(watch.connection, lanes[0], request)
+            request = ClaimRequest(settings.queues, limit, settings.lease, settings.name, never_rerun=self._registry.not_repeated())
+            return self._consumer.claim_announced(watch.connection, lanes[0], request)
         except Exception as error:
             self._lose(error)
             return []
@@ -142,7 +147,7 @@ class ChangeListener:
         """
         if self._watch is not None:
             if self._watch.connection is not None:
-                set_asleep(self._watch.connection, self._worker.queue._database.tables, self._worker.name, asleep=is_idle)
+                set_asleep(self._watch.connection, self._database.tables, self._settings.name, asleep=is_idle)
                 self._watch.connection.commit()
             self.is_idle = is_idle
 

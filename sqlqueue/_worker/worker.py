@@ -13,9 +13,8 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from datetime import timedelta
-from typing import Any
 
 from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_lease, check_queues
@@ -24,9 +23,9 @@ from .._jobs.backoff import seconds
 from .._jobs.logs import log
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from ..errors import OptionError
-from ..events import WorkerEvent
+from .settings import Settings
 from .startup import check_async_jobs
 from .supervisor import Supervisor
 
@@ -221,7 +220,7 @@ class Worker:
         Whether blocking this thread would keep async handlers from finishing.
         """
         with contextlib.suppress(RuntimeError):  # no loop runs here
-            return asyncio.get_running_loop() is supervisor.host_loop and self.queue._registry.needs_event_loop()
+            return asyncio.get_running_loop() is supervisor.host_loop and parts_of(self.queue).registry.needs_event_loop()
         return False
 
     @property
@@ -234,7 +233,9 @@ class Worker:
         with self._guard:
             if self._running is not None:
                 raise RuntimeError("this worker is running already")
-            self._supervisor = supervisor = Supervisor(self, patience, is_embedded=math.isinf(patience), host=host)
+            self._supervisor = supervisor = Supervisor(
+                settings_of(self), parts_of(self.queue), patience, is_embedded=math.isinf(patience), host=host
+            )
         self.summary = self._error = None
         if self._stopped_early:
             supervisor.stop("asked to")
@@ -245,8 +246,8 @@ class Worker:
         began = time.monotonic()
         supervisor.thread = threading.get_ident()
         try:
-            self.queue._registry.load()
-            check_async_jobs(self.queue._registry.async_jobs(self.queues), self.queue._database, self.async_concurrency)
+            parts_of(self.queue).registry.load()
+            check_async_jobs(parts_of(self.queue).registry.async_jobs(self.queues), parts_of(self.queue).database, self.async_concurrency)
             return run()
         except BaseException as error:
             self._error = error
@@ -259,11 +260,9 @@ class Worker:
             self._supervisor = None
             supervisor.finished.set()
 
-    def _emit(self, kind: type[WorkerEvent], **fields: Any) -> None:
-        """
-        Emit an event of this worker.
-        """
-        self.queue._listeners.emit(kind, worker=self.name, queues=self.queues, **fields)
+
+def settings_of(worker: Worker) -> Settings:
+    return Settings(**{one.name: getattr(worker, one.name) for one in fields(Settings)})
 
 
 def _async_count(given: int | None, concurrency: int) -> int:

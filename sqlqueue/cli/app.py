@@ -20,7 +20,7 @@ import click
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from .._database import kind_of, missing_file
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from .._version import __version__
 from .._worker import unusable
 from ..errors import ArgumentError, OptionError, RegistrationError, SqlQueueError, UnknownJob
@@ -198,11 +198,11 @@ def open_queue(*, needs_app: bool = False, may_create: bool = False) -> Queue:
         may_create: a file of SQLite need not be there yet.
     """
     queue = find_queue(needs_app=needs_app)
-    if queue._database.source is None:
+    if (source := parts_of(queue).database.source) is None:
         raise WrongUsage(
             "no database: name it, as in --url sqlite:///shop.db, or let your application set it, as in --app 'shop:create_app()'"
         )
-    if not may_create and (file := missing_file(queue._database.source)) is not None:
+    if not may_create and (file := missing_file(source)) is not None:
         raise Failure(f"there is no database {file}; to create it, run: sqlqueue migrate")
     return queue
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 import click
 
 from .._admin.copying import copy_queue
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from .app import configure, find_queue, main, takes_database
 from .output import plural
 
@@ -25,7 +25,7 @@ def copy(source: str, target: str) -> None:
     Stop workers and everything that pushes first. After an interruption, run the same command again: it goes on where it was. env:NAME
     takes a URL from an environment variable.
     """
-    tables = find_queue()._database.tables
+    tables = parts_of(find_queue()).database.tables
     with Queue() as old, Queue() as new, click.progressbar(length=1, label="copying", show_pos=True) as bar:
         configure(old, source, "FROM_URL")
         configure(new, target, "TO_URL")
@@ -34,6 +34,6 @@ def copy(source: str, target: str) -> None:
             bar.length = total
             bar.update(done - bar.pos)
 
-        counts = copy_queue(old._database.consumer, new._database.consumer, tables, tell)
+        counts = copy_queue(parts_of(old).database, parts_of(new).database, tables, tell)
     click.echo(f"{plural(counts[tables.jobs.name], 'job')} and {plural(counts[tables.failed.name], 'failed job')} are in the new database")
     click.echo("start workers only there: the old one still has its rows")

@@ -18,7 +18,7 @@ from .. import migrations
 from .._consumer.server_check import find_obstacle
 from .._database import ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.schema import Tables
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from .._worker.outages import HOW_TO_MIGRATE
 from .app import main, open_queue, setting, takes_database, user_code
 from .output import plural, printable
@@ -53,7 +53,7 @@ def doctor() -> None:
 
 
 def _examine(queue: Queue) -> Iterator[Finding]:
-    engine, tables = queue._database.consumer.engine, queue._database.tables
+    engine, tables = parts_of(queue).database.engine, parts_of(queue).database.tables
     schema = schema_of(engine, tables.jobs)
     with engine.connect() as connection:
         version = migrations.find_version(connection, tables.jobs.name.removesuffix("jobs"), schema)
@@ -78,7 +78,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
             f"the clock of this host is {abs(skew).total_seconds():.0f} s {way} the database's",
             "let both follow a time server: due times that your code computes are wrong by that",
         )
-    source = queue._database.source
+    source = parts_of(queue).database.source
     if isinstance(source, sa.Engine) and isinstance(source.pool, sa.QueuePool) and not source.dialect.is_async:
         yield from _examine_pool(source)
     yield from _examine_jobs(queue, moment)
@@ -140,9 +140,9 @@ def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
         what = f"{plural(len(left), 'job')} of dead workers wait for another one"
         yield what, "start a worker that takes their queues: sqlqueue jobs list --state abandoned"
     with user_code("imports"):
-        queue._registry.load()
+        parts_of(queue).registry.load()
     if setting("app") is not None:
         names = {job.name for job in queue.find(limit=COUNTED_TO)}
-        for name in sorted(name for name in names if not queue._registry.knows(name)):
+        for name in sorted(name for name in names if not parts_of(queue).registry.knows(name)):
             what = f"jobs named {name} wait, and the application has no such job"
             yield what, "import its module, as in Queue(imports=[…]), or give the job that has replaced it this name in aliases="

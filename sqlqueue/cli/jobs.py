@@ -13,6 +13,7 @@ import click
 
 from .._admin.job_queries import STATES
 from .._jobs.serialization import from_json
+from .._queue import parts_of
 from ..errors import ArgumentError, UnknownJob
 from .app import Failure, WrongUsage, main, open_queue, takes_database, user_code
 from .job_options import JOB_ID, arguments_of, change_each, takes_arguments, takes_json
@@ -52,14 +53,14 @@ def push(name: str, arguments: str, **options: Any) -> None:
         raise WrongUsage("""the arguments must be a JSON object, as in '{"order_id": 7}'""") from None
     queue = open_queue()
     with user_code("imports"):
-        queue._registry.load()
+        parts_of(queue).registry.load()
     try:
-        queue._registry.find(name).signature.decode(payload)
+        parts_of(queue).registry.find(name).signature.decode(payload)
     except UnknownJob:
-        if known := sorted(job for jobs in queue._registry.queues().values() for job in jobs):
+        if known := sorted(job for jobs in parts_of(queue).registry.queues().values() for job in jobs):
             raise WrongUsage(f"the application has no job {name}; it has: {', '.join(known)}") from None
     given = {option: value for option, value in options.items() if value is not None}
-    pushed = queue._database.consumer.write(lambda connection: queue.push_named(connection, name, payload, **given))
+    pushed = parts_of(queue).database.write(lambda connection: queue.push_named(connection, name, payload, **given))
     click.echo(f"pushed {name} as job {pushed.id}" if pushed.created else f"nothing pushed: job {pushed.id} has the same key")
 
 

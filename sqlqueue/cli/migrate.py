@@ -13,6 +13,7 @@ import click
 from .. import migrations
 from .._database import OFFLINE_URLS, schema_of
 from .._deprecated import install_flags
+from .._queue import parts_of
 from .app import WrongUsage, find_queue, main, open_queue, takes_database
 from .output import printable
 
@@ -32,7 +33,7 @@ def install(directory: Path | None, head: str | None) -> None:
     """
     from ..install import write_revision
 
-    revision = write_revision(find_queue()._database.tables, directory or Path(), head=head)
+    revision = write_revision(parts_of(find_queue()).database.tables, directory or Path(), head=head)
     click.echo(f"{'written' if revision.is_new else 'the project has this revision already'}: {printable(str(revision.path))}")
     if revision.program == "flask db":
         command = "flask db upgrade" + (" heads" if head else "")
@@ -59,10 +60,10 @@ def run_migration(*, sql: bool, dialect: str | None) -> None:
     if dialect is not None:
         if not sql:
             raise WrongUsage("--dialect needs --sql")
-        click.echo(render_sql(find_queue()._database.tables, dialect), nl=False)
+        click.echo(render_sql(parts_of(find_queue()).database.tables, dialect), nl=False)
         return
     queue = open_queue(may_create=True)
-    engine, tables = queue._database.consumer.engine, queue._database.tables
+    engine, tables = parts_of(queue).database.engine, parts_of(queue).database.tables
     with engine.connect() as connection:
         before = migrations.find_version(connection, tables.jobs.name.removesuffix("jobs"), schema_of(engine, tables.jobs))
     if sql:

@@ -13,7 +13,7 @@ import click
 
 from .._admin.job_queries import QueueStats
 from .._consumer.consumer import host_name
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from .app import Failure, main, open_queue, takes_database
 from .job_options import takes_json
 from .jobs import MOST_BATCHES, MOST_RUNNING
@@ -72,7 +72,7 @@ def _ages(queue: Queue, stats: Sequence[QueueStats]) -> list[float | None]:
     """
     For how many seconds the oldest job of each queue has been due.
     """
-    moment = queue._database.consumer.now()
+    moment = parts_of(queue).database.now()
     return [None if row.oldest_due is None else max((moment - row.oldest_due).total_seconds(), 0.0) for row in stats]
 
 
@@ -107,7 +107,7 @@ def workers(as_json: bool) -> None:
     Show the running workers and their jobs.
     """
     queue = open_queue()
-    found, moment = queue.workers(), queue._database.consumer.now()
+    found, moment = queue.workers(), parts_of(queue).database.now()
     if as_json:
         print_json([asdict(worker) for worker in found])
         return

@@ -9,6 +9,7 @@ from contextlib import suppress
 
 import click
 
+from .._queue import parts_of
 from .app import Failure, WrongUsage, main, open_queue, takes_database, user_code
 
 __all__ = ["web"]
@@ -40,7 +41,7 @@ def web(host: str, port: int, read_only: bool) -> None:
         raise WrongUsage("this needs the extra: pip install 'sqlqueue-outbox[web]'") from None
     queue = open_queue()
     with user_code("imports"):
-        queue._registry.load()
+        parts_of(queue).registry.load()
     app = dashboard(queue, read_only=read_only, authorize=None if read_only else lambda request: "somebody on this computer")
     if host in LOCAL:  # else another site could send a browser here under a name of its own
         app.add_middleware(TrustedHostMiddleware, allowed_hosts=[*LOCAL, "[::1]"])

@@ -16,7 +16,7 @@ from typing import Any
 import click
 
 from .._jobs.logs import log
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from .._worker import Worker
 from .app import WrongUsage, main, open_queue, takes_app, user_code
 from .output import printable
@@ -63,7 +63,7 @@ def work(
         limits |= {"concurrency": 1, "async_concurrency": 1, "max_jobs": 1, "stop_when_empty": True}
     queue = open_queue(needs_app=True, may_create=True)  # the application may create it later
     with user_code("imports"):
-        queue._registry.load(imports)
+        parts_of(queue).registry.load(imports)
     names = [name.strip() for part in queues for name in part.split(",")]
     worker = Worker(queue, names or None, **limits)
     with log_to_stderr(verbose=verbose, as_json=log_format == "json"), _serving_metrics(queue, metrics_port):

@@ -13,13 +13,13 @@ from .._database import before
 from .._database.expressions import microseconds
 from .._database.schema import Instant, Tables
 from .._jobs.backoff import seconds as duration
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from ._drain import Target, call_async, transactions_on
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-    from .._database.sessions import AnyAsyncSession
+    from .._jobs.session_types import AnyAsyncSession
 
 __all__ = ["Clock"]
 
@@ -70,7 +70,7 @@ class Clock:
 
     def _move(self, on: Target, length: float) -> None:
         with transactions_on(self._queue, on, "advance") as transactions:
-            transactions.run(lambda connection: move_back(connection, self._queue._database.tables, length))
+            transactions.run(lambda connection: move_back(connection, parts_of(self._queue).database.tables, length))
 
 
 def _length(by: float | timedelta, days: float, hours: float, minutes: float, seconds: float) -> float:

@@ -18,14 +18,14 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.orm import Session, scoped_session
 
 from .._consumer.claims import Claim, ClaimRequest, report
-from .._consumer.consumer import Consumer, host_name
+from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_lease, check_queues
 from .._consumer.lanes import KnownLanes
 from .._consumer.leases import find_lanes, renew
 from .._consumer.settlements import LEAVING, Settlement, settle
 from .._database import database_of
 from .._database.queue_database import KeyStore, QueueDatabase
-from .._database.sessions import AnySession, check_async, producer_connection
+from .._database.sessions import check_async, producer_connection
 from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._execution.handler_sessions import SessionType
 from .._execution.runner import emit_attempted, run_delivery
@@ -35,8 +35,9 @@ from .._jobs.delivery import Delivery
 from .._jobs.job import Job
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
+from .._jobs.session_types import AnySession
 from .._lifecycle.follow_up import follow_up
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from ..errors import LockTimeout, OptionError
 from ..events import JobProcessing
 from ._joined_sessions import joined_to
@@ -45,7 +46,7 @@ from ._records import Arguments, JobRun, Recorded, arguments_of
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
-    from .._database.sessions import AnyAsyncSession
+    from .._jobs.session_types import AnyAsyncSession
 
 __all__ = [
     "Death",
@@ -131,7 +132,7 @@ class _Worker:
 
     def __init__(self, queue: Queue, transactions: Transactions, queues: Sequence[str], lease: float) -> None:
         self._queue = queue
-        self._tables = queue._database.tables
+        self._tables = parts_of(queue).database.tables
         self._transactions = transactions
         self._queues = queues
         self._lease = lease
@@ -140,17 +141,17 @@ class _Worker:
         self._skip: set[int] = set()
 
     def drain(self, limit: int | None = None) -> Drained:
-        drained, started = Drained(), 0
+        drained, started = list[JobRun](), 0
         for claim in itertools.count(1):
             deliveries, failed = self.claim()
-            drained._records += failed
-            drained._records += (self.work(delivery) for delivery in deliveries)
+            drained += failed
+            drained += (self.work(delivery) for delivery in deliveries)
             started += len(deliveries)
             if not (deliveries or failed) or started == limit or drained[-1].status == DIED:
                 break
             if claim > ENDLESS + (limit or 0):
                 raise RuntimeError(f"after {ENDLESS:,} deliveries there is still a job due: do they push or release themselves?")
-        return drained
+        return Drained(drained)
 
     def claim(self) -> tuple[list[Delivery], list[JobRun]]:
         """
@@ -159,7 +160,7 @@ class _Worker:
 
         def take(connection: sa.Connection) -> Claim:
             request = ClaimRequest(
-                self._queues, 1, self._lease, self._name, never_rerun=self._queue._registry.not_repeated(), skip=self._skip
+                self._queues, 1, self._lease, self._name, never_rerun=parts_of(self._queue).registry.not_repeated(), skip=self._skip
             )
             known = KnownLanes(time.monotonic(), 0.0, find_lanes(connection, self._tables, self._queues))
             claim = Claim(connection, self._tables, request)
@@ -169,7 +170,7 @@ class _Worker:
 
         while True:
             claim = self._transactions.run(take)
-            report(self._queue._listeners, claim, self._name)
+            report(parts_of(self._queue).listeners, claim, self._name)
             ended = [*(row for _, row, _ in claim.rejected), *claim.skipped]
             self._follow_up(ordered=[(row.id, row.ordered_by) for row in ended], batches=[row.batch_id for row in ended])
             if claim.deliveries or claim.rejected or not claim.goes_on:
@@ -188,18 +189,18 @@ class _Worker:
         """
 
         def run(status: str, note: str, error: BaseException | None = None) -> JobRun:
-            arguments = arguments_of(self._queue._registry, delivery.name, delivery.payload)
+            arguments = arguments_of(parts_of(self._queue).registry, delivery.name, delivery.payload)
             return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error)
 
         if _dies(self._queue, "before_run", delivery):
             return run(DIED, "before its handler was called")
-        listeners, raised = self._queue._listeners, list[BaseException]()
+        listeners, raised = parts_of(self._queue).listeners, list[BaseException]()
         began = time.monotonic()
         store = KeyStore(self._tables, self._transactions.run, self._transactions.run)
         running = RunningJob(delivery, began, renew=self._renew, store=store, started=began, ignores_limits=self.ignores_limits)
         running.emit_progress = listeners.progress_of(delivery, self._name)
         listeners.emit(JobProcessing, delivery, worker=self._name)
-        outcome = run_delivery(self._queue, running, caught=raised.append, in_session=self._run_in_session)
+        outcome = run_delivery(parts_of(self._queue), running, caught=raised.append, in_session=self._run_in_session)
         self._after_handler()
         if self._died:
             return run(DIED, "before its transaction was committed")
@@ -216,7 +217,7 @@ class _Worker:
             stale = bool(results.stale)
             self._follow_up(following=results.following)
         elif outcome.status in LEAVING:
-            self._follow_up(ordered=[(delivery.id, delivery._ordered_by)])
+            self._follow_up(ordered=[(delivery.id, delivery.ordered_by)])
         if not stale and outcome.status in LEAVING:
             self._follow_up(batches=[delivery.batch])
         listeners.emit_outcome(delivery, self._name, outcome, lost=stale)
@@ -284,14 +285,14 @@ class Transactions:
     own transaction.
     """
 
-    def __init__(self, on: Consumer | Engine | sa.Connection) -> None:
+    def __init__(self, on: QueueDatabase | Engine | sa.Connection) -> None:
         self._on = on
         self.joined: sa.Connection | None = on if isinstance(on, sa.Connection) else None
         """The test's own connection. Transactional handlers work on it too."""
         self._transaction = on.get_transaction() if isinstance(on, sa.Connection) else None
 
     def run(self, operation: Callable[[sa.Connection], T], /) -> T:
-        if isinstance(self._on, Consumer):
+        if isinstance(self._on, QueueDatabase):
             # Another task may hold a lock that this waits for.
             return await_only(asyncio.to_thread(self._on.write, operation)) if can_await() else self._on.write(operation)
         if isinstance(self._on, Engine):
@@ -317,14 +318,14 @@ def transactions_on(queue: Queue, on: Target, method: str) -> Iterator[Transacti
         NotTransactional: the connection is in autocommit.
     """
     if on is None:
-        yield Transactions(_own(queue._database))
+        yield Transactions(_own(parts_of(queue).database))
     elif isinstance(on, Engine):
         yield Transactions(on)
     else:
         session = on() if isinstance(on, scoped_session) else on
         if isinstance(session, Session):
             session.flush()  # as a commit would
-        connection = producer_connection(session, queue._database.tables, method)
+        connection = producer_connection(session, parts_of(queue).database.tables, method)
         database_of(connection.dialect).begin(connection)
         yield Transactions(connection)
         if isinstance(session, Session):
@@ -333,15 +334,15 @@ def transactions_on(queue: Queue, on: Target, method: str) -> Iterator[Transacti
                 session.expire_all()
 
 
-def _own(database: QueueDatabase) -> Consumer | Engine:
+def _own(database: QueueDatabase) -> QueueDatabase | Engine:
     source = database.source
     try:
-        database.consumer.engine  # noqa: B018  # refuses SQLite in memory, which only the application's own engine sees
+        database.engine  # noqa: B018  # refuses SQLite in memory, which only the application's own engine sees
     except OptionError:
         if isinstance(source, Engine) and (can_await() or not source.dialect.is_async):
             return source
         raise
-    return database.consumer
+    return database
 
 
 async def call_async(on: Any, method: str, function: Callable[[Any], T]) -> T:
@@ -372,6 +373,9 @@ class Death:
         """The worker has died."""
         self._queue = queue
         self._name = name
+
+    def applies_to(self, queue: Queue, at: Moment, name: str) -> bool:
+        return not self.died and self._queue is queue and self.at == at and self._name in (None, name)
 
 
 class _WorkerDied(BaseException):
@@ -425,7 +429,7 @@ def _dies(queue: Queue, at: Moment, delivery: Delivery) -> bool:
     Whether the worker of this delivery dies now. A worker dies once.
     """
     for death in _deaths:
-        if not death.died and death._queue is queue and death.at == at and death._name in (None, delivery.name):
+        if death.applies_to(queue, at, delivery.name):
             death.died = True
             return True
     return False

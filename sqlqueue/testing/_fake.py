@@ -18,7 +18,7 @@ from .._jobs.registry import Registry
 from .._jobs.serialization import from_json
 from .._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
 from .._producer.after_commit import follow_transaction
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from ._records import PushedJob, Recorded, arguments_of
 
 __all__ = ["IDS", "Pushes", "fake"]
@@ -193,8 +193,8 @@ def fake(queue: Queue) -> Iterator[Pushes]:
     """
     See `Queue.fake`.
     """
-    pushes = Pushes(queue._registry)
-    with queue._pusher.intercepted_by(pushes):
+    pushes = Pushes(parts_of(queue).registry)
+    with parts_of(queue).pusher.intercepted_by(pushes):
         yield pushes
 
 

@@ -23,7 +23,7 @@ from .._database.sessions import jobs_bind, producer_connection
 from .._execution.greenlets import await_only, can_await
 from .._jobs.stored_keys import stored_once_key
 from .._producer.pusher import Recipient
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from .._unique.taking import is_taken
 from ..errors import NotTransactional
 from ._commits import Commits
@@ -45,9 +45,9 @@ class InlineRuns(Recorded[JobRun]):
     The runs so far, in order.
     """
 
-    def __init__(self) -> None:
-        super().__init__()
-        self._errors: list[BaseException] = []
+    def __init__(self, records: list[JobRun] | None = None, errors: list[BaseException] | None = None) -> None:
+        super().__init__(records)
+        self._errors = [] if errors is None else errors
 
     def __repr__(self) -> str:
         return f"<InlineRuns: {', '.join(f'{run.name} {run.status}' for run in self._records) or 'none'}>"
@@ -67,12 +67,13 @@ class _Inline:
 
     takes_any_session = False
 
-    def __init__(self, queue: Queue, runs: InlineRuns) -> None:
+    def __init__(self, queue: Queue, runs: list[JobRun], errors: list[BaseException]) -> None:
         self._queue = queue
-        self._tables = queue._database.tables
+        self._tables = parts_of(queue).database.tables
         self._runs = runs
+        self._errors = errors
         self._commits = Commits(self._run)
-        self._without_tables = WithoutTables(queue, self._commits, runs._records.append)
+        self._without_tables = WithoutTables(queue, self._commits, runs.append)
         self._has_tables: set[sa.Engine] = set()
         self._outer_connections: set[sa.Connection] = set()
         self._left_alone: set[int] = set()
@@ -120,7 +121,9 @@ class _Inline:
         """
         Whether jobs are written on this connection: it has the tables, and a drain would find them.
         """
-        if self._outer_connection(session, connection) is None and not is_same_database(self._queue._database.source, connection.engine):
+        if self._outer_connection(session, connection) is None and not is_same_database(
+            parts_of(self._queue).database.source, connection.engine
+        ):
             return False
         if connection.engine not in self._has_tables:
             jobs = self._tables.jobs
@@ -145,7 +148,7 @@ class _Inline:
             try:
                 self._run_generations()
             except Exception as error:  # the code under test has committed and must not see this
-                self._runs._errors.append(error)
+                self._errors.append(error)
                 self._steps.clear()
             finally:
                 _is_inside.reset(token)
@@ -163,13 +166,13 @@ class _Inline:
         jobs = self._tables.jobs
         on: Target = outer
         if outer is not None and not (self._session is not None and outer.in_transaction()):  # it has really committed
-            on = None if is_same_database(self._queue._database.source, outer.engine) else outer.engine
+            on = None if is_same_database(parts_of(self._queue).database.source, outer.engine) else outer.engine
         with transactions_on(self._queue, on, "inline") as transactions:
             is_new = jobs.c.reserved_until.is_(None) & (jobs.c.attempts == 0) & jobs.c.id.not_in(self._left_alone)
             end_delays = sa.update(jobs).where(is_new, jobs.c.available_at > now()).values(available_at=now())
             transactions.run(lambda connection: connection.execute(end_delays))
             runs = InlineWorker(self._queue, transactions, self._left_alone, self._session).drain()
-        self._runs._records += runs
+        self._runs += runs
         if runs:  # the next link of a chain may have a delay
             self._steps.append(self._drain_on(outer))
 
@@ -179,9 +182,10 @@ def inline(queue: Queue, *, raise_errors: bool = True) -> Iterator[InlineRuns]:
     """
     See `Queue.inline`.
     """
-    runs = InlineRuns()
+    records, errors = list[JobRun](), list[BaseException]()
+    runs = InlineRuns(records, errors)
     try:
-        with closing(_Inline(queue, runs)) as interceptor, queue._pusher.intercepted_by(interceptor):
+        with closing(_Inline(queue, records, errors)) as interceptor, parts_of(queue).pusher.intercepted_by(interceptor):
             yield runs
     except BaseException as error:
         for run in runs:

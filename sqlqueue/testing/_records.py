@@ -132,8 +132,8 @@ class Recorded(Sequence[T]):
     A list of records that a test can read and not change.
     """
 
-    def __init__(self) -> None:
-        self._records: list[T] = []
+    def __init__(self, records: list[T] | None = None) -> None:
+        self._records = [] if records is None else records
 
     @overload
     def __getitem__(self, place: int) -> T: ...

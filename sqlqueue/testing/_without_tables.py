@@ -22,7 +22,7 @@ from .._jobs.job import BoundJob, Pushed
 from .._jobs.outcomes import Status
 from .._jobs.serialization import from_json
 from .._jobs.workflows import Workflow
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from ..errors import NotConfigured
 from ..events import JobProcessing
 from ._commits import Commits
@@ -46,7 +46,7 @@ class WithoutTables:
         """The ids of jobs, by their unique keys."""
 
     def push(self, session: object, job: BoundJob, /) -> Pushed:
-        on_end = partial(self._commits.add, session, producer_connection(session, self._queue._database.tables, "push"))
+        on_end = partial(self._commits.add, session, producer_connection(session, parts_of(self._queue).database.tables, "push"))
         key = job.key
         holder = self._holders.get(key)
         if holder is not None and job.options.on_conflict != "replace":
@@ -74,15 +74,15 @@ class WithoutTables:
         key = None if job.options.unique_for else job.key  # otherwise it stays taken until the block ends
         if job.options.unique_until == "started":
             self._free(key, id)
-        delivery, listeners, worker = _delivery(id, job), self._queue._listeners, host_name()
+        delivery, listeners, worker = _delivery(id, job), parts_of(self._queue).listeners, host_name()
         began, raised = time.monotonic(), list[BaseException]()
         running = RunningJob(delivery, began, renew=lambda job: True, started=began, ignores_limits=True)
         running.emit_progress = listeners.progress_of(delivery, worker)
         listeners.emit(JobProcessing, delivery, worker=worker)
-        outcome = run_delivery(self._queue, running, caught=raised.append, in_session=_run_and_commit)
+        outcome = run_delivery(parts_of(self._queue), running, caught=raised.append, in_session=_run_and_commit)
         emit_attempted(listeners, delivery, worker, outcome, time.monotonic() - began)
         error = raised[-1] if raised and outcome.status in (Status.FAILED, Status.RETRYING) else None
-        arguments = arguments_of(self._queue._registry, job.name, from_json(job.payload))
+        arguments = arguments_of(parts_of(self._queue).registry, job.name, from_json(job.payload))
         self._record(JobRun(id, job.name, delivery.queue, 1, arguments, str(outcome.status), outcome.note, error))
         listeners.emit_outcome(delivery, worker, outcome, lost=False)
         self._free(key, id)

@@ -15,7 +15,7 @@ from .._admin.failed_queries import newest_since
 from .._admin.job_queries import STATES, read_headers
 from .._jobs.failure import Reason
 from .._jobs.options import Key
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from ..errors import ArgumentError, UnknownJob
 from .chart import chart
 
@@ -34,7 +34,7 @@ class NotFound(Exception):
 
 
 def _overview(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    moment, periods = queue._database.consumer.now(), queue._reports.history(HOURS)
+    moment, periods = parts_of(queue).database.now(), parts_of(queue).reports.history(HOURS)
     recent: dict[str, int] = defaultdict(int)
     for period in periods:
         if moment - period.at < timedelta(minutes=5):
@@ -94,7 +94,7 @@ def _job(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
 def _failed(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
     given: Any = {name: value for name in ("queue", "name", "reason", "error") if (value := request.query_params.get(name, "").strip())}
     # To search all of them would take too long for a page.
-    since = queue._database.consumer.read(lambda connection: newest_since(connection, queue._database.tables))
+    since = parts_of(queue).database.read(lambda connection: newest_since(connection, parts_of(queue).database.tables))
     return "failed.html", {
         "title": "Failed jobs",
         "groups": queue.failed.groups(**given, since=since, limit=SHOWN),
@@ -136,12 +136,12 @@ def _batch(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
 
 
 def _schedules(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    queue._registry.import_all()
-    return "schedules.html", {"title": "Schedules", "schedules": queue.schedules.list(), "known": queue._registry.schedules}
+    parts_of(queue).registry.import_all()
+    return "schedules.html", {"title": "Schedules", "schedules": queue.schedules.list(), "known": parts_of(queue).schedules.by_name}
 
 
 def _workers(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    return "workers.html", {"title": "Workers", "live": True, "workers": queue.workers(), "moment": queue._database.consumer.now()}
+    return "workers.html", {"title": "Workers", "live": True, "workers": queue.workers(), "moment": parts_of(queue).database.now()}
 
 
 PAGES: Mapping[str, Page] = {

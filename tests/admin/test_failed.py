@@ -335,7 +335,7 @@ def test_somebody_who_pushes_the_same_key_is_waited_for(queue: Queue, observer: 
 
 RETRY_ALL = """
 print(queue.failed.retry(all=True))
-queue._database.consumer.close()
+queue._database.close()
 """
 
 

@@ -109,4 +109,4 @@ def test_an_abandoned_job_on_its_last_attempt_runs_beside_no_other(quarantine: Q
 def test_only_a_small_job_with_another_attempt_may_wait_in_memory(row: ClaimedRow, waits: bool) -> None:
     delivery = judged(row)
     assert isinstance(delivery, Delivery)
-    assert delivery._may_wait is waits
+    assert delivery.may_wait is waits

@@ -35,7 +35,7 @@ found = []
 while deliveries := queue.claim(limit=7):
     found += [[d.id, d.attempt] for d in deliveries]
 print(json.dumps(found))
-queue._database.consumer.close()
+queue._database.close()
 """
 
 

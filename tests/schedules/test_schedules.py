@@ -15,10 +15,10 @@ from zoneinfo import ZoneInfo
 import pytest
 from sqlalchemy import Engine
 
-from sqlqueue import JobContext, OptionError, Queue, RegistrationError, Worker, batch, chain
+from sqlqueue import JobContext, OptionError, Queue, RegistrationError, batch, chain
 from sqlqueue.testing import Clock
 from tests.cli.test_cli import done, refused
-from tests.support.internals import Scheduler, cron_schedule, maintenance, registry_of
+from tests.support.internals import cron_schedule, maintenance, registry_of, scheduler_of
 from tests.support.producers import name_of, run_schedules
 from tests.support.rows import jobs_in
 from tests.support.servers import Database
@@ -32,7 +32,7 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def look(queue: Queue) -> None:
     """What each worker does once a second."""
-    Scheduler(Worker(queue)).run()
+    scheduler_of(queue).run()
 
 
 def waiting(queue: Queue, observer: Engine) -> list[str]:
@@ -181,7 +181,7 @@ def test_old_and_new_code_do_not_fight(queue: Queue, engine: Engine, observer: E
     old, new = queue, Queue(engine)
     old.schedule("s", old.job(name="old")(lambda: None).bind(), every=60)
     new.schedule("s", new.job(name="new")(lambda: None).bind(), every=90)
-    first, second = Scheduler(Worker(old)), Scheduler(Worker(new))
+    first, second = scheduler_of(old), scheduler_of(new)
     first.run()
     second.run()  # it has started last
     first.run()
@@ -214,7 +214,7 @@ def test_a_schedule_that_cannot_push_says_so_and_lets_the_others_run(
     job = queue.job(name="a")(lambda: None)
     queue.schedule("bad", job.options(headers={"a": "b"}).bind(), every=60)
     queue.schedule("good", job.bind(), every=60)
-    scheduler = Scheduler(Worker(queue))
+    scheduler = scheduler_of(queue)
     scheduler.run()
     Clock(queue).advance(minutes=1)
 

@@ -71,9 +71,10 @@ from sqlqueue._jobs.signature import Signature
 from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.follow_up import follow_up_all
 from sqlqueue._producer import after_commit
+from sqlqueue._queue import parts_of
 from sqlqueue._schedules.rules import cron_schedule
 from sqlqueue._schedules.scheduler import Scheduler
-from sqlqueue._unique import taking as unique_keys
+from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
 from sqlqueue._waiting.limits import Blocked, Holder, free_place, park, take_place
@@ -85,6 +86,7 @@ from sqlqueue._worker.outages import LONGEST_OUTAGE
 from sqlqueue._worker.slots import MOST_PREFETCHED
 from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import ChangeListener, Wakeup
+from sqlqueue._worker.worker import settings_of
 from sqlqueue.middleware._rates import Permit, Rate, closed_for, note_exception, take_permits
 
 __all__ = [
@@ -133,7 +135,6 @@ __all__ = [
     "Registry",
     "Results",
     "RunningJob",
-    "Scheduler",
     "ServerKind",
     "Settlement",
     "Signature",
@@ -197,6 +198,7 @@ __all__ = [
     "renewing",
     "run_one",
     "running_job",
+    "scheduler_of",
     "seconds",
     "shorten_lock_waits",
     "start",
@@ -216,7 +218,7 @@ __all__ = [
 
 def consumer_of(queue: Queue) -> Consumer:
     """The queue's own connections."""
-    return queue._database.consumer
+    return queue._consumer
 
 
 def tables_of(queue: Queue) -> Tables:
@@ -248,7 +250,7 @@ def failing(failure: Failure) -> Outcome:
 
 def run_one(queue: Queue, delivery: Delivery, **known: Any) -> Outcome:
     """Run a delivery as a slot of a worker does. What is known of the run can be given, as `renew` or `store`."""
-    return run_delivery(queue, held(delivery, **known))
+    return run_delivery(parts_of(queue), held(delivery, **known))
 
 
 def held(delivery: Delivery, **known: Any) -> RunningJob:
@@ -276,7 +278,12 @@ def claim_as_worker(
 
 def supervisor_for(queue: Queue, queues: Sequence[str] = ("default",), **options: Any) -> Supervisor:
     """The parts of a worker, none of which runs yet."""
-    return Supervisor(Worker(queue, queues, **options), LONGEST_OUTAGE)
+    return Supervisor(settings_of(Worker(queue, queues, **options)), parts_of(queue), LONGEST_OUTAGE)
+
+
+def scheduler_of(queue):
+    parts = parts_of(queue)
+    return Scheduler(parts.database, parts.pusher, parts.schedules)
 
 
 def listen(queue: Queue, queues: Iterable[str], wakeup: socket.socket) -> Listener | None:

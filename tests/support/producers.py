@@ -15,8 +15,8 @@ from sqlalchemy import Connection, Engine, event
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from sqlqueue import Queue, Worker
-from tests.support.internals import ErrorKind, Scheduler, database_of, kind_of, tables_of
+from sqlqueue import Queue
+from tests.support.internals import ErrorKind, database_of, kind_of, scheduler_of, tables_of
 
 
 class Base(DeclarativeBase):
@@ -225,7 +225,7 @@ def run_schedules(url: str, zones: Sequence[str], moments: Sequence[datetime]) -
     with Queue(url) as queue:
         for zone in zones:
             queue.schedule(name_of(zone), "30 2 * * *", queue.job(name=name_of(zone))(nothing).bind(), timezone=zone)
-        scheduler = Scheduler(Worker(queue))
+        scheduler = scheduler_of(queue)
         for moment in moments:
             scheduler.run(moment)
             while any(schedule.next_at <= moment for schedule in queue.schedules.list()):

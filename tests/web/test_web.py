@@ -23,10 +23,10 @@ from sqlalchemy import Engine
 from starlette.testclient import TestClient
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
-from sqlqueue import Fail, Key, OptionError, Queue, Worker, batch
+from sqlqueue import Fail, Key, OptionError, Queue, batch
 from sqlqueue.web import dashboard
 from tests.cli.test_cli import refused
-from tests.support.internals import Scheduler
+from tests.support.internals import scheduler_of
 from tests.support.rows import put
 from tests.support.servers import Database
 from tests.support.workers import Gate, eventually, push, working
@@ -159,7 +159,7 @@ def test_batches_schedules_and_workers_have_pages(page: Page, queue: Queue) -> N
     for path in ("batches", "schedules", "workers"):
         assert "No " in text(page, path)
     job = queue.job(name="a", schedule="0 3 * * *")(lambda: None)
-    Scheduler(Worker(queue)).run()
+    scheduler_of(queue).run()
     with queue.begin() as session:
         id = batch([job.options(delay=600).bind()], name="import").push(session).id
     text(page, "batches")

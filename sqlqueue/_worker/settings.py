@@ -1,0 +1,41 @@
+"""
+What the services of a worker know about it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from ..events import WorkerEvent
+
+__all__ = ["Emit", "Settings"]
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """
+    The options of a `Worker` at the start of a run.
+    """
+
+    name: str
+    queues: tuple[str, ...]
+    concurrency: int
+    async_concurrency: int
+    lease: float
+    stop_when_empty: bool
+    max_jobs: int | None
+    max_time: float | None
+    max_memory: int | None
+    shutdown_timeout: float | None
+    poll_max: float | None
+    notify: bool
+    exit_on_stuck: bool
+
+
+class Emit(Protocol):
+    """
+    Emits an event of this worker.
+    """
+
+    def __call__(self, kind: type[WorkerEvent], /, **fields: Any) -> None: ...
