@@ -155,3 +155,59 @@ CREATE TABLE sqlqueue_history (
 CREATE INDEX sqlqueue_history_ended_at ON sqlqueue_history (ended_at);
 
 INSERT INTO sqlqueue_controls (name, value, created_at) VALUES ('schema_version', '1', UTC_TIMESTAMP(6));
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN errors LONGTEXT;
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN checkpoint LONGTEXT;
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN errors LONGTEXT;
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN checkpoint LONGTEXT;
+
+CREATE TABLE sqlqueue_finished_jobs (
+    id BIGINT NOT NULL,
+    queue VARCHAR(80) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
+    name VARCHAR(190) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
+    payload LONGTEXT NOT NULL,
+    priority INTEGER NOT NULL,
+    ordered_by VARCHAR(190) CHARACTER SET ascii COLLATE ascii_bin,
+    attempts INTEGER NOT NULL,
+    max_attempts INTEGER NOT NULL,
+    headers LONGTEXT,
+    batch_id BIGINT,
+    state VARCHAR(16) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
+    result LONGTEXT,
+    result_error LONGTEXT,
+    errors LONGTEXT,
+    progress LONGTEXT,
+    worker VARCHAR(190) CHARACTER SET ascii COLLATE ascii_bin,
+    created_at DATETIME(6) NOT NULL,
+    due_at DATETIME(6) NOT NULL,
+    started_at DATETIME(6),
+    finished_at DATETIME(6) NOT NULL,
+    expires_at DATETIME(6) NOT NULL,
+    PRIMARY KEY (id)
+)ENGINE=InnoDB CHARSET=utf8mb4 COLLATE utf8mb4_bin;
+
+CREATE INDEX sqlqueue_finished_jobs_finished_at ON sqlqueue_finished_jobs (finished_at, id);
+
+CREATE INDEX sqlqueue_finished_jobs_expires_at ON sqlqueue_finished_jobs (expires_at);
+
+CREATE INDEX sqlqueue_finished_jobs_batch ON sqlqueue_finished_jobs (batch_id, id);
+
+CREATE TABLE sqlqueue_job_stats (
+    id BIGINT NOT NULL AUTO_INCREMENT,
+    ended_at DATETIME(6) NOT NULL,
+    queue VARCHAR(80) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
+    name VARCHAR(190) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
+    done INTEGER NOT NULL,
+    failed INTEGER NOT NULL,
+    retried INTEGER NOT NULL,
+    run_times LONGTEXT NOT NULL,
+    wait_times LONGTEXT NOT NULL,
+    PRIMARY KEY (id)
+)ENGINE=InnoDB CHARSET=utf8mb4 COLLATE utf8mb4_bin;
+
+CREATE INDEX sqlqueue_job_stats_ended_at ON sqlqueue_job_stats (ended_at);
+
+UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';

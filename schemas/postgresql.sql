@@ -159,3 +159,59 @@ ALTER TABLE sqlqueue_jobs SET (fillfactor = 50, autovacuum_vacuum_scale_factor =
 ALTER INDEX IF EXISTS sqlqueue_jobs_pkey SET (fillfactor = 50);
 
 INSERT INTO sqlqueue_controls (name, value, created_at) VALUES ('schema_version', '1', CURRENT_TIMESTAMP);
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN errors TEXT;
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN checkpoint TEXT;
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN errors TEXT;
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN checkpoint TEXT;
+
+CREATE TABLE sqlqueue_finished_jobs (
+    id BIGINT NOT NULL,
+    queue VARCHAR(80) NOT NULL,
+    name VARCHAR(190) NOT NULL,
+    payload TEXT NOT NULL,
+    priority INTEGER NOT NULL,
+    ordered_by VARCHAR(190),
+    attempts INTEGER NOT NULL,
+    max_attempts INTEGER NOT NULL,
+    headers TEXT,
+    batch_id BIGINT,
+    state VARCHAR(16) NOT NULL,
+    result TEXT,
+    result_error TEXT,
+    errors TEXT,
+    progress TEXT,
+    worker VARCHAR(190),
+    created_at TIMESTAMP WITH TIME ZONE NOT NULL,
+    due_at TIMESTAMP WITH TIME ZONE NOT NULL,
+    started_at TIMESTAMP WITH TIME ZONE,
+    finished_at TIMESTAMP WITH TIME ZONE NOT NULL,
+    expires_at TIMESTAMP WITH TIME ZONE NOT NULL,
+    PRIMARY KEY (id)
+);
+
+CREATE INDEX sqlqueue_finished_jobs_finished_at ON sqlqueue_finished_jobs (finished_at, id);
+
+CREATE INDEX sqlqueue_finished_jobs_expires_at ON sqlqueue_finished_jobs (expires_at);
+
+CREATE INDEX sqlqueue_finished_jobs_batch ON sqlqueue_finished_jobs (batch_id, id) WHERE batch_id IS NOT NULL;
+
+CREATE TABLE sqlqueue_job_stats (
+    id BIGSERIAL NOT NULL,
+    ended_at TIMESTAMP WITH TIME ZONE NOT NULL,
+    queue VARCHAR(80) NOT NULL,
+    name VARCHAR(190) NOT NULL,
+    done INTEGER NOT NULL,
+    failed INTEGER NOT NULL,
+    retried INTEGER NOT NULL,
+    run_times TEXT NOT NULL,
+    wait_times TEXT NOT NULL,
+    PRIMARY KEY (id)
+);
+
+CREATE INDEX sqlqueue_job_stats_ended_at ON sqlqueue_job_stats (ended_at);
+
+UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';

@@ -24,7 +24,19 @@ from sqlalchemy.types import TypeDecorator, TypeEngine
 from .. import migrations
 from ..errors import OptionError
 
-__all__ = ["EARLIEST", "INNODB", "LATEST", "POSTGRESQL_STORAGE", "Instant", "Query", "Tables", "build_tables", "built_once", "in_utc"]
+__all__ = [
+    "EARLIEST",
+    "INNODB",
+    "JOB_COLUMNS_SINCE_V2",
+    "LATEST",
+    "POSTGRESQL_STORAGE",
+    "Instant",
+    "Query",
+    "Tables",
+    "build_tables",
+    "built_once",
+    "in_utc",
+]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -39,6 +51,8 @@ INNODB = ("mysql", "mariadb")
 NAME_LENGTH = 190  # what older InnoDB can index in utf8mb4; ours are ASCII, yet a job's name should fit wherever it is copied to
 QUEUE_LENGTH = 80
 TOKEN_LENGTH = 64
+JOB_COLUMNS_SINCE_V2 = ("errors", "checkpoint")
+"""Of jobs and failed jobs. Ask `has_v2` before naming them in a statement."""
 
 EARLIEST = datetime(1000, 1, 2, tzinfo=UTC)  # MySQL and MariaDB know no year before 1000
 LATEST = datetime.max.replace(tzinfo=UTC)
@@ -175,6 +189,8 @@ class Tables:
     batch_changes: sa.Table
     schedules: sa.Table
     history: sa.Table
+    finished: sa.Table
+    job_stats: sa.Table
     ready_index: str
     ordered_index: str
     built: dict[Callable[..., Any], Callable[..., Any]] = field(default_factory=dict, repr=False)
@@ -186,7 +202,7 @@ class Tables:
         Every table, in an order in which they can be created.
         """
         tables = (self.jobs, self.failed, self.keys, self.workers, self.controls, self.turns, self.batches, self.batch_changes)
-        return (*tables, self.schedules, self.history)
+        return (*tables, self.schedules, self.history, self.finished, self.job_stats)
 
 
 def built_once(build: Callable[Concatenate[Tables, P], T]) -> Callable[Concatenate[Tables, P], T]:
@@ -255,6 +271,18 @@ def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: st
         ),
         schedules=_table(metadata, f"{prefix}schedules", schema, _schedule_columns(), []),
         history=_table(metadata, f"{prefix}history", schema, _history_columns(), [(f"{prefix}history_ended_at", ("ended_at",))]),
+        finished=_table(
+            metadata,
+            f"{prefix}finished_jobs",
+            schema,
+            _finished_columns(),
+            [
+                (f"{prefix}finished_jobs_finished_at", ("finished_at", "id")),
+                (f"{prefix}finished_jobs_expires_at", ("expires_at",)),
+                (f"{prefix}finished_jobs_batch", ("batch_id", "id")),
+            ],
+        ),
+        job_stats=_table(metadata, f"{prefix}job_stats", schema, _job_stats_columns(), [(f"{prefix}job_stats_ended_at", ("ended_at",))]),
         ready_index=ready,
         ordered_index=ordered,
     )
@@ -365,6 +393,7 @@ def _job_columns() -> list[sa.Column[Any]]:
         sa.Column("reserved_token", _ascii(TOKEN_LENGTH)),
         sa.Column("last_error", _text()),
         sa.Column("progress", _text()),
+        *(sa.Column(name, _text()) for name in JOB_COLUMNS_SINCE_V2),
     ]
 
 
@@ -379,6 +408,47 @@ def _failed_columns() -> list[sa.Column[Any]]:
         sa.Column("token", _ascii(TOKEN_LENGTH)),
         sa.Column("worker", _ascii(NAME_LENGTH)),
         sa.Column("failed_at", _instant(), nullable=False),
+        *(sa.Column(name, _text()) for name in JOB_COLUMNS_SINCE_V2),
+    ]
+
+
+def _finished_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("id", _id(), primary_key=True, autoincrement=False),
+        sa.Column("queue", _ascii(QUEUE_LENGTH), nullable=False),
+        sa.Column("name", _ascii(NAME_LENGTH), nullable=False),
+        sa.Column("payload", _text(), nullable=False),
+        sa.Column("priority", sa.Integer(), nullable=False),
+        sa.Column("ordered_by", _ascii(NAME_LENGTH)),
+        sa.Column("attempts", sa.Integer(), nullable=False),
+        sa.Column("max_attempts", sa.Integer(), nullable=False),
+        sa.Column("headers", _text()),
+        sa.Column("batch_id", sa.BigInteger()),
+        sa.Column("state", _ascii(16), nullable=False),
+        sa.Column("result", _text()),
+        sa.Column("result_error", _text()),
+        sa.Column("errors", _text()),
+        sa.Column("progress", _text()),
+        sa.Column("worker", _ascii(NAME_LENGTH)),
+        sa.Column("created_at", _instant(), nullable=False),
+        sa.Column("due_at", _instant(), nullable=False),
+        sa.Column("started_at", _instant()),
+        sa.Column("finished_at", _instant(), nullable=False),
+        sa.Column("expires_at", _instant(), nullable=False),
+    ]
+
+
+def _job_stats_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("id", _id(), primary_key=True, autoincrement=True),
+        sa.Column("ended_at", _instant(), nullable=False),
+        sa.Column("queue", _ascii(QUEUE_LENGTH), nullable=False),
+        sa.Column("name", _ascii(NAME_LENGTH), nullable=False),
+        sa.Column("done", sa.Integer(), nullable=False),
+        sa.Column("failed", sa.Integer(), nullable=False),
+        sa.Column("retried", sa.Integer(), nullable=False),
+        sa.Column("run_times", _text(), nullable=False),
+        sa.Column("wait_times", _text(), nullable=False),
     ]
 
 

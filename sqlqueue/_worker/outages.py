@@ -14,16 +14,16 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
 from .._database import ErrorKind, first_line, kind_of
+from .._database.versions import HOW_TO_MIGRATE
 from .._jobs.logs import log
 from ..errors import UnusableDatabase
 
-__all__ = ["DATABASE_ERRORS", "HOW_TO_MIGRATE", "LONGEST_OUTAGE", "REMINDER", "OutageMonitor", "error_kind", "first_line", "unusable"]
+__all__ = ["DATABASE_ERRORS", "LONGEST_OUTAGE", "REMINDER", "OutageMonitor", "error_kind", "first_line", "unusable"]
 
 LONGEST_OUTAGE = 300.0  # without one successful statement
 REMINDER = 60.0  # after which trouble that goes on is logged again
 TRANSIENT = (ErrorKind.LOST, ErrorKind.UNAVAILABLE, ErrorKind.CONFLICT)
 DATABASE_ERRORS = (DBAPIError, PoolTimeout)
-HOW_TO_MIGRATE = "run «sqlqueue migrate», or in an Alembic project «sqlqueue install» and its upgrade"
 
 
 class OutageMonitor:

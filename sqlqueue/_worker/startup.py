@@ -15,13 +15,14 @@ from .._consumer.server_check import find_obstacle
 from .._database import database_label, kind_of, schema_of
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
+from .._database.versions import HOW_TO_MIGRATE
 from .._jobs.job import Job
 from .._jobs.logs import log
 from .._jobs.registry import Registry
 from .._version import __version__
 from ..errors import UnusableDatabase
 from ..events import WorkerStarting
-from .outages import DATABASE_ERRORS, HOW_TO_MIGRATE, OutageMonitor
+from .outages import DATABASE_ERRORS, OutageMonitor
 from .settings import Emit, Settings
 
 __all__ = ["check_async_jobs", "start_up"]

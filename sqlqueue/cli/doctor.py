@@ -18,8 +18,8 @@ from .. import migrations
 from .._consumer.server_check import find_obstacle
 from .._database import ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.schema import Tables
+from .._database.versions import HOW_TO_MIGRATE
 from .._queue import Queue, parts_of
-from .._worker.outages import HOW_TO_MIGRATE
 from .app import main, open_queue, setting, takes_database, user_code
 from .output import plural, printable
 

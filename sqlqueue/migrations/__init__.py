@@ -13,14 +13,14 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..errors import OptionError
-from . import v0, v1
+from . import v0, v1, v2
 from ._resumable import Resumable
 
 __all__ = ["VERSION", "downgrade", "find_version", "record_version", "recorded_version", "upgrade"]
 
-STEPS = (v1,)
+STEPS = (v1, v2)
 VERSION = len(STEPS)
-"""The newest version, which `_schema` describes."""
+"""The newest version, which `_database/schema.py` describes."""
 
 
 def upgrade(
