@@ -1,0 +1,60 @@
+"""
+Click types for durations, sizes, timestamps and choices.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Any
+
+import click
+
+from .._jobs.parsing import parse_duration, parse_size, parse_timestamp
+from ..errors import OptionError
+from .app import WrongUsage
+
+__all__ = ["DURATION", "MEBIBYTES", "TIMESTAMP", "choice"]
+
+MIB = 1024 * 1024
+
+
+class Parsed(click.ParamType):  # type: ignore[type-arg,unused-ignore]  # generic only in newer versions of click
+    """
+    A value that one of the library's parsers reads.
+    """
+
+    def __init__(self, name: str, parse: Callable[[str, str], object]) -> None:
+        self.name = name
+        self._parse = parse
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if not isinstance(value, str):  # a default
+            return value
+        try:
+            return self._parse(value, self.name if param is None else max(param.opts, key=len))
+        except OptionError as error:
+            raise WrongUsage(str(error)) from None
+
+
+def _parse_mebibytes(text: str, name: str) -> int:
+    with suppress(ValueError):
+        return int(text)
+    if (size := parse_size(text, name, unit=MIB)) < MIB:
+        raise OptionError(f"{name} must be at least 1M")
+    return size // MIB
+
+
+DURATION = Parsed("duration", parse_duration)
+"""Seconds, as a float."""
+MEBIBYTES = Parsed("size", _parse_mebibytes)
+"""Whole MiB, which is also the unit of a bare number."""
+TIMESTAMP = Parsed("time", parse_timestamp)
+"""A datetime in UTC."""
+
+
+def choice(values: Iterable[str]) -> Any:
+    """
+    One of these words, in any letter case.
+    """
+    return click.Choice([str(value) for value in values], case_sensitive=False)  # click would match an enum by its members' names
