@@ -191,6 +191,7 @@ class Tables:
     history: sa.Table
     finished: sa.Table
     job_stats: sa.Table
+    stored_schedules: sa.Table
     ready_index: str
     ordered_index: str
     built: dict[Callable[..., Any], Callable[..., Any]] = field(default_factory=dict, repr=False)
@@ -202,7 +203,14 @@ class Tables:
         Every table, in an order in which they can be created.
         """
         tables = (self.jobs, self.failed, self.keys, self.workers, self.controls, self.turns, self.batches, self.batch_changes)
-        return (*tables, self.schedules, self.history, self.finished, self.job_stats)
+        return (*tables, self.schedules, self.history, *self.since_v2)
+
+    @property
+    def since_v2(self) -> tuple[sa.Table, ...]:
+        """
+        The tables that version 1 does not have.
+        """
+        return self.finished, self.job_stats, self.stored_schedules
 
 
 def built_once(build: Callable[Concatenate[Tables, P], T]) -> Callable[Concatenate[Tables, P], T]:
@@ -283,6 +291,13 @@ def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: st
             ],
         ),
         job_stats=_table(metadata, f"{prefix}job_stats", schema, _job_stats_columns(), [(f"{prefix}job_stats_ended_at", ("ended_at",))]),
+        stored_schedules=_table(
+            metadata,
+            f"{prefix}stored_schedules",
+            schema,
+            _stored_schedule_columns(),
+            [(f"{prefix}stored_schedules_due", ("available_at",))],
+        ),
         ready_index=ready,
         ordered_index=ordered,
     )
@@ -500,6 +515,28 @@ def _schedule_columns() -> list[sa.Column[Any]]:
         sa.Column("last_job_id", sa.BigInteger()),
         sa.Column("paused", sa.Boolean(), nullable=False),
         sa.Column("seen_at", _instant(), nullable=False),
+    ]
+
+
+def _stored_schedule_columns() -> list[sa.Column[Any]]:
+    return [
+        sa.Column("name", _ascii(NAME_LENGTH), primary_key=True),
+        sa.Column("rule", sa.String(NAME_LENGTH), nullable=False),
+        sa.Column("job", sa.String(NAME_LENGTH), nullable=False),
+        sa.Column("payload", _text(), nullable=False),
+        sa.Column("unique_options", _text()),
+        sa.Column("catch_up", sa.Boolean(), nullable=False),
+        sa.Column("overlap", sa.Boolean(), nullable=False),
+        sa.Column("paused", sa.Boolean(), nullable=False),
+        sa.Column("next_at", _instant(), nullable=False),
+        sa.Column("available_at", _instant(), nullable=False),  # when workers look at it: next_at, or later after an error
+        sa.Column("last_at", _instant()),
+        sa.Column("last_job_id", sa.BigInteger()),
+        sa.Column("last_is_batch", sa.Boolean()),
+        sa.Column("skipped_at", _instant()),
+        sa.Column("skip_reason", _text()),
+        sa.Column("error", _text()),
+        sa.Column("set_at", _instant(), nullable=False),
     ]
 
 

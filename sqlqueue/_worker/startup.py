@@ -12,10 +12,10 @@ import sqlalchemy as sa
 
 from .. import migrations
 from .._consumer.server_check import find_obstacle
-from .._database import database_label, kind_of, schema_of
+from .._database import database_label, kind_of
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
-from .._database.versions import HOW_TO_MIGRATE
+from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._jobs.job import Job
 from .._jobs.logs import log
 from .._jobs.registry import Registry
@@ -89,7 +89,7 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
     """
     Returns what kind of database it is.
     """
-    version = migrations.find_version(connection, tables.jobs.name.removesuffix("jobs"), schema_of(connection.engine, tables.jobs))
+    version = table_version(connection, tables)
     if version == 0:  # also after an interrupted upgrade, when all columns may be there
         raise UnusableDatabase(f"the tables are of another version: that of release 0.1; stop all of its processes and {HOW_TO_MIGRATE}")
     if version == migrations.VERSION - 1:
