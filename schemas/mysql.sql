@@ -156,14 +156,6 @@ CREATE INDEX sqlqueue_history_ended_at ON sqlqueue_history (ended_at);
 
 INSERT INTO sqlqueue_controls (name, value, created_at) VALUES ('schema_version', '1', UTC_TIMESTAMP(6));
 
-ALTER TABLE sqlqueue_jobs ADD COLUMN errors LONGTEXT;
-
-ALTER TABLE sqlqueue_jobs ADD COLUMN checkpoint LONGTEXT;
-
-ALTER TABLE sqlqueue_failed_jobs ADD COLUMN errors LONGTEXT;
-
-ALTER TABLE sqlqueue_failed_jobs ADD COLUMN checkpoint LONGTEXT;
-
 CREATE TABLE sqlqueue_finished_jobs (
     id BIGINT NOT NULL,
     queue VARCHAR(80) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
@@ -209,5 +201,40 @@ CREATE TABLE sqlqueue_job_stats (
 )ENGINE=InnoDB CHARSET=utf8mb4 COLLATE utf8mb4_bin;
 
 CREATE INDEX sqlqueue_job_stats_ended_at ON sqlqueue_job_stats (ended_at);
+
+CREATE TABLE sqlqueue_stored_schedules (
+    name VARCHAR(190) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
+    rule VARCHAR(190) NOT NULL,
+    job VARCHAR(190) NOT NULL,
+    payload LONGTEXT NOT NULL,
+    unique_options LONGTEXT,
+    catch_up BOOL NOT NULL,
+    overlap BOOL NOT NULL,
+    paused BOOL NOT NULL,
+    next_at DATETIME(6) NOT NULL,
+    available_at DATETIME(6) NOT NULL,
+    last_at DATETIME(6),
+    last_job_id BIGINT,
+    last_is_batch BOOL,
+    skipped_at DATETIME(6),
+    skip_reason LONGTEXT,
+    error LONGTEXT,
+    set_at DATETIME(6) NOT NULL,
+    PRIMARY KEY (name)
+)ENGINE=InnoDB CHARSET=utf8mb4 COLLATE utf8mb4_bin;
+
+CREATE INDEX sqlqueue_stored_schedules_due ON sqlqueue_stored_schedules (available_at);
+
+SET lock_wait_timeout = 1;
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN errors LONGTEXT;
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN checkpoint LONGTEXT;
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN errors LONGTEXT;
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN checkpoint LONGTEXT;
+
+SET lock_wait_timeout = DEFAULT;
 
 UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';

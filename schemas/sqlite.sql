@@ -155,14 +155,6 @@ CREATE INDEX sqlqueue_history_ended_at ON sqlqueue_history (ended_at);
 
 INSERT INTO sqlqueue_controls (name, value, created_at) VALUES ('schema_version', '1', CURRENT_TIMESTAMP);
 
-ALTER TABLE sqlqueue_jobs ADD COLUMN errors TEXT;
-
-ALTER TABLE sqlqueue_jobs ADD COLUMN checkpoint TEXT;
-
-ALTER TABLE sqlqueue_failed_jobs ADD COLUMN errors TEXT;
-
-ALTER TABLE sqlqueue_failed_jobs ADD COLUMN checkpoint TEXT;
-
 CREATE TABLE sqlqueue_finished_jobs (
     id INTEGER NOT NULL,
     queue VARCHAR(80) NOT NULL,
@@ -208,5 +200,36 @@ CREATE TABLE sqlqueue_job_stats (
 );
 
 CREATE INDEX sqlqueue_job_stats_ended_at ON sqlqueue_job_stats (ended_at);
+
+CREATE TABLE sqlqueue_stored_schedules (
+    name VARCHAR(190) NOT NULL,
+    rule VARCHAR(190) NOT NULL,
+    job VARCHAR(190) NOT NULL,
+    payload TEXT NOT NULL,
+    unique_options TEXT,
+    catch_up BOOLEAN NOT NULL,
+    overlap BOOLEAN NOT NULL,
+    paused BOOLEAN NOT NULL,
+    next_at DATETIME NOT NULL,
+    available_at DATETIME NOT NULL,
+    last_at DATETIME,
+    last_job_id BIGINT,
+    last_is_batch BOOLEAN,
+    skipped_at DATETIME,
+    skip_reason TEXT,
+    error TEXT,
+    set_at DATETIME NOT NULL,
+    PRIMARY KEY (name)
+);
+
+CREATE INDEX sqlqueue_stored_schedules_due ON sqlqueue_stored_schedules (available_at);
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN errors TEXT;
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN checkpoint TEXT;
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN errors TEXT;
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN checkpoint TEXT;
 
 UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';

@@ -219,9 +219,24 @@ def _version_in(path: Path, tables: Tables) -> int | None:
                 given = {keyword.arg: getattr(keyword.value, "value", None) for keyword in keywords}
                 if (given.get("prefix", "sqlqueue_"), given.get("schema")) == _names(tables):
                     return int(given["version"] or 0)
-            case ast.Call(func=ast.Attribute(attr="create_table"), args=[ast.Constant(value=tables.jobs.name), *_], keywords=keywords):
-                schema = next((keyword.value for keyword in keywords if keyword.arg == "schema"), ast.Constant(None))
-                if not isinstance(schema, ast.Constant) or schema.value == tables.jobs.schema:  # a computed one may be ours
-                    # Release 0.1 or autogenerate has written it.
-                    return 0 if any(isinstance(part, ast.Constant) and part.value == "fair_by" for part in ast.walk(node)) else 1
+            # Release 0.1 or autogenerate has written the others.
+            case ast.Call() if _is_operation(node, "create_table", tables.jobs):
+                return 0 if _mentions(node, "fair_by") else 2 if _mentions(node, "checkpoint") else 1
+            case ast.Call() if _is_operation(node, "add_column", tables.jobs) and _mentions(node, "checkpoint"):
+                return 2
+            case ast.With(items=[item]) if _is_operation(item.context_expr, "batch_alter_table", tables.jobs):
+                if _mentions(node, "checkpoint"):
+                    return 2
     return None
+
+
+def _is_operation(node: ast.AST, operation: str, table: sa.Table) -> bool:
+    match node:
+        case ast.Call(func=ast.Attribute(attr=called), args=[ast.Constant(value=table.name), *_], keywords=keywords) if called == operation:
+            schema = next((keyword.value for keyword in keywords if keyword.arg == "schema"), ast.Constant(None))
+            return not isinstance(schema, ast.Constant) or schema.value == table.schema  # a computed one may be ours
+    return False
+
+
+def _mentions(node: ast.AST, column: str) -> bool:
+    return any(isinstance(part, ast.Constant) and part.value == column for part in ast.walk(node))

@@ -18,7 +18,7 @@ from .. import migrations
 from .._consumer.server_check import find_obstacle
 from .._database import ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.schema import Tables
-from .._database.versions import HOW_TO_MIGRATE
+from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._queue import Queue, parts_of
 from .app import main, open_queue, setting, takes_database, user_code
 from .output import plural, printable
@@ -56,11 +56,13 @@ def _examine(queue: Queue) -> Iterator[Finding]:
     engine, tables = parts_of(queue).database.engine, parts_of(queue).database.tables
     schema = schema_of(engine, tables.jobs)
     with engine.connect() as connection:
-        version = migrations.find_version(connection, tables.jobs.name.removesuffix("jobs"), schema)
+        version = table_version(connection, tables)
         if not sa.inspect(connection).has_table(tables.jobs.name, schema=schema):
             yield "there are no tables", HOW_TO_MIGRATE
             return
-        if version is not None and version < migrations.VERSION:
+        if version == 1:
+            yield "the tables have version 1: jobs run, but results, checkpoints and schedules.set need version 2", HOW_TO_MIGRATE
+        elif version is not None and version < migrations.VERSION:
             yield f"the tables have version {version}, and this release needs {migrations.VERSION}", HOW_TO_MIGRATE
             return
         known = {index["name"] for index in sa.inspect(connection).get_indexes(tables.jobs.name, schema=schema)}

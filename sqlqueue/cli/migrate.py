@@ -11,11 +11,13 @@ from pathlib import Path
 import click
 
 from .. import migrations
-from .._database import OFFLINE_URLS, schema_of
+from .._database import OFFLINE_URLS
+from .._database.versions import table_version
 from .._deprecated import install_flags
 from .._queue import parts_of
 from .app import WrongUsage, find_queue, main, open_queue, takes_database
 from .output import printable
+from .types import choice
 
 __all__ = ["install", "migrate"]
 
@@ -45,7 +47,7 @@ def install(directory: Path | None, head: str | None) -> None:
 
 @main.command()
 @click.option("--sql", is_flag=True, help="Print the SQL instead of executing it.")
-@click.option("--dialect", type=click.Choice(list(OFFLINE_URLS)), help="With --sql: the SQL that creates the tables in this database.")
+@click.option("--dialect", type=choice(OFFLINE_URLS), help="With --sql: the SQL that creates the tables in this database.")
 @takes_database
 def migrate(sql: bool, dialect: str | None) -> None:
     """
@@ -65,7 +67,7 @@ def run_migration(*, sql: bool, dialect: str | None) -> None:
     queue = open_queue(may_create=True)
     engine, tables = parts_of(queue).database.engine, parts_of(queue).database.tables
     with engine.connect() as connection:
-        before = migrations.find_version(connection, tables.jobs.name.removesuffix("jobs"), schema_of(engine, tables.jobs))
+        before = table_version(connection, tables)
     if sql:
         click.echo(render_sql(tables, engine.dialect.name, after=before or 0, unversioned=before == 0), nl=False)
     elif migrate(engine, tables) >= migrations.VERSION:

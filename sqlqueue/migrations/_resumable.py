@@ -70,7 +70,7 @@ class Resumable:
             self._op.drop_column(table, column, schema=self._schema)
 
     def may_have_column(self, table: str, column: str) -> bool:
-        return self._is_offline or column in self._columns(table)
+        return self._is_offline or (self._has_table(table) and column in self._columns(table))
 
     def _rebuild_without(self, table: str, column: str) -> None:
         """

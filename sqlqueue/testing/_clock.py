@@ -12,6 +12,7 @@ import sqlalchemy as sa
 from .._database import before
 from .._database.expressions import microseconds
 from .._database.schema import Instant, Tables
+from .._database.versions import existing_columns
 from .._jobs.backoff import seconds as duration
 from .._queue import Queue, parts_of
 from ._drain import Target, call_async, transactions_on
@@ -82,6 +83,6 @@ def move_back(connection: sa.Connection, tables: Tables, seconds: float) -> None
     """
     Let every moment in the tables be so many seconds earlier: to the rows it is as if the clock had gone on by that.
     """
-    for table in tables.all:
+    for table in existing_columns(connection, tables):
         if moments := [column for column in table.c if isinstance(column.type, Instant)]:
             connection.execute(sa.update(table).values({column: before(column, microseconds(seconds)) for column in moments}))

@@ -6,10 +6,9 @@ import py_compile
 import re
 import subprocess
 import sys
-from collections.abc import Callable
 from importlib.metadata import entry_points
 from pathlib import Path
-from types import ModuleType, SimpleNamespace
+from types import ModuleType
 from typing import Any
 
 import pytest
@@ -20,7 +19,7 @@ from alembic.config import Config
 from alembic.runtime.migration import MigrationContext
 from alembic.script import Script, ScriptDirectory
 
-from sqlqueue import Queue, UnusableDatabase, Worker, migrations
+from sqlqueue import Queue
 from sqlqueue.install import InstallError, migrate, render_sql, write_revision
 from tests.support.internals import OFFLINE_URLS, POSTGRESQL_STORAGE, Tables, build_tables
 from tests.support.servers import Database
@@ -148,7 +147,7 @@ def describe(url: str) -> list[str]:
                     if name != "alembic_version"
                     for line in connection.execute(sa.text(f"SHOW CREATE TABLE `{name}`")).one()[1].splitlines()
                 ]
-    return sorted(" ".join(row.split()).replace(" )", ")") for row in rows)
+    return sorted(" ".join(row.split()).replace(" )", ")").replace(" ,", ",") for row in rows)
 
 
 def run_script(url: str, script: str) -> None:
@@ -290,7 +289,7 @@ def test_a_second_run_says_so_and_writes_nothing(project: Project, tables: Table
 
 def test_a_reformatted_revision_is_still_found(project: Project, tables: Tables) -> None:
     path = write_revision(tables, project.directory).path
-    path.write_text(path.read_text().replace("upgrade(op, version=1", "upgrade(\n    op,\n    version = 1"))
+    path.write_text(path.read_text().replace("upgrade(op, version=2", "upgrade(\n    op,\n    version = 2"))
     assert not write_revision(tables, project.directory).is_new
 
 
@@ -314,7 +313,7 @@ def test_the_projects_own_template_and_file_names_are_used(project: Project, tab
     project.set_option("file_template", "%%(year)d-%%(slug)s_%%(rev)s")
     project.edit_template("def upgrade()", "# by the book\ndef upgrade()")
     path = write_revision(tables, project.directory).path
-    assert path.name[4:].startswith("-sqlqueue_tables_version_1_")
+    assert path.name[4:].startswith("-sqlqueue_tables_version_2_")
     assert "# by the book" in path.read_text()
 
 
@@ -561,12 +560,12 @@ def test_migrate_creates_the_tables_once(fresh_database: Database, tables: Table
     engine = connect(fresh_database.url)
     assert migrate(engine, tables) == 0
     assert difference(fresh_database.url, tables) == []
-    assert migrate(engine, tables) == 1
+    assert migrate(engine, tables) == 2
     with engine.begin() as connection:
         connection.execute(sa.delete(tables.controls))
         connection.execute(sa.insert(tables.keys), [{"key": key} for key in ("once:old", "once:/new", "once:both", "once:/both")])
     tables.history.drop(engine)
-    assert [migrate(engine, tables), migrate(engine, tables)] == [0, 1], "tables without a version are completed and taken over"
+    assert [migrate(engine, tables), migrate(engine, tables)] == [0, 2], "tables without a version are completed and taken over"
     assert difference(fresh_database.url, tables) == []
     with engine.connect() as connection:
         assert set(connection.scalars(sa.select(tables.keys.c.key))) == {"once:/old", "once:/new", "once:/both"}
@@ -589,89 +588,9 @@ def test_a_revision_leaves_tables_that_have_its_version_already(fresh_database: 
     assert table_names(fresh_database.url) == {"alembic_version"}
 
 
-# The next version
-
-
-@pytest.fixture
-def release_second_version(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
-    """Let there be a version 2, in which a control has a note."""
-
-    def add_note(op: Any, prefix: str, schema: str | None) -> None:
-        op.add_column(f"{prefix}controls", sa.Column("note", sa.Integer()), schema=schema)
-
-    def drop_note(op: Any, prefix: str, schema: str | None) -> None:
-        op.drop_column(f"{prefix}controls", "note", schema=schema)
-
-    def release() -> None:
-        monkeypatch.setattr(migrations, "STEPS", (*migrations.STEPS, SimpleNamespace(upgrade=add_note, downgrade=drop_note)))
-        monkeypatch.setattr(migrations, "VERSION", 2)
-
-    return release
-
-
-def version_of(url: str) -> tuple[int | None, bool]:
-    """The version that is written down, and whether the tables have what came with the second."""
-    with connect(url).connect() as connection:
-        columns = {column["name"] for column in sa.inspect(connection).get_columns("sqlqueue_controls")}
-        return migrations.recorded_version(connection, "sqlqueue_", None), "note" in columns
-
-
-def test_install_writes_the_next_version(
-    fresh_database: Database, project: Project, tables: Tables, release_second_version: Callable[[], None]
-) -> None:
-    url = fresh_database.url
-    config = project.config(url)
-    write_revision(tables, project.directory)
-    command.upgrade(config, "head")
-    release_second_version()
-    second = write_revision(tables, project.directory)
-    assert "migrations.upgrade(op, version=2, after=1)" in second.path.read_text()
-    command.upgrade(config, "head")
-    assert version_of(url) == (2, True)
-    command.downgrade(config, "-1")
-    assert version_of(url) == (1, False)
-    command.upgrade(config, "head")
-    command.downgrade(config, "base")
-    assert table_names(url) == {"alembic_version"}
-    command.upgrade(config, "head")
-    assert version_of(url) == (2, True)
-    assert not write_revision(tables, project.directory).is_new
-
-
-def test_migrate_brings_older_tables_to_the_next_version(
-    fresh_database: Database, tables: Tables, release_second_version: Callable[[], None]
-) -> None:
-    engine = connect(fresh_database.url)
-    migrate(engine, tables)
-    release_second_version()
-    script = render_sql(tables, fresh_database.name, after=1)
-    assert "ADD" in script
-    assert "CREATE" not in script
-    assert migrate(engine, tables) == 1
-    assert version_of(fresh_database.url) == (2, True)
-
-
 def test_autogenerate_leaves_the_next_version_to_install(fresh_database: Database, project: Project, tables: Tables) -> None:
     tables.metadata.create_all(connect(fresh_database.url))
     USERS.create_all(connect(fresh_database.url))
     tables.controls.append_column(sa.Column("note", sa.Integer()))
     config = project.config(fresh_database.url, tables.metadata)
     command.check(config)
-
-
-def test_a_worker_runs_on_the_version_before_and_names_the_command(
-    fresh_database: Database, release_second_version: Callable[[], None], caplog: pytest.LogCaptureFixture
-) -> None:
-    engine = connect(fresh_database.url)
-    queue = Queue(engine)
-    queue.metadata.create_all(engine)
-    release_second_version()
-    controls = queue.metadata.tables["sqlqueue_controls"]
-    controls.append_column(sa.Column("note", sa.Integer()))
-    assert Worker(queue, stop_when_empty=True).run() == 0
-    assert "the tables have version 1, the next release needs 2: run «sqlqueue migrate»" in caplog.text
-    with engine.begin() as connection:
-        connection.execute(sa.update(controls).values(value="0"))
-    with pytest.raises(UnusableDatabase, match=r"of another version: .*run «sqlqueue migrate»"):
-        Worker(queue).run()
-    queue.close()

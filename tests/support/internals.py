@@ -51,6 +51,7 @@ from sqlqueue._database.base import LOCK_WAIT
 from sqlqueue._database.queue_database import KeyStore
 from sqlqueue._database.schema import INNODB, POSTGRESQL_STORAGE, Instant, Tables, build_tables
 from sqlqueue._database.transactions import TRIES
+from sqlqueue._database.versions import has_v2
 from sqlqueue._execution import timeouts
 from sqlqueue._execution.blocking_calls import MOST_THREADS, BlockingCalls
 from sqlqueue._execution.event_loop import HandlerLoop
@@ -88,6 +89,7 @@ from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import ChangeListener, Wakeup
 from sqlqueue._worker.worker import settings_of
 from sqlqueue.middleware._rates import Permit, Rate, closed_for, note_exception, take_permits
+from sqlqueue.migrations import _locking as migration_locking
 
 __all__ = [
     "DEFAULT_ATTEMPTS",
@@ -175,6 +177,7 @@ __all__ = [
     "follow_up_all",
     "free_place",
     "from_json",
+    "has_v2",
     "held",
     "is_failover",
     "judge",
@@ -186,6 +189,7 @@ __all__ = [
     "lock_delivery",
     "maintenance",
     "memory_in_use",
+    "migration_locking",
     "note_exception",
     "now",
     "one_line",
