@@ -37,6 +37,7 @@ from .slots import Slots
 from .startup import start_up
 from .steering import Steering
 from .wakeups import ChangeListener
+from .watchdog import Watchdog
 
 __all__ = ["Supervisor"]
 
@@ -78,9 +79,10 @@ class Supervisor:
         self._closing = threading.Event()
         self.finished = threading.Event()
         self._asked_at = math.inf
-        self._is_aborted = False
+        self._aborted_because: str | None = None
         self._error: BaseException | None = None
         self._stuck: set[RunningJob] = set()
+        self._watchdog = Watchdog(None)
         self.in_flight = InFlight()
         self.outages = OutageMonitor(patience)
         self._start_up = partial(start_up, settings, database, registry, emit=self._emit, outages=self.outages, stop=self.stopping)
@@ -145,6 +147,8 @@ class Supervisor:
             UnusableDatabase: the database cannot be used.
         """
         with in_main_thread(self.signals):
+            self._watchdog = Watchdog(self._settings.lease if self._settings.exit_on_stuck else None)
+            self._watchdog.reset()  # before the first job can start
             for thread in (self._settling, self._renewing, *self._running, self._claiming):
                 thread.start()
             return self._watch()
@@ -183,11 +187,11 @@ class Supervisor:
         if running := len(self.in_flight.running()):
             log.info("%s: no more jobs are taken, %d are running", reason, running)
 
-    def abort(self) -> None:
+    def abort(self, why: str = "the shutdown was cancelled") -> None:
         """
         Stop waiting for running jobs, as after a second signal.
         """
-        self._is_aborted = True
+        self._aborted_because = why
 
     def _look_at_controls(self) -> None:
         """
@@ -249,6 +253,7 @@ class Supervisor:
         is_clean = False
         try:
             while not self._has_ended():
+                self._watchdog.reset()
                 tick = min(1.0, self._settings.lease / 12) if self._claiming.is_alive() and not self.stopping.is_set() else ENDING_TICK
                 with contextlib.suppress(Empty):
                     if (number := self.signals.get(timeout=tick)) is not None:
@@ -256,8 +261,8 @@ class Supervisor:
                         self.stop(signal.Signals(number).name)
                 self._renewer.expire_unconfirmed()  # here too: the thread that renews may be waiting for an answer
                 self.outages.check()
-                if self._is_aborted:
-                    self._hand_back("the shutdown was cancelled")
+                if self._aborted_because is not None:
+                    self._hand_back(self._aborted_because)
                     break
                 if signals > 1 or time.monotonic() >= self._asked_at + timeout:
                     self._hand_back("second signal" if signals > 1 else f"{timeout:g} s to shut down are over")
@@ -265,6 +270,7 @@ class Supervisor:
             else:
                 is_clean = not self._stuck and self._error is None
         finally:
+            self._watchdog.close()
             self._close(is_clean)
         if self._error is not None:
             raise self._error

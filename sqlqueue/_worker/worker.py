@@ -29,7 +29,7 @@ from .settings import Settings
 from .startup import check_async_jobs
 from .supervisor import Supervisor
 
-__all__ = ["Summary", "Worker"]
+__all__ = ["Summary", "Worker", "request_stop"]
 
 DEFAULT_ASYNC, MOST_ASYNC = 100, 10_000
 SHORTEST_POLL, LONGEST_POLL = 0.005, 86_400.0
@@ -73,7 +73,8 @@ class Worker:
             known job is due.
         notify: end a pause when a job is pushed: in this process, and on PostgreSQL and SQLite in any. False to only poll.
         exit_on_stuck: stop when a handler does not react to its timeout for 30 s. Other jobs finish first. The stuck job has used an
-            attempt, and runs again when its lease ends.
+            attempt, and runs again when its lease ends. In the main thread, `run()` also ends the process with exit code 1 when a
+            handler has held the GIL for longer than the lease.
 
     Example:
         `Worker(queue, ["high", "default"], concurrency=4).run()`
@@ -259,6 +260,18 @@ class Worker:
                 log.info("%s", self.summary)
             self._supervisor = None
             supervisor.finished.set()
+
+
+def request_stop(worker: Worker, reason: str, *, abort: bool) -> bool:
+    """
+    Act as on a signal, or with `abort` as on a second one. Returns False if the worker is not running.
+    """
+    supervisor = worker._running  # noqa: SLF001  # hidden from users, not from this module
+    if supervisor is not None:
+        supervisor.stop(reason)
+        if abort:
+            supervisor.abort(reason)
+    return supervisor is not None
 
 
 def settings_of(worker: Worker) -> Settings:

@@ -1,16 +1,17 @@
 """
-The command `work`: a worker as a process.
+The command `work`: a worker as a process, or a group of them.
 """
 
 from __future__ import annotations
 
-import json
 import logging
 import os
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
-from datetime import UTC, datetime
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import click
@@ -18,10 +19,28 @@ import click
 from .._jobs.logs import log
 from .._queue import Queue, parts_of
 from .._worker import Worker
-from .app import WrongUsage, main, open_queue, takes_app, user_code
-from .output import printable
+from .._worker.channel import Channel
+from .._worker.group.cores import usable_cores
+from .._worker.group.group import Group, GroupSettings
+from .._worker.group.messages import Failed
+from .._worker.group.reporter import Reporter
+from ..events import Event
+from .app import Failure, Program, WrongUsage, main, open_queue, takes_app, user_code
+from .logs import log_to_stderr
+from .types import DURATION, MEBIBYTES, Parsed, choice
 
 __all__ = ["work"]
+
+MAX_PROCESSES = 256
+RELOAD_SHUTDOWN_TIMEOUT = 5.0
+
+
+def _parse_processes(text: str, name: str) -> int:
+    if text.lower() == "auto":
+        return usable_cores()
+    if not (text.isdecimal() and 1 <= float(text) <= MAX_PROCESSES):
+        raise WrongUsage(f"{name} must be a number from 1 to {MAX_PROCESSES}, or auto")
+    return int(text)
 
 
 @main.command()
@@ -30,44 +49,86 @@ __all__ = ["work"]
 )
 @click.option("--concurrency", type=int, default=10, show_default=True, help="How many jobs run at once, each in a thread.")
 @click.option("--async-concurrency", type=int, metavar="N", help="How many async jobs run at once.  [default: 100, or --concurrency]")
-@click.option("--lease", type=float, metavar="SECONDS", help="If this worker dies, its jobs run again after this time.  [default: 60]")
+@click.option("--processes", type=Parsed("n", _parse_processes), help="Supervise this many workers; auto for one a core.")
+@click.option("--reload", is_flag=True, help="Restart when a Python file changes. For development.")
+@click.option("--lease", type=DURATION, help="If this worker dies, its jobs run again after this time.  [default: 60]")
 @click.option("--once", is_flag=True, help="Run at most one job.")
 @click.option("--stop-when-empty", is_flag=True, help="Stop when no job is due.")
 @click.option("--max-jobs", type=int, metavar="N", help="Stop after this many jobs.")
-@click.option("--max-time", type=float, metavar="SECONDS", help="Stop after this time, when the running jobs have finished.")
-@click.option("--max-memory", type=int, metavar="MIB", help="Stop when the process uses more memory than this.")
+@click.option("--max-time", type=DURATION, help="Stop after this time, when the running jobs have finished.")
+@click.option("--max-memory", type=MEBIBYTES, help="Stop when the process uses more memory than this.")
 @click.option("--import", "imports", multiple=True, metavar="MODULE", help="Import a module that has jobs. Repeatable.")
-@click.option(
-    "--wait-for-database", type=float, default=60, show_default=True, metavar="SECONDS", help="How long to wait for it at the start."
-)
-@click.option("--shutdown-timeout", type=float, metavar="SECONDS", help="How long running jobs may take to finish after a signal.")
-@click.option("--poll-max", type=float, metavar="SECONDS", help="The longest pause between two looks at empty queues.")
+@click.option("--wait-for-database", type=DURATION, default=60, show_default=True, help="How long to wait for it at the start.")
+@click.option("--shutdown-timeout", type=DURATION, help="How long running jobs may take to finish after a signal.")
+@click.option("--poll-max", type=DURATION, help="The longest pause between two looks at empty queues.")
 @click.option("--notify/--no-notify", default=True, help="Let pushes wake the worker, or only poll.  [default: notify]")
-@click.option("--exit-on-stuck", is_flag=True, help="Stop and exit 1 when a job ignores its timeout.")
+@click.option("--exit-on-stuck", is_flag=True, help="Exit 1 when a job ignores its timeout, or holds the GIL for longer than the lease.")
 @click.option("--verbose", "-v", is_flag=True, help="Log a line for each job.")
-@click.option("--log-format", type=click.Choice(["text", "json"]), default="text", show_default=True, help="How to write the log.")
+@click.option("--log-format", type=choice(["text", "json"]), default="text", show_default=True, help="How to write the log.")
 @click.option("--metrics-port", type=click.IntRange(0, 65535), metavar="PORT", help="Serve metrics for Prometheus on this port.")
 @takes_app
 def work(
-    *, queues: Sequence[str], once: bool, imports: Sequence[str], verbose: bool, log_format: str, metrics_port: int | None, **limits: Any
+    *,
+    queues: Sequence[str],
+    once: bool,
+    imports: Sequence[str],
+    verbose: bool,
+    log_format: str,
+    metrics_port: int | None,
+    processes: int | None,
+    reload: bool,
+    **options: Any,
 ) -> None:
     """
     Run jobs until a signal comes.
 
     After SIGTERM or SIGINT (Ctrl-C) the worker takes no more jobs, lets the running ones finish and exits 0. A second signal, or the
     end of --shutdown-timeout, returns the running jobs to their queues. Then the worker exits 1.
+
+    A DURATION is a number of seconds, or has units as in 1h30m. A SIZE is a number of MiB, or has a unit as in 2G.
     """
     if once:
-        if limits["max_jobs"] is not None:
-            raise WrongUsage("--once and --max-jobs contradict each other")
-        limits |= {"concurrency": 1, "async_concurrency": 1, "max_jobs": 1, "stop_when_empty": True}
-    queue = open_queue(needs_app=True, may_create=True)  # the application may create it later
-    with user_code("imports"):
-        parts_of(queue).registry.load(imports)
-    names = [name.strip() for part in queues for name in part.split(",")]
-    worker = Worker(queue, names or None, **limits)
-    with log_to_stderr(verbose=verbose, as_json=log_format == "json"), _serving_metrics(queue, metrics_port):
+        for name, value in (("--max-jobs", options["max_jobs"]), ("--processes", processes), ("--reload", reload or None)):
+            if value is not None:
+                raise WrongUsage(f"--once and {name} contradict each other")
+        options |= {"concurrency": 1, "async_concurrency": 1, "max_jobs": 1, "stop_when_empty": True}
+    if reload and options["shutdown_timeout"] is None:
+        options["shutdown_timeout"] = RELOAD_SHUTDOWN_TIMEOUT
+    options["queues"] = [name.strip() for part in queues for name in part.split(",")] or None
+    app = _Application(dict(click.get_current_context().obj), imports, verbose, as_json=log_format == "json")
+    if processes is not None or reload:
+        sys.exit(_supervise(app, options, processes or 1, reload=reload, metrics_port=metrics_port))
+    worker = app.worker(options)
+    with app.logging(), _serving_metrics(worker.queue, metrics_port):
         exit_code = worker.run()
+    _exit_if_cut_short(exit_code)
+
+
+@dataclass(frozen=True, slots=True)
+class _Application:
+    """
+    The part of the command line that loads the application, here or in a child process.
+    """
+
+    common_options: dict[str, Any]
+    imports: Sequence[str]
+    verbose: bool
+    as_json: bool
+
+    def load(self) -> Queue:
+        queue = open_queue(needs_app=True, may_create=True)  # the application may create it later
+        with user_code("imports"):
+            parts_of(queue).registry.load(self.imports)
+        return queue
+
+    def worker(self, options: dict[str, Any]) -> Worker:
+        return Worker(self.load(), **options)
+
+    def logging(self) -> AbstractContextManager[None]:
+        return log_to_stderr(verbose=self.verbose, as_json=self.as_json)
+
+
+def _exit_if_cut_short(exit_code: int) -> None:
     if exit_code:
         # Handlers that were cut short still run in their threads. A normal exit would wait for them.
         logging.shutdown()
@@ -76,31 +137,68 @@ def work(
         os._exit(exit_code)
 
 
-class _Lines(logging.Formatter):
+def _supervise(app: _Application, options: dict[str, Any], processes: int, *, reload: bool, metrics_port: int | None) -> int:
+    if os.name != "posix":
+        raise WrongUsage("--processes and --reload need a POSIX system")
+    queue = Queue() if metrics_port is None else app.load()  # only the metrics need the application in this process
+    checked = Worker(queue, **options)
+    settings = GroupSettings(processes, checked.lease, checked.max_time, checked.shutdown_timeout, reload)
+    listeners = parts_of(queue).listeners
+    listeners.kinds = {}  # the application's own listeners are called in the workers
+
+    def count(event: Event) -> None:
+        for listener in listeners.kinds[type(event)]:
+            listener(event)
+
+    with app.logging(), _serving_metrics(queue, metrics_port):
+        group = Group(settings, partial(_work_in_group, app, options | {"max_time": None}, tuple(listeners.kinds)), count)
+        with _watching_files(group.reload) if reload else nullcontext():
+            exit_code = group.run()
+    if group.error is not None:
+        raise (WrongUsage if exit_code == WrongUsage.exit_code else Failure)(group.error)
+    return exit_code
+
+
+def _work_in_group(app: _Application, options: dict[str, Any], forwarded: Sequence[type[Event]], channel: Channel) -> None:
     """
-    Escapes what a terminal would take for a command.
+    The main function of a supervised worker process.
     """
 
-    def formatMessage(self, record: logging.LogRecord) -> str:
-        return printable(super().formatMessage(record))
+    def run() -> None:
+        worker = app.worker(options)
+        with app.logging(), Reporter(channel, worker, parts_of(worker.queue).listeners, forwarded):
+            exit_code = worker.run()
+        _exit_if_cut_short(exit_code)
 
-    def formatException(self, ei: Any) -> str:
-        # Without a traceback there is only the error, which the message names already.
-        return printable(super().formatException(ei), keep_newlines=True) if ei[2] else ""
+    program = Program(callback=run, invoke_without_command=True)  # which turns errors into one line
+    try:
+        program.invoke(click.Context(program, obj=app.common_options))
+    except click.ClickException as error:
+        channel.send(Failed(error.message))
+        sys.exit(error.exit_code)
 
 
-class _JSONLines(logging.Formatter):
-    """
-    Writes each record as a JSON object in one line.
-    """
+@contextmanager
+def _watching_files(on_change: Callable[[str], object]) -> Iterator[None]:
+    try:
+        import watchfiles
+    except ImportError:
+        raise WrongUsage("--reload needs the extra: pip install 'sqlqueue-outbox[reload]'") from None
+    stop = threading.Event()
 
-    def format(self, record: logging.LogRecord) -> str:
-        line: dict[str, Any] = {"time": datetime.fromtimestamp(record.created, UTC).isoformat(), "level": record.levelname.lower()}
-        line |= {"logger": record.name, "message": record.getMessage()}
-        line |= {name: getattr(record, name) for name in ("job_id", "job_name", "queue", "attempt") if hasattr(record, name)}
-        if record.exc_info and record.exc_info[1] is not None:
-            line |= {"error": type(record.exc_info[1]).__name__, "traceback": self.formatException(record.exc_info)}
-        return json.dumps(line, default=str)
+    def watch() -> None:
+        for changes in watchfiles.watch(
+            os.getcwd(), watch_filter=watchfiles.PythonFilter(), stop_event=stop, ignore_permission_denied=True
+        ):
+            on_change(os.path.relpath(min(path for _, path in changes)))
+
+    thread = threading.Thread(target=watch, name="sqlqueue-reload", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
 
 
 @contextmanager
@@ -124,31 +222,3 @@ def _serving_metrics(queue: Queue, port: int | None) -> Iterator[None]:
     finally:
         server.shutdown()
         thread.join()
-
-
-@contextmanager
-def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
-    """
-    Show what the library logs, unless the application has set up its loggers.
-    """
-    library, jobs = logging.getLogger("sqlqueue"), logging.getLogger("sqlqueue.jobs")
-    # An application's dictConfig disables every logger that it does not name.
-    library.disabled = jobs.disabled = False
-    if jobs.level == logging.NOTSET or verbose:
-        jobs.setLevel(logging.INFO if verbose else logging.WARNING)
-    if library.handlers:
-        yield
-        return
-    handler = logging.StreamHandler()
-    handler.setFormatter(_JSONLines() if as_json else _Lines("%(asctime)s %(message)s", "%H:%M:%S"))
-    level, propagate = library.level, library.propagate
-    library.addHandler(handler)
-    library.propagate = False
-    if level == logging.NOTSET:
-        library.setLevel(logging.INFO)
-    try:
-        yield
-    finally:
-        library.removeHandler(handler)
-        library.setLevel(level)
-        library.propagate = propagate

@@ -1,0 +1,69 @@
+"""
+Messages between a process and a child that it has started.
+"""
+
+from __future__ import annotations
+
+import pickle
+import select
+import socket
+import struct
+from typing import Any
+
+__all__ = ["Channel"]
+
+HEADER = struct.Struct("!Q")
+READ_SIZE = 64 * 1024
+
+
+class Channel:
+    """
+    Pickled messages over a private socket pair.
+
+    Unlike with `multiprocessing.Connection`, a timeout also holds if the peer freezes in the middle of a message.
+    """
+
+    def __init__(self, end: socket.socket) -> None:
+        end.setblocking(True)  # whatever the application has set as the default timeout
+        self._socket = end
+        self._buffer = bytearray()
+        self._poll = select.poll()
+        self._poll.register(end, select.POLLIN)
+
+    def send(self, message: object) -> None:
+        """
+        If the peer is gone, the message is dropped, and the next `receive` reports it.
+        """
+        data = pickle.dumps(message, pickle.HIGHEST_PROTOCOL)
+        try:
+            self._socket.sendall(HEADER.pack(len(data)) + data)
+        except ConnectionError:
+            return
+
+    def receive(self, timeout: float | None = None) -> Any:
+        """
+        Return the next message, or None after `timeout` seconds of silence.
+
+        Raises:
+            EOFError: the peer is gone, and all of its messages have been read.
+        """
+        buffer = self._buffer
+        while len(buffer) < HEADER.size or len(buffer) < (end := HEADER.size + HEADER.unpack_from(buffer)[0]):
+            if timeout is not None and not self._poll.poll(timeout * 1000):
+                return None
+            try:
+                data = self._socket.recv(READ_SIZE)
+            except ConnectionError:
+                data = b""
+            if not data:
+                raise EOFError
+            buffer += data
+        message = buffer[HEADER.size : end]
+        del buffer[:end]
+        return pickle.loads(message)
+
+    def fileno(self) -> int:
+        return self._socket.fileno()
+
+    def close(self) -> None:
+        self._socket.close()

@@ -1,0 +1,196 @@
+"""
+A child interpreter that can be inspected and killed whatever it is doing, and that dies with its parent.
+
+Children are started with exec. A fork would copy the locks that the worker's threads hold, and the application's connections.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import faulthandler
+import io
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+import weakref
+from collections.abc import Callable
+from pathlib import Path
+
+from .channel import Channel
+
+__all__ = ["ChildProcess", "describe_exit", "die_with_subprocesses", "main"]
+
+BOOTSTRAP = (
+    "import json, os, sys; sys.path[:], sys.argv[:], files = json.loads(os.environ.pop('SQLQUEUE_CHILD'));"
+    f"from {__name__} import main; main(*files)"
+)
+DUMP_SIGNAL = getattr(signal, "SIGRTMAX", None) or getattr(signal, "SIGUSR2", 0)  # applications have their own uses for SIGUSR2
+DUMP_POLLS, DUMP_PAUSE = 10, 0.025
+
+
+class ChildProcess:
+    """
+    Calls `target` in a new interpreter, with the other end of `channel`.
+
+    The child leads its own session. So Ctrl-C reaches only the parent, and one signal kills the child with its subprocesses.
+
+    Args:
+        title: the end of its command line, for `ps`.
+    """
+
+    def __init__(self, target: Callable[[Channel], object], title: str) -> None:
+        with contextlib.ExitStack() as ours, contextlib.ExitStack() as theirs:
+            near, far = socket.socketpair()
+            ours.enter_context(near)
+            theirs.enter_context(far)
+            lifeline, self._lifeline = _pipe(theirs, ours)
+            self._dumps, dumps = _pipe(ours, theirs)
+            files = [far.fileno(), dumps.fileno(), lifeline.fileno()]
+            self._process = subprocess.Popen(
+                [sys.executable, *_interpreter_flags(), "-c", BOOTSTRAP, title],
+                env=os.environ | {"SQLQUEUE_CHILD": json.dumps([sys.path, sys.argv, files], default=str)},
+                pass_fds=files,
+                start_new_session=True,
+            )
+            self.pid = self._process.pid
+            _kill_on_hangup(lifeline, self.pid)
+            self._files = ours.pop_all()
+        self._is_killed = False
+        _lifelines.add(self._lifeline)
+        self.channel = Channel(near)
+        self.channel.send(target)
+
+    def wait(self, timeout: float = 0.0) -> int | None:
+        """
+        Return its exit code, negative for a signal. None if it is still running after `timeout` seconds.
+        """
+        if timeout > 0:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self._process.wait(timeout)
+        return self._process.poll()
+
+    def terminate(self) -> None:
+        self._process.terminate()
+
+    def stacks(self) -> str:
+        """
+        Where its threads are, or were when it crashed, as faulthandler prints it. Empty if the child does not answer.
+        """
+        self._process.send_signal(DUMP_SIGNAL)
+        dump = b""
+        for _ in range(DUMP_POLLS):
+            more = self._dumps.read()
+            dump += more or b""
+            if more == b"" or (dump and more is None):
+                break
+            time.sleep(DUMP_PAUSE)
+        return dump.decode(errors="replace").strip()
+
+    def kill(self) -> None:
+        """
+        Kill it and its subprocesses. Any thread may call this.
+        """
+        if self._is_killed:  # the pid may be another process's by now
+            return
+        descendants = _descendants(self.pid)  # some may have left the process group
+        for pid in (-self.pid, *descendants):
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.kill(pid, signal.SIGKILL)
+        self._is_killed = True
+
+    def close(self) -> int:
+        """
+        Kill whatever is left of it, and return its exit code.
+        """
+        self.kill()
+        code = self._process.wait()
+        with contextlib.suppress(ChildProcessError):  # the first process of a container inherits the orphans
+            while True:
+                os.waitpid(-self.pid, 0)
+        self._files.close()
+        return code
+
+
+def describe_exit(code: int) -> str:
+    if code >= 0:
+        return f"exited with code {code}"
+    try:
+        return f"was killed by {signal.Signals(-code).name}"
+    except ValueError:
+        return f"was killed by signal {-code}"
+
+
+def _interpreter_flags() -> list[str]:
+    flags = ["-P", *["-O"] * sys.flags.optimize, *(f"-W{option}" for option in sys.warnoptions), f"-Xutf8={sys.flags.utf8_mode}"]
+    return [*flags, "-B"] if sys.dont_write_bytecode else flags
+
+
+def _pipe(reader: contextlib.ExitStack, writer: contextlib.ExitStack) -> tuple[io.FileIO, io.FileIO]:
+    ends = os.pipe()
+    for end in ends:
+        os.set_blocking(end, False)
+    return reader.enter_context(io.FileIO(ends[0], "r")), writer.enter_context(io.FileIO(ends[1], "w"))
+
+
+def _kill_on_hangup(reader: io.FileIO, group: int) -> None:
+    """
+    Have Linux kill a process group when the write end of this pipe is closed, as it is by our death.
+
+    That needs no GIL in the child. PR_SET_PDEATHSIG would spare its subprocesses, and fire when the thread that started it ends.
+    On other systems the child notices that its channel is closed.
+    """
+    if sys.platform == "linux":
+        import fcntl
+
+        fcntl.fcntl(reader, fcntl.F_SETOWN, -group)
+        fcntl.fcntl(reader, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(reader, fcntl.F_SETFL, os.O_ASYNC)
+
+
+def _descendants(pid: int) -> list[int]:
+    found: list[int] = []
+    with contextlib.suppress(OSError):  # it has ended meanwhile
+        for listing in Path(f"/proc/{pid}/task").glob("*/children"):
+            for child in map(int, listing.read_text().split()):
+                found += [child, *_descendants(child)]
+    return found
+
+
+_lifelines: weakref.WeakSet[io.FileIO] = weakref.WeakSet()
+
+
+def _drop_lifelines() -> None:
+    """
+    A process that a handler forks must not keep our children alive.
+    """
+    for lifeline in list(_lifelines):
+        lifeline.close()
+
+
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(after_in_child=_drop_lifelines)
+
+
+# --- in the child
+
+
+def main(messages: int, dumps: int, lifeline: int) -> None:
+    for file in (messages, dumps, lifeline):
+        os.set_inheritable(file, False)
+    faulthandler.enable(dumps)
+    faulthandler.register(DUMP_SIGNAL, dumps)
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(line_buffering=True, errors="backslashreplace")  # a kill would lose what is buffered
+    with contextlib.closing(Channel(socket.socket(fileno=messages))) as channel:
+        channel.receive()(channel)
+
+
+def die_with_subprocesses() -> None:
+    """
+    For a child whose parent is gone.
+    """
+    os.killpg(os.getpid(), signal.SIGKILL)

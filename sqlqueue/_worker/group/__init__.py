@@ -1,0 +1,3 @@
+"""
+Several worker processes under one supervising process: `sqlqueue work --processes` and `--reload`.
+"""

@@ -1,0 +1,156 @@
+"""
+The supervising process: keeps a number of workers running, and stops them together.
+"""
+
+from __future__ import annotations
+
+import math
+import signal
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from multiprocessing.connection import wait
+from queue import SimpleQueue
+
+from ..._jobs.logs import log
+from ...events import Event
+from ..channel import Channel
+from ..child_process import ChildProcess, describe_exit
+from ..signals import in_main_thread
+from .member import Member
+
+__all__ = ["Group", "GroupSettings"]
+
+TICK = 0.1
+MAX_TICK = 0.5  # after a longer one this process was suspended itself, probably along with its workers
+FIRST_BACKOFF, MAX_BACKOFF = 0.5, 30.0
+STABLE_SECONDS = 60.0  # a worker that has lived this long resets the backoff
+WRONG_USAGE = 2
+
+
+@dataclass(frozen=True, slots=True)
+class GroupSettings:
+    processes: int
+    lease: float
+    max_time: float | None
+    shutdown_timeout: float | None
+    reloads: bool
+
+
+class Group:
+    """
+    Runs no jobs and never waits for the database, so it always reacts to signals.
+
+    Args:
+        work: runs a worker with a `Reporter`, in a child process.
+        on_event: called with the events that the workers forward.
+    """
+
+    def __init__(self, settings: GroupSettings, work: Callable[[Channel], object], on_event: Callable[[Event], object]) -> None:
+        self._settings = settings
+        self._work = work
+        self._on_event = on_event
+        self._members: list[Member] = []
+        self._vacancies = [(0.0, 0)] * settings.processes
+        """For each missing worker: when to start it, and how many have crashed in a row in its place."""
+        self._signals: SimpleQueue[int | None] = SimpleQueue()
+        self._changes: SimpleQueue[str] = SimpleQueue()
+        self._has_started = self._is_stopping = self._was_signalled = False
+        self._exit_code = 0
+        self.error: str | None = None
+        """Why no worker could start."""
+
+    def run(self) -> int:
+        """
+        Supervise until all workers have ended for good. Returns the exit code.
+        """
+        settings, last = self._settings, time.monotonic()
+        stop_at = math.inf if settings.max_time is None else last + settings.max_time
+        with in_main_thread(self._signals):
+            log.info("supervising %d worker %s", settings.processes, "process" if settings.processes == 1 else "processes")
+            try:
+                while self._members or self._vacancies:
+                    self._fill_vacancies()
+                    wait([member.process.channel.fileno() for member in self._members if not member.has_hung_up], TICK)
+                    self._handle_requests()
+                    now = time.monotonic()
+                    if now >= stop_at:
+                        self._stop("max time")
+                    self._poll(min(now - last, MAX_TICK))
+                    last = now
+            finally:
+                for member in self._members:
+                    member.process.close()
+        return self._exit_code
+
+    def reload(self, changed: str) -> None:
+        """
+        Replace all workers because this file has changed. Any thread may call it.
+        """
+        self._changes.put(changed)
+
+    def _fill_vacancies(self) -> None:
+        for vacancy in [one for one in self._vacancies if one[0] <= time.monotonic()]:
+            self._vacancies.remove(vacancy)
+            try:
+                process = ChildProcess(self._work, "sqlqueue worker")
+            except OSError as error:
+                self._back_off(f"a worker process could not be started: {error}", vacancy[1])
+            else:
+                self._members.append(Member(process, lease=self._settings.lease, on_event=self._on_event, crashes=vacancy[1]))
+
+    def _handle_requests(self) -> None:
+        while not self._signals.empty() and (number := self._signals.get()) is not None:
+            if self._was_signalled:
+                for member in self._members:
+                    member.stop("second signal", 0, abort=True)
+            self._was_signalled = True
+            self._stop(signal.Signals(number).name)
+        while not self._changes.empty() and not self._is_stopping:
+            log.info("%s has changed: reloading", self._changes.get())
+            self._vacancies = [(0.0, 0)] * len(self._vacancies)
+            self._stop_members("reload")
+
+    def _stop(self, reason: str) -> None:
+        self._is_stopping = True
+        self._vacancies.clear()
+        self._stop_members(reason)
+
+    def _stop_members(self, reason: str) -> None:
+        for member in self._members:
+            if not member.was_asked_to_stop:
+                member.stop(reason, self._settings.shutdown_timeout)
+
+    def _poll(self, elapsed: float) -> None:
+        for member in list(self._members):
+            code = member.poll(elapsed)
+            self._has_started |= member.has_started
+            if code is not None:
+                self._members.remove(member)
+                self._handle_exit(member, code)
+
+    def _handle_exit(self, member: Member, code: int) -> None:
+        what = f"worker process {member.process.pid} {describe_exit(code)}{'' if member.error is None else f': {member.error}'}"
+        if self._is_stopping:
+            if code and member.has_started:
+                log.warning("%s", what)
+                self._exit_code = self._exit_code or 1
+        elif member.reason == "restart":  # the deploy may have replaced this program, its directory or its environment
+            self._exit_code = 1 if code else 0
+            self._stop("restart")
+        elif member.was_asked_to_stop or (code == 0 and member.reason is not None):
+            if member.reason != "empty":
+                self._vacancies.append((member.since + FIRST_BACKOFF, 0))
+        elif self._settings.reloads and code == WRONG_USAGE and not member.has_started:
+            log.error("%s; waiting for a file to change", what)
+            self._vacancies.append((math.inf, 0))
+        elif self._has_started or self._settings.reloads:
+            self._back_off(what, member.crashes if time.monotonic() - member.since < STABLE_SECONDS else 0)
+        else:  # a wrong setting: fail as a single worker would
+            self.error, self._exit_code = member.error or what, max(code, 1)
+            self._stop("error")
+
+    def _back_off(self, what: str, crashes: int) -> None:
+        pause = min(FIRST_BACKOFF * 2**crashes, MAX_BACKOFF)
+        log.error("%s; starting another in %g s", what, pause)
+        self._vacancies.append((time.monotonic() + pause, crashes + (pause < MAX_BACKOFF)))

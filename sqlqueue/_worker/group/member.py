@@ -1,0 +1,99 @@
+"""
+One worker process, as the supervising process sees it.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+
+from ..._jobs.logs import log
+from ...events import Event
+from ..child_process import ChildProcess
+from ..stacks import summarize
+from .messages import Ended, Failed, Heartbeat, Stop
+
+__all__ = ["Member"]
+
+EXIT_SECONDS = 20.0  # for a worker to write its last outcomes and exit
+
+
+class Member:
+    """
+    Reads a worker's messages, and kills it when they cease.
+
+    Args:
+        crashes: how many of its predecessors have crashed in a row.
+    """
+
+    def __init__(self, process: ChildProcess, *, lease: float, on_event: Callable[[Event], object], crashes: int) -> None:
+        self.process = process
+        self.crashes = crashes
+        self.since = time.monotonic()
+        self.has_started = self.was_asked_to_stop = self.has_hung_up = False
+        self.reason: str | None = None
+        """Why the worker has stopped, if it could tell."""
+        self.error: str | None = None
+        self._lease = lease
+        self._on_event = on_event
+        self._silence: float | None = None
+        """Seconds since its last heartbeat. None while it imports the application, and after its worker has ended."""
+        self._kill_at = math.inf
+
+    def stop(self, reason: str, timeout: float | None, *, abort: bool = False) -> None:
+        """
+        Args:
+            timeout: how long the worker will wait for its running jobs.
+        """
+        self.was_asked_to_stop = True
+        self.process.channel.send(Stop(reason, abort))
+        if self._silence is None and self.reason is None:
+            self.process.terminate()  # nothing reads the channel yet
+        if timeout is not None:
+            self._expect_exit(timeout)
+
+    def poll(self, elapsed: float) -> int | None:
+        """
+        Return its exit code if it has ended.
+
+        Args:
+            elapsed: seconds since the last call.
+        """
+        code = self.process.wait()  # first, so that its last messages are read
+        if self._silence is not None:
+            self._silence += elapsed
+        self._read()
+        if code is not None:
+            if stacks := self.process.stacks():
+                log.error("worker process %d has crashed at %s", self.process.pid, summarize(stacks))
+        elif self._silence is not None and self._silence > self._lease:
+            self._log_kill(f"has been frozen for longer than its lease of {self._lease:g} s")
+        elif time.monotonic() > self._kill_at:
+            self._log_kill("has not exited in time")
+        else:
+            return None
+        return self.process.close()
+
+    def _read(self) -> None:
+        try:
+            while (message := self.process.channel.receive(0)) is not None:
+                match message:
+                    case Heartbeat(has_started, events):
+                        self.has_started, self._silence = has_started, 0.0
+                        for event in events:
+                            self._on_event(event)
+                    case Ended(reason):
+                        self.reason, self._silence = reason, None
+                        self._expect_exit(0)
+                    case Failed(error):
+                        self.error = error
+                        self._expect_exit(0)
+        except EOFError:
+            self.has_hung_up = True
+
+    def _expect_exit(self, after: float) -> None:
+        self._kill_at = min(self._kill_at, time.monotonic() + after + EXIT_SECONDS)
+
+    def _log_kill(self, why: str) -> None:
+        log.error("worker process %d %s and is killed; it is at %s", self.process.pid, why, summarize(self.process.stacks()))

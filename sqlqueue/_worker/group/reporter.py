@@ -1,0 +1,68 @@
+"""
+A worker's side of its link to the supervising process.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Iterable
+
+from ..._jobs.event_bus import Listeners
+from ...events import Event, WorkerStarting
+from ..channel import Channel
+from ..child_process import die_with_subprocesses
+from ..worker import Worker, request_stop
+from .messages import Ended, Heartbeat, Stop
+
+__all__ = ["Reporter"]
+
+HEARTBEAT_SECONDS = 0.2
+
+
+class Reporter:
+    """
+    Inside its `with` block it sends heartbeats, and stops the worker when it is told to.
+
+    Args:
+        forwarded: the kinds of events that the supervising process wants.
+    """
+
+    def __init__(self, channel: Channel, worker: Worker, listeners: Listeners, forwarded: Iterable[type[Event]]) -> None:
+        self._channel = channel
+        self._worker = worker
+        self._events: deque[Event] = deque()
+        self._sending = threading.Lock()
+        self._has_started = self._has_ended = False
+        self._thread = threading.Thread(target=self._run, name="sqlqueue-report", daemon=True)
+        listeners.add(forwarded, self._events.append)
+        listeners.add([WorkerStarting], self._note_start)
+
+    def __enter__(self) -> None:
+        self._thread.start()
+
+    def __exit__(self, *error: object) -> None:
+        self._has_ended = True
+        self._thread.join()
+        self._beat()
+        summary = self._worker.summary
+        self._channel.send(Ended("error" if summary is None else summary.reason))
+
+    def _note_start(self, event: WorkerStarting) -> None:
+        self._has_started = True
+        self._beat()  # now: the first job may freeze or kill the process
+
+    def _beat(self) -> None:
+        with self._sending:
+            self._channel.send(Heartbeat(self._has_started, [self._events.popleft() for _ in range(len(self._events))]))
+
+    def _run(self) -> None:
+        stop: Stop | None = None
+        while not self._has_ended:
+            self._beat()
+            try:
+                stop = self._channel.receive(HEARTBEAT_SECONDS) or stop
+            except EOFError:
+                die_with_subprocesses()
+            if stop is not None and request_stop(self._worker, stop.reason, abort=stop.abort):
+                stop = None

@@ -1,0 +1,45 @@
+"""
+Finds the handlers in the stacks that faulthandler prints for another process.
+"""
+
+from __future__ import annotations
+
+import re
+from itertools import takewhile
+from typing import NamedTuple
+
+from .._execution import runner, timeouts
+
+__all__ = ["Frame", "handler_stacks", "summarize"]
+
+FRAME = re.compile(r'^  File "(.*)", line (\d+) in (.*)$', re.MULTILINE)
+CALLERS = (runner.__file__, timeouts.__file__)
+MAX_FRAMES = 12
+
+
+class Frame(NamedTuple):
+    file: str
+    line: int
+    function: str
+    module: str | None = None
+
+
+def handler_stacks(dump: str) -> list[list[Frame]]:
+    """
+    The frames of each running handler, the innermost first. If none is running, those of every thread.
+    """
+    threads = [[Frame(file, int(line), function) for file, line, function in FRAME.findall(part)] for part in dump.split("\n\n")]
+    handlers = [
+        list(takewhile(lambda frame: frame.file not in CALLERS, frames))
+        for frames in threads
+        if any(frame.file == runner.__file__ for frame in frames)
+    ]
+    return list(filter(None, handlers)) or list(filter(None, threads))
+
+
+def summarize(dump: str) -> str:
+    """
+    The same in one line, for the log.
+    """
+    stacks = (" < ".join(f"{one.function} ({one.file}:{one.line})" for one in frames[:MAX_FRAMES]) for frames in handler_stacks(dump))
+    return "; and at ".join(dict.fromkeys(stacks)) or "an unknown place"
