@@ -110,6 +110,7 @@ class Queue(QueueNames):
         default_queue: the queue of jobs whose push, route and decorator name none.
         max_attempts: how often a job may start if its push, route and decorator do not say it.
         backoff: the pause after a failed attempt if the job's route and decorator do not set one.
+        keep: for how long finished jobs and their results are kept, in seconds or as a timedelta. Without it they are deleted at once.
         max_payload: how many bytes the arguments of one job may have as JSON.
         session_factory: makes the sessions of `begin()` and of transactional handlers. An `async_sessionmaker` makes those of
             `begin_async()` and of async handlers. Sessions of the other kind are opened on the queue's database.
@@ -143,6 +144,7 @@ class Queue(QueueNames):
         default_queue: str = DEFAULT_QUEUE,
         max_attempts: int = DEFAULT_ATTEMPTS,
         backoff: Backoff = DEFAULT_BACKOFF,
+        keep: float | timedelta | None = None,
         max_payload: int = MAX_PAYLOAD,
         session_factory: SessionFactory | None = None,
         middleware: Sequence[Middleware] = (),
@@ -154,23 +156,23 @@ class Queue(QueueNames):
         if not isinstance(queue_middleware, Mapping | None):
             raise OptionError('queue_middleware: lists by the names of queues, as in {"mail": […]}')
         tables = build_tables(metadata if metadata is not None else sa.MetaData(), prefix=prefix, schema=schema)
-        defaults, code = read_options({"priority": 0, "max_attempts": max_attempts, "backoff": backoff})
+        defaults, code = read_options({"priority": 0, "max_attempts": max_attempts, "backoff": backoff, "keep": keep})
         self._listeners = Listeners()
         self._registry = Registry(
             imports,
             check_middleware(middleware),
             {check_queue_name(name): check_middleware(layers) for name, layers in (queue_middleware or {}).items()},
             replace(defaults, queue=check_queue_name(default_queue, "default_queue")),
-            code.backoff or DEFAULT_BACKOFF,
+            code,
         )
         self._registry.lifespan = lifespan
         self._database = QueueDatabase(tables, session_factory)
-        self._consumer = Consumer(self._database, self._listeners)
+        self._consumer = Consumer(self._database, self._registry, self._listeners)
         self._declared = DeclaredSchedules()
         self._pusher = Pusher(tables, self._registry, self._listeners, max_payload=max_payload)
         self._deliveries = Deliveries(self._database, self._consumer, self._registry, self._listeners)
         self._reports = Reports(self._database, self._registry)
-        self._controls = Controls(self._database)
+        self._controls = Controls(self._database, self._registry, self._consumer.follow_up)
         self.failed: FailedJobs = FailedJobs(self._database)
         self.batches: Batches = Batches(self._database, self._pusher)
         self.schedules: Schedules = Schedules(self._database, self._registry, self._pusher, self._declared)
@@ -309,10 +311,11 @@ class Queue(QueueNames):
                   JobTimeout is raised in the thread of a plain one.
                 - `fail_on_timeout`: True to fail the job after a timeout instead of trying again.
                 - `on_worker_lost`: `"retry"` or `"fail"` when the worker has died or lost the lease while it had the job.
+                - `keep`: for how long the finished job and its result are kept, instead of the queue's `keep`. 0 keeps nothing.
                 - `aliases`: former names of the job. Rows with these names run it.
                 - `middleware`: callables `(context, call_next)` that run around the handler, the first one outermost. See
                   `sqlqueue.middleware`.
-                - `limit`: how many of these jobs may run at once on all workers together, 1 to 1000. Others are released for a while,
+                - `limit`: how many of these jobs may run at once on all workers together, 1 to 1000. Others wait in the database,
                   which uses no attempt.
                 - `limit_key`: count them for each key separately. The key is a text, `Key(…)` that jobs share, or a function of the
                   context that returns a text.
@@ -398,8 +401,8 @@ class Queue(QueueNames):
         """
         Write many jobs in the caller's transaction, in as few statements as their size allows.
 
-        All jobs are checked before one is written. Jobs with a unique key are written one by one, in the order of their keys, so that
-        two such calls cannot lock each other out.
+        All jobs are checked before one is written. Their ids follow the order in which they are given. Unique keys are locked first and
+        in sorted order, so that two such calls cannot deadlock.
 
         Returns:
             How many jobs were written. A job is not written if another one holds its unique key.

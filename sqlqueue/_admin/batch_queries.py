@@ -10,7 +10,7 @@ from datetime import datetime
 import sqlalchemy as sa
 
 from .._database.schema import Tables
-from .._workflows.batches import Change
+from .._workflows.counts import Change
 
 __all__ = ["BatchInfo", "list_batches"]
 

@@ -13,8 +13,8 @@ from .._jobs.context import current_job
 from .._jobs.options import check_id, check_integer
 from .._jobs.session_types import AnySession
 from .._jobs.workflows import Workflow, batch
+from .._lifecycle.batches import cancel_batch, forget_batch
 from .._producer.pusher import Pusher
-from .._workflows import batches as workflows
 from ..errors import OptionError
 from .batch_queries import BatchInfo, list_batches
 
@@ -90,10 +90,10 @@ class Batches:
 
         `on_finish` is pushed when none is left, `on_success` and the links behind the batch are not.
         """
-        return self._database.write(lambda connection: workflows.cancel_batch(connection, self._database.tables, check_id(id)))
+        return self._database.write(lambda connection: cancel_batch(connection, self._database.tables, check_id(id)))
 
     def forget(self, id: int) -> bool:
         """
         Delete the record of a batch that has finished. Returns False if there is none.
         """
-        return self._database.write(lambda connection: workflows.forget_batch(connection, self._database.tables, check_id(id)))
+        return self._database.write(lambda connection: forget_batch(connection, self._database.tables, check_id(id)))

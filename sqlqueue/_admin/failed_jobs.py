@@ -8,6 +8,7 @@ import builtins
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypedDict
 
 from .._database.queue_database import QueueDatabase
@@ -91,7 +92,7 @@ class FailedJobs:
 
     def retry(self, *, id: Ids | None = None, all: bool = False, rate: float | None = None, **filters: Unpack[FailedFilters]) -> int:
         """
-        Put failed jobs back on their queues, each in a transaction of its own. Returns how many.
+        Put failed jobs back on their queues, up to 500 in each transaction. Returns how many.
 
         A retried job starts over under its own id: no attempts used, due now, its deadline as far away as it was from the
         push. It holds its unique key again only if no other job has taken it meanwhile.
@@ -106,12 +107,10 @@ class FailedJobs:
             raise OptionError("rate must be a number above 0")
         retried = 0
         for group in self._selected(id, all, filters):
-            for number in group:
+            for ids in [group] if rate is None else [[number] for number in group]:
                 if rate is not None and retried:
                     time.sleep(1 / rate)
-                retried += self._database.write(
-                    lambda connection, number=number: retry_failed(connection, self._tables, number)  # type: ignore[misc]
-                )
+                retried += self._database.write(partial(retry_failed, tables=self._tables, ids=ids))
         return retried
 
     def forget(self, *, id: Ids | None = None, all: bool = False, **filters: Unpack[FailedFilters]) -> int:

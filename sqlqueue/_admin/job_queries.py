@@ -14,11 +14,10 @@ import sqlalchemy as sa
 
 from .._consumer.leases import Lane, find_lanes, in_lane
 from .._database import by_ready_index, now
-from .._database.schema import Tables
+from .._database.schema import FAR, Tables
 from .._jobs.context import Progress
 from .._jobs.serialization import from_json
 from .._jobs.workflows import jobs_in, unpack
-from .._waiting.turns import FAR
 from ..errors import ArgumentError
 
 __all__ = [

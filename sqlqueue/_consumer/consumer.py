@@ -10,7 +10,7 @@ import re
 import secrets
 import socket
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -19,7 +19,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
-from .._database import ClaimFilter, ErrorKind, database_of, first_line, is_failover, kind_of
+from .._database import MAX_IDS_PER_STATEMENT, ClaimFilter, ErrorKind, database_of, first_line, is_failover, kind_of
 from .._database.controls import list_controls, paused_queues
 from .._database.queue_database import QueueDatabase
 from .._database.schema import in_utc
@@ -29,20 +29,25 @@ from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
 from .._jobs.logs import log
 from .._jobs.outcomes import RETURNED
-from .._lifecycle.follow_up import follow_up
+from .._jobs.registry import Registry
+from .._lifecycle.follow_up import Stall, find_stalls, follow_up, repair_of
+from .._lifecycle.transition import FollowUp, Transition
 from .._unique.freeing import LONGEST_AGO, SWEPT, delete_expired, expired_keys
+from .._waiting.cancelled import renew_cancelled_leases
 from ..errors import SqlQueueError
-from .claims import Claim, ClaimRequest, report
+from .claims import Claim
 from .judging import judge, quarantine_of
 from .lanes import LaneCache
 from .leases import ClaimedRow, Lane, Lease, first_due, lease_due, lost_leases, put_back, renew
-from .settlements import GROUP, Results, Settlement, settle
+from .requests import ClaimRequest
+from .screening import report
+from .settlements import Results, Settlement, settle
 
 __all__ = ["Consumer", "host_name"]
 
 
-MOST_MAYBE_APPLIED = 10_000  # more than a worker ever has unsettled
-CLEARING_TIME = 1.0  # seconds for which a sparing claim goes on that finds only jobs that must not run
+MAX_MAYBE_APPLIED = 10_000  # more than a worker ever has unsettled
+CLEARING_TIME = 1.0  # seconds for which a best-effort claim goes on that finds only jobs that must not run
 REFUSED_PAUSE = 60.0
 MAX_REFUSED = 100  # rows that one claim passes over before it raises the error instead
 NO_PROGRESS: Mapping[int, Progress] = {}
@@ -55,12 +60,13 @@ class Consumer:
     Claims, settles and renews.
     """
 
-    def __init__(self, database: QueueDatabase, listeners: Listeners) -> None:
+    def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners) -> None:
         self._database = database
         self.read: Run = database.read
         self.write: Run = database.write
         self.close: Callable[[], None] = database.close
         self._tables = database.tables
+        self._registry = registry
         self._listeners = listeners
         self.reset()
 
@@ -70,6 +76,8 @@ class Consumer:
         """
         self.paused: frozenset[str] = frozenset()
         """Queues from which nothing is claimed. A worker keeps this up to date."""
+        self.lookahead = 0
+        """Above 0 while claims find mostly blocked jobs."""
         self._lanes = LaneCache()
         self._lost_claims: list[tuple[float, list[Settlement]]] = []
         """Claims whose COMMIT got no answer: until when to try, and what returns their jobs."""
@@ -89,14 +97,14 @@ class Consumer:
 
     def claim(self, request: ClaimRequest) -> list[Delivery]:
         """
-        Take due jobs, in order of precedence. Unless the request is `sparing`, an empty result means that no job can be claimed.
+        Take due jobs, in order of precedence. Unless the request is `best_effort`, an empty result means that no job can be claimed.
         """
         if self._lost_claims:
             self.give_back()
         if self._refused:
             self._refused = {id: until for id, until in self._refused.items() if until > time.monotonic()}
             request = replace(request, skip=list(self._refused))
-        if not request.sparing:
+        if not request.best_effort:
             self._forget_resumed()
         until = time.monotonic() + CLEARING_TIME
         while True:
@@ -107,15 +115,16 @@ class Consumer:
                     raise
                 return self._claim_one_by_one(request, until)
             deliveries = claim.deliveries if claim else []
-            if deliveries or not claim or not claim.goes_on or (request.sparing and time.monotonic() > until):
+            if deliveries or not claim or not claim.may_have_more or (request.best_effort and time.monotonic() > until):
                 return deliveries
 
     def _claim(self, request: ClaimRequest) -> Claim | None:
         """
         Claim in the known lanes, and if that is not enough in those that a search finds. Returns None if nothing is due.
         """
+        lookahead, self.lookahead = self.lookahead, 0
         known = self._lanes.get(request.queues)
-        may_search = known is None or not request.sparing or known.next_search <= 0
+        may_search = known is None or not request.best_effort or known.next_search <= 0
         lanes: list[Lane] = []
         if known is not None and may_search:
             lanes = known.due() if known.is_fresh else []
@@ -131,40 +140,66 @@ class Consumer:
             return None
         claims: list[Claim] = []
 
-        def take(connection: sa.Connection) -> Claim:
-            claims.append(claim := Claim(connection, self._tables, request))
+        def take(connection: sa.Connection) -> FollowUp:
+            transition = Transition(connection, self._tables, self._registry)
+            claims.append(claim := Claim(transition, request, lookahead))
             enough = known is not None and claim.take_from(known, lanes)
             if may_search and not enough:
                 found = self._lanes.search(connection, self._tables, request.queues)
                 claim.take_from(found, self._open(found.due()))
-            claim.take_turns()
-            return claim
+            claim.admit()
+            return transition.finish()
 
         try:
-            claim = self.write(take)
+            work = self.write(take)
         except DBAPIError as error:
             if claims and (kind_of(error) is ErrorKind.LOST or is_failover(error)):
-                # It may have been committed. Nobody would run these jobs, and when their leases end they would count as abandoned.
-                back = [Settlement(delivery, RETURNED) for delivery in claims[-1].deliveries]
-                self._lost_claims.append((time.monotonic() + LOST_CLAIM_TIME, back))
+                self._note_lost(claims[-1])
             raise
+        claim = claims[-1]
+        self.lookahead = claim.next_lookahead
         for passed, key, mark in claim.passed:
             passed.low_water_marks[key] = mark
-        if ended := [*(row for _, row, _ in claim.rejected), *claim.skipped]:
-            if request.count_failed is not None:
-                request.count_failed(len(claim.rejected))
-            report(self._listeners, claim, request.worker)
-            ordered, batches = [(row.id, row.ordered_by) for row in ended], [row.batch_id for row in ended]
-            follow_up(self.write, self._tables, ordered=ordered, batches=batches)
+        self._report(claim, request)
+        self.follow_up(work)
         return claim
+
+    def _note_lost(self, claim: Claim) -> None:
+        """
+        A claim may have been committed. Nobody would run its jobs, and when their leases end they would count as abandoned.
+        """
+        self._lost_claims.append((time.monotonic() + LOST_CLAIM_TIME, [Settlement(delivery, RETURNED) for delivery in claim.deliveries]))
+
+    def _report(self, claim: Claim, request: ClaimRequest) -> None:
+        if claim.screening.rejected and request.count_failed is not None:
+            request.count_failed([(queue, row.name) for queue, row, _ in claim.screening.rejected])
+        if claim.may_have_more:
+            report(self._listeners, claim.screening, request.worker)
+
+    def follow_up(self, work: FollowUp) -> bool:
+        """
+        Returns whether more jobs may be due now. Errors are logged.
+        """
+        if has_changed := follow_up(self.write, self._tables, work):
+            self._lanes.invalidate()
+        return has_changed
+
+    def find_stalls(self) -> set[Stall]:
+        return self.read(lambda connection: find_stalls(connection, self._tables))
+
+    def repair(self, stalls: Iterable[Stall] | None = None) -> bool:
+        """
+        End these stalls, or all. Returns whether more jobs may be due now.
+        """
+        return self.follow_up(repair_of(self.find_stalls() if stalls is None else stalls))
 
     def _claim_one_by_one(self, request: ClaimRequest, until: float) -> list[Delivery]:
         """
         Some row cannot be claimed, and takes the others with it. Pass over it for a while, and take the others.
         """
         taken: list[Delivery] = []
-        max_refused = math.inf if request.sparing else len(self._refused) + MAX_REFUSED
-        while len(taken) < request.limit and (time.monotonic() < until or not (taken or request.sparing)):
+        max_refused = math.inf if request.best_effort else len(self._refused) + MAX_REFUSED
+        while len(taken) < request.limit and (time.monotonic() < until or not (taken or request.best_effort)):
             first = None
             try:
                 lanes = self.read(lambda connection: self._lanes.search(connection, self._tables, request.queues)).due()
@@ -172,8 +207,10 @@ class Consumer:
                 if first is None:
                     break
                 quarantine = max(request.quarantine, quarantine_of(taken))
-                claim = self._claim(replace(request, limit=1, prefetch=0, quarantine=quarantine, skip=list(self._refused), sparing=False))
-                if claim is None or not (claim.deliveries or claim.goes_on):
+                claim = self._claim(
+                    replace(request, limit=1, prefetch=0, quarantine=quarantine, skip=list(self._refused), best_effort=False)
+                )
+                if claim is None or not (claim.deliveries or claim.may_have_more):
                     break
                 taken += claim.deliveries
             except Exception as error:
@@ -235,7 +272,9 @@ class Consumer:
         others: list[ClaimedRow] = []
         for row in rows:
             verdict = judge(row, place or Lane(*lane), lease, now=in_utc(row.now))
-            if isinstance(verdict, Delivery):
+            if isinstance(verdict, Delivery) and request.find_limits is not None:
+                request.find_limits([verdict])
+            if isinstance(verdict, Delivery) and not verdict.limits:
                 deliveries.append(verdict)
             else:
                 others.append(row)
@@ -276,62 +315,80 @@ class Consumer:
 
     # --- settling and renewing --------------------------------------------------------------------------------------------
 
-    def settle(self, group: Sequence[Settlement], *, worker: str, is_last_try: bool = False) -> Results:
+    def settle(
+        self, group: Sequence[Settlement], *, worker: str, is_last_try: bool = False, handover: ClaimRequest | None = None
+    ) -> Results:
         """
-        Settle deliveries, at most one of each job. Each succeeds or fails alone.
+        Settle deliveries, at most one of each job. Each succeeds or fails alone. The caller has to fold the batches of the result.
 
         Args:
             is_last_try: let jobs end although their unique keys are locked elsewhere.
+            handover: also lease jobs that have waited for these.
         """
         results = Results()
-        for start in range(0, len(group), GROUP):
+        for start in range(0, len(group), MAX_IDS_PER_STATEMENT):
             try:
-                found = self._settle(group[start : start + GROUP], worker, is_last_try=is_last_try)
+                found = self._settle(group[start : start + MAX_IDS_PER_STATEMENT], worker, is_last_try=is_last_try, handover=handover)
             except Exception:
                 if not start:
                     raise
                 # Return what was settled. The error shows again at the next try.
                 results.blocked.update(settlement.delivery.id for settlement in group[start:])
                 break
-            results.settled |= found.settled
-            results.stale |= found.stale
-            results.blocked |= found.blocked
-            results.following |= found.following
+            results.add(found)
         return results
 
-    def _settle(self, group: Sequence[Settlement], worker: str, *, is_last_try: bool) -> Results:
+    def _settle(self, group: Sequence[Settlement], worker: str, *, is_last_try: bool, handover: ClaimRequest | None) -> Results:
         maybe_applied = self._maybe_applied
-        leases = [(one.delivery.id, one.delivery.token) for one in group]
+        claims: list[Claim] = []
 
         def note() -> None:
-            maybe_applied.update(dict.fromkeys(leases))
-            while len(maybe_applied) > MOST_MAYBE_APPLIED:  # some never ask again
+            maybe_applied.update(dict.fromkeys((one.id, one.token) for one, _ in group))
+            while len(maybe_applied) > MAX_MAYBE_APPLIED:  # some never ask again
                 del maybe_applied[next(iter(maybe_applied))]
+            if claims:
+                self._note_lost(claims[-1])
 
-        def write(connection: sa.Connection) -> Results:
-            repeated = {id for id, token in leases if (id, token) in maybe_applied} if maybe_applied else frozenset()
-            return settle(connection, self._tables, group, worker, repeated=repeated, is_last_try=is_last_try)
+        def write(connection: sa.Connection) -> tuple[Results, FollowUp]:
+            repeated = {one.id for one, _ in group if (one.id, one.token) in maybe_applied} if maybe_applied else frozenset()
+            transition = Transition(connection, self._tables, self._registry)
+            results = settle(transition, group, worker, repeated=repeated, is_last_try=is_last_try)
+            if handover is not None:
+                claims.append(claim := Claim(transition, handover))
+                # Only within the lanes of the settled jobs: the worker serves these, and no priority is overtaken.
+                claim.take_successors(self._open([Lane(*lane) for lane in {(one.queue, one.priority) for one, _ in group if one.is_gated}]))
+                claim.admit()
+                results.successors = claim.deliveries
+            return results, transition.finish()
 
-        results = self._database.write(write, maybe_applied=note)
-        if results.has_returned:
-            self._lanes.invalidate()
-        if maybe_applied:
-            for lease in leases:
-                if lease[0] not in results.blocked:
-                    maybe_applied.pop(lease, None)
+        try:
+            results, work = self._database.write(write, maybe_applied=note)
+        except Exception as error:
+            if handover is None or not _may_be_of_one_row(error):
+                raise
+            return self._settle(group, worker, is_last_try=is_last_try, handover=None)  # a successor may be the cause
+        if handover is not None:
+            self._report(claims[-1], handover)
+        results.batches = work.batches
+        results.has_woken = self.follow_up(FollowUp(keys=work.keys, has_woken=work.has_woken or results.has_woken))
+        for one, _ in group if maybe_applied else ():
+            if one.id not in results.blocked:
+                maybe_applied.pop((one.id, one.token), None)
         return results
 
     def renew(
         self, leases: Sequence[tuple[int, str]], seconds: float, progress: Mapping[int, Progress] = NO_PROGRESS
     ) -> tuple[set[int], set[int]]:
         """
-        Extend at most `GROUP` leases, and write how far these jobs are. Returns the ids that were extended, and those whose lease is
+        Extend at most 500 leases, and write how far these jobs are. Returns the ids that were extended, and those whose lease is
         certainly lost.
         """
         renewed = self.write(lambda connection: renew(connection, self._tables, leases, seconds, progress=progress))
         rest = [lease for lease in leases if lease[0] not in renewed]
         try:
             lost = self.read(lambda connection: lost_leases(connection, self._tables, rest)) if rest else set()
+            if gone := [lease for lease in rest if lease[0] in lost]:
+                self.write(lambda connection: renew_cancelled_leases(connection, self._tables, gone, seconds))
         except DBAPIError:
             if not renewed:
                 raise

@@ -18,11 +18,11 @@ from .._jobs.failure import NOT_RECORDED, Failure
 from .._jobs.options import check_integer, check_queue_name
 from .._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry
-from .._lifecycle.follow_up import follow_up
+from .._lifecycle.transition import FollowUp
 from ..errors import LockTimeout, OptionError, SqlQueueError, StaleDelivery
-from .claims import ClaimRequest
 from .consumer import Consumer, host_name
 from .leases import lease_end
+from .requests import ClaimRequest
 from .settlements import Settlement
 
 __all__ = ["DEFAULT_LEASE", "Deliveries", "check_lease", "check_queues"]
@@ -32,6 +32,7 @@ SHORTEST_LEASE, LONGEST_LEASE = 1.0, 86_400.0
 MOST_CLAIMED = 1000
 LONGEST_DELAY = 10 * 366 * 86_400
 BLOCKED_PAUSE = 0.05
+REPAIR_INTERVAL = 10.0
 
 
 class Deliveries:
@@ -43,6 +44,7 @@ class Deliveries:
         self._database = database
         self._consumer = consumer
         self._registry = registry
+        self._repair_at = time.monotonic() + REPAIR_INTERVAL
         self._listeners = listeners
 
     def claim(
@@ -64,12 +66,22 @@ class Deliveries:
         while True:
             never_rerun = self._registry.not_repeated()
             request = ClaimRequest(names, limit, length, host_name(), never_rerun=never_rerun, starting=True)
-            deliveries = self._consumer.claim(request)
+            deliveries = self._claim(request)
             left = until - time.monotonic()
             if deliveries or left <= 0:
                 return deliveries
             time.sleep(min(pause, left))
             pause = min(pause * 2, database_of(self._database.engine.dialect).poll_max)
+
+    def _claim(self, request: ClaimRequest) -> list[Delivery]:
+        """
+        Claim, and repair stalls as a worker would: there may be none.
+        """
+        if time.monotonic() > self._repair_at:
+            self._repair_at = time.monotonic() + REPAIR_INTERVAL
+            self._consumer.repair()
+        deliveries = self._consumer.claim(request)
+        return self._consumer.claim(request) if not deliveries and self._consumer.repair() else deliveries
 
     def complete(self, delivery: Delivery) -> None:
         """
@@ -114,13 +126,10 @@ class Deliveries:
         while True:
             results = self._consumer.settle([Settlement(delivery, outcome)], worker=host_name())
             if results.settled:
-                if outcome.status in (Status.DONE, Status.FAILED):
-                    write, tables = self._database.write, self._database.tables
-                    follow_up(write, tables, batches=[delivery.batch], following=results.following)
+                self._consumer.follow_up(FollowUp(results.batches))
                 self._listeners.emit_outcome(delivery, host_name(), outcome)
                 return
             if results.stale:
-                follow_up(self._database.write, self._database.tables, following=results.following)
                 self._listeners.emit_outcome(delivery, host_name(), outcome, lost=True)
                 raise StaleDelivery(operation, delivery.id)
             if time.monotonic() > until:

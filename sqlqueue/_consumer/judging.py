@@ -15,6 +15,7 @@ from .._database.schema import in_utc
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
 from .._jobs.serialization import from_json
+from .._jobs.workflows import pop_callback_header
 from ..errors import ArgumentError
 from .leases import ClaimedRow, Lane, Lease
 
@@ -97,6 +98,9 @@ def judge(
         reclaimed_from=(row.reserved_by or "an unknown worker") if abandoned else None,
         held_until=in_utc(row.reserved_until) if abandoned else None,
         batch=row.batch_id,
+        priority=lane.priority,
+        due=row.due,
+        callback_of=pop_callback_header(headers) if headers else None,
         is_chained=bool(row.chained),
         ordered_by=row.ordered_by,
         may_wait=not (last_attempt or abandoned or row.name in never_rerun or len(row.payload) > SMALL),

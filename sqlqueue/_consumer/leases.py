@@ -34,7 +34,7 @@ __all__ = [
     "renew",
 ]
 
-GROUP = 500
+MAX_QUEUES_IN_STATEMENT = 100
 
 
 # --- lanes ----------------------------------------------------------------------------------------------------------------
@@ -73,7 +73,11 @@ def find_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str])
     """
     ranks = {name: place for place, name in enumerate(queues)}
     lanes = []
-    for queue, priority, next_at, moment in database_of(connection.dialect).find_lanes(connection, tables, queues):
+    # Each named queue is a branch of a UNION, and SQLite allows 500. Of many it is also faster to find all lanes.
+    named = queues if len(queues) <= MAX_QUEUES_IN_STATEMENT else ()
+    for queue, priority, next_at, moment in database_of(connection.dialect).find_lanes(connection, tables, named):
+        if queues and not named and queue not in ranks:
+            continue
         searched = in_utc(moment)
         first, due_in = next_at, (in_utc(next_at) - searched).total_seconds()
         if due_in > 0 and isinstance(moment, str) and _sorts_before(next_at, moment):
@@ -172,22 +176,24 @@ def put_back(connection: sa.Connection, tables: Tables, rows: Iterable[tuple[Cla
     """
     Undo the lease of rows that this claim has taken. They are due at the given moment, or when they were.
     """
-    jobs = tables.jobs.c
-    for row, due in rows:
-        before = {
+    before = [
+        {
+            "row": row.id,
             "attempts": row.attempts,
             "reserved_until": None if row.reserved_until is None else in_utc(row.reserved_until),
             "reserved_by": row.reserved_by,
             "reserved_token": row.reserved_token,
             "available_at": due or in_utc(row.due),
         }
-        connection.execute(sa.update(tables.jobs).where(jobs.id == row.id).values(before))
+        for row, due in rows
+    ]
+    connection.execute(sa.update(tables.jobs).where(tables.jobs.c.id == sa.bindparam("row")), before)
 
 
 # --- leases that are held -------------------------------------------------------------------------------------------------
 
 
-def lock_leases(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> Sequence[sa.Row[Any]]:
+def lock_leases(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> Sequence[Any]:
     """
     Lock these rows in the order of their ids, except for those that are locked. Returns what `look_at_leases` returns.
     """

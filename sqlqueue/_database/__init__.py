@@ -6,19 +6,21 @@ All that knows one database from another, apart from the column types in the sch
 
 from __future__ import annotations
 
-from .base import CannotListen, ClaimFilter, Database, Listener, ListenerLost, schema_of, table_name, text
+from .base import MAX_IDS_PER_STATEMENT, CannotListen, ClaimFilter, Database, Listener, ListenerLost, in_groups, schema_of, table_name, text
 from .connecting import SLOW_CONNECT
 from .engines import consumer_engine, consumer_url, database_label, database_of, missing_file, producer_engine
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of
-from .expressions import after, before, insert_rows, now, now_read
+from .expressions import after, before, insert_rows, json_rows, microseconds, now, now_read, rows_as_json
 from .failover import failover_during, follow_failovers
-from .mysql import by_ordered_index, by_primary_key, by_ready_index
+from .mysql import by_ordered_index, by_primary_key, by_ready_index, joined_by_id
 from .notifications import queue_list, wake_row_of, wake_sleepers
 from .postgresql import insert_with_key
 from .sqlite import READS
+from .statements import lock_or_insert, wake_workers
 
 __all__ = [
     "DATABASE_ERRORS",
+    "MAX_IDS_PER_STATEMENT",
     "OFFLINE_URLS",
     "READS",
     "SLOW_CONNECT",
@@ -40,21 +42,28 @@ __all__ = [
     "failover_during",
     "first_line",
     "follow_failovers",
+    "in_groups",
     "insert_rows",
     "insert_with_key",
     "is_failover",
     "is_temporary",
+    "joined_by_id",
+    "json_rows",
     "kind_of",
+    "lock_or_insert",
+    "microseconds",
     "missing_file",
     "now",
     "now_read",
     "producer_engine",
     "queue_list",
+    "rows_as_json",
     "schema_of",
     "table_name",
     "text",
     "wake_row_of",
     "wake_sleepers",
+    "wake_workers",
 ]
 
 OFFLINE_URLS = {

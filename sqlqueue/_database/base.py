@@ -13,19 +13,20 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Any, ClassVar, Protocol, TypeAlias
+from typing import Any, ClassVar, Protocol, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
 from ..errors import NotTransactional
 from .failover import follow_failovers
-from .schema import Query, Tables, built_once
+from .schema import FAR, Query, Tables, built_for, built_once
 
 __all__ = [
     "CLAIMED",
     "CONNECT_TIMEOUT",
     "LOCK_WAIT",
+    "MAX_IDS_PER_STATEMENT",
     "SILENCE",
     "CannotListen",
     "ClaimFilter",
@@ -38,6 +39,7 @@ __all__ = [
     "driver_connection",
     "find_lanes_by_recursion",
     "give_up_when_silent",
+    "in_groups",
     "schema_of",
     "table_name",
     "text",
@@ -46,6 +48,9 @@ __all__ = [
 Connect: TypeAlias = Callable[..., Any]
 """A driver's `connect`."""
 
+T = TypeVar("T")
+
+MAX_IDS_PER_STATEMENT = 500
 CONNECT_TIMEOUT = 10
 """Seconds that each host has for accepting a connection, unless the application has set a timeout."""
 SILENCE = 30
@@ -77,6 +82,13 @@ def text(statement: str, *columns: str) -> Any:
     """
     parsed = sa.text(statement)
     return parsed.columns(*(sa.column(name) for name in columns)) if columns else parsed
+
+
+def in_groups(items: Sequence[T], size: int = MAX_IDS_PER_STATEMENT) -> Iterator[Sequence[T]]:
+    """
+    The portions that one statement may carry.
+    """
+    return (items[start : start + size] for start in range(0, len(items), size))
 
 
 def schema_of(engine: Engine, table: sa.Table) -> str | None:
@@ -116,21 +128,41 @@ class ClaimFilter:
     """The names of jobs that are not repeated when their worker dies. They must not be prefetched."""
     skip: Collection[int] = ()
     """The ids of jobs to leave."""
+    ids: Sequence[int] = ()
+    """Only these jobs, also if they are parked."""
+    name: str | None = None
+    """Only small jobs of this name, to fill a chunk."""
+
+    @property
+    def due_column(self) -> str:
+        """
+        The position of a row in its lane.
+        """
+        return "due_at" if self.ids else "available_at"
 
     @property
     def values(self) -> dict[str, Any]:
         """
         The parameters of a statement.
         """
-        values = {"queue": self.queue, "priority": self.priority, "limit": self.limit}
+        values = {"queue": self.queue, "priority": self.priority, "limit": self.limit, "name": self.name}
         return values if self.after is None else values | {"after": self.after[0], "after_id": self.after[1]}
 
-    def conditions(self, length_in_bytes: str) -> Iterator[str]:
+    def is_due(self, now: str, column: str = "available_at") -> str:
+        return f"({column} <= {now} OR {column} > '{FAR:%Y-%m-%d}')" if self.ids else f"{column} <= {now}"
+
+    def conditions(self, length_in_bytes: str, among_ids: str = "") -> Iterator[str]:
         """
         The conditions as SQL. Only numbers and checked names are written into it.
         """
-        yield "queue = :queue AND priority = :priority"
-        if self.fresh_only or self.prefetch:
+        if self.ids:
+            yield among_ids or f"id IN ({', '.join(map(str, self.ids))})"
+            yield "SUBSTR(queue, 1) = :queue AND priority + 0 = :priority"  # so that no planner reads the lane's index instead
+        else:
+            yield "queue = :queue AND priority = :priority"
+        if self.name is not None:
+            yield f"name = :name AND {length_in_bytes}(payload) <= {SMALL}"
+        if self.ids or self.fresh_only or self.prefetch:
             yield "reserved_until IS NULL"
         if self.prefetch:
             yield f"attempts < max_attempts - 1 AND {length_in_bytes}(payload) <= {SMALL}"
@@ -210,6 +242,8 @@ class Database(ABC):
     """Otherwise a transaction locks the whole database when it writes."""
     writes_with_key: ClassVar[bool] = False
     """One statement can write a job and its unique key: `insert_with_key`."""
+    reuses_ids: ClassVar[bool] = False
+    """The id of the newest row is used again once it is deleted, except in the jobs table."""
     has_old_snapshots: ClassVar[bool] = False
     """A plain SELECT can be older than a locking one in the same transaction, at the level that applications use."""
 
@@ -306,6 +340,12 @@ class Database(ABC):
         """
         return text
 
+    def max_row_bytes(self, connection: sa.Connection) -> tuple[int, str]:
+        """
+        How large the values of one row can be, and why.
+        """
+        return 250 * 2**20, "a worker has to hold them in memory"
+
     def continue_ids(self, connection: sa.Connection, tables: Tables) -> None:  # noqa: B027  # most do so by themselves
         """
         Let new rows have higher ids than those that were inserted with theirs.
@@ -349,6 +389,9 @@ class Database(ABC):
         """
         DELETE of the rows whose primary keys are in the parameter `ids`.
         """
+        return built_for(table, (self, "delete"), lambda: self._delete_by_key(table))
+
+    def _delete_by_key(self, table: sa.Table) -> sa.Executable:
         (key,) = table.primary_key.columns
         return sa.delete(table).where(self.among(key))
 
@@ -393,14 +436,32 @@ class Database(ABC):
 
     @abstractmethod
     def insert_missing(
-        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: str | None = None
+        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
     ) -> None:
         """
         Insert those of the rows whose keys are not there. Waits for open transactions that have inserted the same keys, so let all callers
         order their rows by key.
 
         Args:
-            update: a column to change where the key is there.
+            update: the columns to change where the key is there.
+        """
+
+    def insert_all(self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]]) -> None:
+        """
+        Insert rows. A key that is taken is an error.
+        """
+        connection.execute(sa.insert(table), rows)
+
+    def insert_new_keys(self, connection: sa.Connection, table: sa.Table, keys: Sequence[str]) -> set[str]:
+        """
+        A shortcut of `insert_if_absent` for many rows with nothing but a key. Returns those that it has written: none, if there is none.
+        """
+        return set()
+
+    @abstractmethod
+    def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
+        """
+        INSERT … SELECT, by the labels of the source, that overwrites rows with the same primary key.
         """
 
     def insert_or_lock(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:

@@ -20,7 +20,18 @@ from sqlalchemy.sql.functions import FunctionElement
 from ..errors import UnusableDatabase
 from .schema import INNODB, Instant, Tables, built_once
 
-__all__ = ["after", "before", "insert_rows", "json_table_problem", "microseconds", "now", "now_read", "on_conflict"]
+__all__ = [
+    "after",
+    "before",
+    "insert_rows",
+    "json_rows",
+    "json_table_problem",
+    "microseconds",
+    "now",
+    "now_read",
+    "on_conflict",
+    "rows_as_json",
+]
 
 
 class _Reckoned(Instant):
@@ -151,20 +162,27 @@ def insert_rows(connection: sa.Connection, tables: Tables, shared: Mapping[str, 
         shared: values by the names of the columns in which all rows have the same.
         listed: of the other columns the values, row by row. All lists have one length, at least 1.
     """
-    text = _rows_as_json(connection.dialect, tables.jobs, listed)
+    text = rows_as_json(connection.dialect, tables.jobs, listed)
     connection.execute(_insert_from_rows(tables, tuple(shared), tuple(listed)), {**shared, "rows": text})
 
 
 @built_once
 def _insert_from_rows(tables: Tables, shared: tuple[str, ...], listed: tuple[str, ...]) -> sa.Insert:
     table = tables.jobs
-    columns = [sa.column(name, table.c[name].type) for name in listed]
-    rows = _json_rows(sa.bindparam("rows", type_=sa.Text()), *columns).table_valued(*columns).alias("listed")
+    rows = json_rows({name: table.c[name].type for name in listed})
     values = [sa.bindparam(name, type_=table.c[name].type) for name in shared]
     return sa.insert(table).from_select([*shared, *listed], sa.select(*values, *rows.c))
 
 
-def _rows_as_json(dialect: Dialect, table: sa.Table, listed: Mapping[str, Sequence[Any]]) -> str:
+def json_rows(types: Mapping[str, Any]) -> sa.TableValuedAlias:
+    """
+    The parameter `rows`, a JSON array of arrays, as a table with these columns.
+    """
+    columns = [sa.column(name, kind) for name, kind in types.items()]
+    return _json_rows(sa.bindparam("rows", type_=sa.Text()), *columns).table_valued(*columns).alias("listed")
+
+
+def rows_as_json(dialect: Dialect, table: sa.Table, listed: Mapping[str, Sequence[Any]]) -> str:
     columns = (_as_stored(dialect, table.c[name], values) for name, values in listed.items())
     # JSON has no datetime. Every server reads its text.
     return json.dumps(list(zip(*columns, strict=True)), default=str)
@@ -201,7 +219,7 @@ def _parameter(element: _json_rows, compiler: Any, options: dict[str, Any]) -> s
 @compiles(_json_rows, "postgresql")
 def _(element: _json_rows, compiler: Any, **options: Any) -> str:
     cells = ", ".join(f"CAST(value ->> {place} AS {kind}) AS {name}" for place, name, kind in _typed_columns(element, compiler))
-    return f"(SELECT {cells} FROM json_array_elements(CAST({_parameter(element, compiler, options)} AS json)))"
+    return f"(SELECT {cells} FROM jsonb_array_elements(CAST({_parameter(element, compiler, options)} AS jsonb)))"
 
 
 def json_table_problem(dialect: sa.Dialect) -> str | None:
@@ -230,13 +248,13 @@ def _(element: _json_rows, compiler: Any, **options: Any) -> str:
     return f"(SELECT {cells} FROM json_each({_parameter(element, compiler, options)}))"
 
 
-def on_conflict(insert: postgresql.Insert | sqlite.Insert, update: str | None) -> sa.Insert:
+def on_conflict(insert: postgresql.Insert | sqlite.Insert, update: Sequence[str]) -> sa.Insert:
     """
-    An INSERT that leaves rows alone whose keys are there, or that changes one column of theirs.
+    An INSERT that leaves rows alone whose keys are there, or that changes some of their columns.
     """
-    if update is None:
+    if not update:
         return insert.on_conflict_do_nothing()
-    return insert.on_conflict_do_update(index_elements=insert.table.primary_key, set_={update: insert.excluded[update]})
+    return insert.on_conflict_do_update(index_elements=insert.table.primary_key, set_={name: insert.excluded[name] for name in update})
 
 
 def microseconds(seconds: float) -> int:

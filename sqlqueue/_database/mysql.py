@@ -28,10 +28,10 @@ from .expressions import json_table_problem
 from .failover import follow_failovers
 from .listening import listen_once
 from .pymysql_arguments import for_pymysql, query_for_pymysql
-from .schema import INNODB, Query, Tables
+from .schema import INNODB, Query, Tables, built_for
 from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
 
-__all__ = ["MySQL", "by_ordered_index", "by_primary_key", "by_ready_index"]
+__all__ = ["MySQL", "by_ordered_index", "by_primary_key", "by_ready_index", "joined_by_id"]
 
 # The server has rolled back the whole transaction: a deadlock, MariaDB's snapshot isolation, a full lock table, Group Replication.
 UNDOING = (1213, 1020, 1206, 3101)
@@ -109,7 +109,7 @@ class MySQL(Database):
         query = by_primary_key(query.prefix_with("STRAIGHT_JOIN").select_from(wanted).where(key == wanted.c.id), table)
         return query.with_for_update(skip_locked=not wait, of=table)
 
-    def delete_by_key(self, table: sa.Table) -> sa.Executable:
+    def _delete_by_key(self, table: sa.Table) -> sa.Executable:
         (key,) = table.primary_key.columns
         quote = mysql.dialect().identifier_preparer
         wanted = f"JSON_TABLE(:ids, '$[*]' COLUMNS (id {_type_of(key)} PATH '$')) AS wanted"
@@ -136,7 +136,7 @@ class MySQL(Database):
         Lock the rows with a SELECT, then change exactly those.
         """
         jobs = table_name(connection, tables.jobs)
-        conditions = ["available_at <= UTC_TIMESTAMP(6)", *wanted.conditions("length")]
+        conditions = [wanted.is_due("UTC_TIMESTAMP(6)"), *wanted.conditions("length")]
         if wanted.after is not None:
             conditions.append("available_at >= :after")  # InnoDB finds no range in a comparison of tuples
         # As text: PyMySQL takes a regular expression to every datetime.
@@ -145,9 +145,9 @@ class MySQL(Database):
                 f"""
                 SELECT id, name, payload, attempts, max_attempts, headers, CAST(deadline AS CHAR) AS deadline, unique_key, last_error,
                     batch_id, ordered_by, chain IS NOT NULL AS chained,
-                    CAST(available_at AS CHAR) AS due, CAST(reserved_until AS CHAR) AS reserved_until, reserved_by, reserved_token,
-                    CAST(UTC_TIMESTAMP(6) AS CHAR) AS now
-                FROM {jobs} FORCE INDEX (`{tables.ready_index}`)
+                    CAST({wanted.due_column} AS CHAR) AS due, CAST(reserved_until AS CHAR) AS reserved_until,
+                    reserved_by, reserved_token, CAST(UTC_TIMESTAMP(6) AS CHAR) AS now
+                FROM {jobs} FORCE INDEX (`{"PRIMARY" if wanted.ids else tables.ready_index}`)
                 WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit FOR UPDATE SKIP LOCKED""",
                 *CLAIMED,
                 "now",
@@ -215,15 +215,25 @@ class MySQL(Database):
         return True
 
     def insert_missing(
-        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: str | None = None
+        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
     ) -> None:
         """
         It also locks the rows that are there: the caller is going to do that in any case.
         """
-        (key,) = table.primary_key.columns
-        insert = mysql.insert(table)
-        changed = {key.name: key} if update is None else {update: insert.inserted[update]}
-        connection.execute(insert.on_duplicate_key_update(changed), rows)
+
+        def build() -> sa.Insert:
+            (key,) = table.primary_key.columns
+            insert = mysql.insert(table)
+            return insert.on_duplicate_key_update({name: insert.inserted[name] for name in update} or {key.name: key})
+
+        connection.execute(built_for(table, (self, update), build), rows)
+
+    def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
+        return _Replace(table).from_select(source.selected_columns.keys(), source)
+
+    def max_row_bytes(self, connection: sa.Connection) -> tuple[int, str]:
+        packet = int(connection.exec_driver_sql("SELECT @@max_allowed_packet").scalar_one())
+        return packet - 64 * 1024, "the server's max_allowed_packet"  # the rest is for the other columns
 
     def insert_or_lock(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
         """
@@ -256,6 +266,15 @@ def by_ordered_index(query: Query, tables: Tables) -> Query:
     see it.
     """
     return _hinted(query, tables.jobs, f"FORCE INDEX (`{tables.ordered_index}`)")
+
+
+def joined_by_id(query: Query, listed: sa.FromClause, table: sa.Table) -> Query:
+    """
+    Join a table to a list of its ids, so that InnoDB reads and locks no other rows.
+    """
+    for name in INNODB:
+        query = query.prefix_with("STRAIGHT_JOIN", dialect=name)
+    return by_primary_key(query.select_from(listed, table).where(table.c.id == listed.c.id), table)
 
 
 def _hinted(query: Query, table: sa.Table, hint: str) -> Query:
@@ -317,6 +336,15 @@ class _json_table(FunctionElement[Any]):
 def _(element: _json_table, compiler: Any, **options: Any) -> str:
     values, kind = element.clauses
     return f"JSON_TABLE({compiler.process(values, **options)}, '$[*]' COLUMNS (id {kind} PATH '$'))"
+
+
+class _Replace(sa.Insert):
+    inherit_cache = True
+
+
+@compiles(_Replace)
+def _(element: _Replace, compiler: Any, **options: Any) -> str:
+    return str(compiler.visit_insert(element, **options)).replace("INSERT", "REPLACE", 1)
 
 
 class _TextOnTable(sa.TextClause):

@@ -36,11 +36,11 @@ from .base import (
     table_name,
     text,
 )
-from .expressions import on_conflict
+from .expressions import json_rows, on_conflict, rows_as_json
 from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener, channel_of
-from .schema import EARLIEST, LATEST, Tables
+from .schema import EARLIEST, LATEST, Query, Tables, built_for
 
 if TYPE_CHECKING:
     import socket
@@ -185,12 +185,15 @@ class PostgreSQL(Database):
         A row is found again by its place (`ctid`) and its key: by the key alone the server may come to read the whole table.
         """
         jobs = table_name(connection, tables.jobs)
-        conditions = ["available_at <= statement_timestamp()", *wanted.conditions("octet_length")]
+        conditions = [
+            wanted.is_due("statement_timestamp()"),
+            *wanted.conditions("octet_length", "id = ANY(CAST(CAST(:ids AS text) AS bigint[]))"),
+        ]
         if wanted.after is not None:
             conditions.append("(available_at, id) >= (:after, :after_id)")
-        old = ("attempts", "available_at", "reserved_until", "reserved_by", "reserved_token")  # what the UPDATE overwrites
+        old = ("attempts", wanted.due_column, "reserved_until", "reserved_by", "reserved_token")  # what the UPDATE overwrites
         read = {name: f"due.{name}" if name in old else f"job.{name}" for name in CLAIMED} | {
-            "due": _readable("due.available_at"),
+            "due": _readable(f"due.{wanted.due_column}"),
             "reserved_until": _readable("due.reserved_until"),
             "deadline": _readable("job.deadline"),
             "chained": "job.chain IS NOT NULL",
@@ -205,10 +208,12 @@ class PostgreSQL(Database):
                 attempts = CASE WHEN job.attempts < 2147483647 THEN job.attempts + 1 ELSE job.attempts END,
                 reserved_until = statement_timestamp() + :lease, available_at = statement_timestamp() + :reach,
                 reserved_by = :worker, reserved_token = :token
-            FROM due WHERE job.id = due.id AND job.ctid = due.place AND job.available_at <= statement_timestamp()
+            FROM due WHERE job.id = due.id AND job.ctid = due.place AND {wanted.is_due("statement_timestamp()", "job.available_at")}
             RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now"""
         lengths = {name: timedelta(microseconds=lease[name]) for name in ("lease", "reach")}
-        rows = connection.execute(text(statement, *CLAIMED, "now"), {**wanted.values, **lease, **lengths}).all()
+        rows = connection.execute(
+            text(statement, *CLAIMED, "now"), {**wanted.values, **lease, **lengths, "ids": _id_array(wanted.ids)}
+        ).all()
         return sorted(rows, key=itemgetter(CLAIMED.index("due"), CLAIMED.index("id")))
 
     def complete(self, connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:
@@ -216,11 +221,11 @@ class PostgreSQL(Database):
         statement = f"""
             WITH ours AS MATERIALIZED (
                 SELECT id, ctid AS place FROM {jobs}
-                WHERE id = ANY(CAST(:ids AS bigint[])) AND reserved_token = :token AND reserved_until IS NOT NULL
+                WHERE id = ANY(CAST(CAST(:ids AS text) AS bigint[])) AND reserved_token = :token AND reserved_until IS NOT NULL
                 ORDER BY id FOR UPDATE SKIP LOCKED
             )
             DELETE FROM {jobs} AS job USING ours WHERE job.id = ours.id AND job.ctid = ours.place RETURNING job.id"""
-        return [row[0] for row in connection.execute(text(statement, "id"), {"ids": ids, "token": token}).all()]
+        return [row[0] for row in connection.execute(text(statement, "id"), {"ids": _id_array(ids), "token": token}).all()]
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         next_at = _readable("first.available_at")
@@ -234,16 +239,46 @@ class PostgreSQL(Database):
         return connection.execute(statement, execution_options={"preserve_rowcount": True}).rowcount == 1
 
     def insert_missing(
-        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: str | None = None
+        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
     ) -> None:
-        names = list(rows[0])
-        source = sa.select(*(sa.func.unnest(sa.bindparam(name, type_=sa.ARRAY(table.c[name].type))) for name in names))
-        insert = postgresql.insert(table).from_select(names, source)
-        connection.execute(on_conflict(insert, update), {name: [row[name] for row in rows] for name in names})
+        _insert_rows(connection, table, rows, update)
+
+    def insert_all(self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]]) -> None:
+        _insert_rows(connection, table, rows, None)
+
+    def insert_new_keys(self, connection: sa.Connection, table: sa.Table, keys: Sequence[str]) -> set[str]:
+        (key,) = table.primary_key.columns
+        source = sa.select(sa.func.unnest(sa.literal(list(keys), sa.ARRAY(sa.Text()))))
+        return set(connection.scalars(postgresql.insert(table).from_select([key], source).on_conflict_do_nothing().returning(key)))
+
+    def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
+        names = source.selected_columns.keys()
+        return on_conflict(postgresql.insert(table).from_select(names, source), names)
 
     def wakes_by_push(self, connection: sa.Connection) -> bool:
         # A transaction that has notified cannot be prepared for a two-phase commit.
         return not isinstance(connection.get_transaction(), TwoPhaseTransaction)
+
+
+def _id_array(ids: Iterable[int]) -> str:
+    """
+    As a literal: psycopg takes a microsecond for each element of a list.
+    """
+    return f"{{{','.join(map(str, ids))}}}"
+
+
+def _insert_rows(connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], update: tuple[str, ...] | None) -> None:
+    """
+    Insert rows with one statement, in their order. With `update=None` a conflict is an error.
+    """
+    names = tuple(rows[0])
+
+    def build() -> sa.Insert:
+        insert = postgresql.insert(table).from_select(names, sa.select(json_rows({name: table.c[name].type for name in names})))
+        return insert if update is None else on_conflict(insert, update)
+
+    listed = rows_as_json(connection.dialect, table, {name: [row[name] for row in rows] for name in names})
+    connection.execute(built_for(table, (PostgreSQL, names, update), build), {"rows": listed})
 
 
 def _readable(moment: str) -> str:

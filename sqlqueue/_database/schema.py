@@ -8,11 +8,12 @@ MariaDB: under a `mariadb+pymysql://` URL SQLAlchemy does not look at the varian
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import lru_cache, partial, wraps
 from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
+from weakref import WeakValueDictionary
 
 import sqlalchemy as sa
 from sqlalchemy.dialects import mysql, postgresql
@@ -26,6 +27,7 @@ from ..errors import OptionError
 
 __all__ = [
     "EARLIEST",
+    "FAR",
     "INNODB",
     "JOB_COLUMNS_SINCE_V2",
     "LATEST",
@@ -34,6 +36,7 @@ __all__ = [
     "Query",
     "Tables",
     "build_tables",
+    "built_for",
     "built_once",
     "in_utc",
 ]
@@ -57,6 +60,9 @@ JOB_COLUMNS_SINCE_V2 = ("errors", "checkpoint")
 EARLIEST = datetime(1000, 1, 2, tzinfo=UTC)  # MySQL and MariaDB know no year before 1000
 LATEST = datetime.max.replace(tzinfo=UTC)
 """What is read where a row has a moment that no datetime can hold, as PostgreSQL's infinity."""
+
+FAR = datetime(9500, 1, 1, tzinfo=UTC)
+"""Only parked jobs are due later, also when a test has moved its clock."""
 
 # A claim rewrites the row it takes: room on the page lets the new version of each stay beside the old one, and vacuum must come
 # while the dead rows are a part of the backlog, not a part of all that has ever passed through.
@@ -172,7 +178,7 @@ def in_utc(moment: Any) -> datetime:
         return EARLIEST if str(moment) < "9" else LATEST
 
 
-@dataclass(frozen=True, eq=False, slots=True)
+@dataclass(frozen=True, eq=False, slots=True, weakref_slot=True)
 class Tables:
     """
     The tables of one queue. Compared and hashed by identity.
@@ -196,6 +202,9 @@ class Tables:
     ordered_index: str
     built: dict[Callable[..., Any], Callable[..., Any]] = field(default_factory=dict, repr=False)
     """What `built_once` has built for them."""
+
+    def __post_init__(self) -> None:
+        _owners.update({id(table): self for table in self.all})
 
     @property
     def all(self) -> tuple[sa.Table, ...]:
@@ -227,6 +236,25 @@ def built_once(build: Callable[Concatenate[Tables, P], T]) -> Callable[Concatena
         return found
 
     return find
+
+
+def built_for(table: sa.Table, key: Hashable, build: Callable[[], T]) -> T:
+    """
+    `built_once` for code that knows only one table.
+    """
+    tables = _owners.get(id(table))
+    known = {} if tables is None else _statements_of(tables, table)
+    found: T = known[key] if key in known else known.setdefault(key, build())
+    return found
+
+
+_owners: WeakValueDictionary[int, Tables] = WeakValueDictionary()
+"""By the identity of each of their tables, which they keep alive."""
+
+
+@built_once
+def _statements_of(tables: Tables, table: sa.Table) -> dict[Hashable, Any]:
+    return {}
 
 
 def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: str | None = None) -> Tables:

@@ -20,7 +20,7 @@ from sqlalchemy.engine import Engine
 from ..errors import NotTransactional
 from .base import CLAIMED, LOCK_WAIT, ClaimFilter, Database, Listener, driver_connection, find_lanes_by_recursion, table_name, text
 from .expressions import on_conflict
-from .schema import Query, Tables
+from .schema import Query, Tables, built_for
 
 __all__ = ["READS", "SQLite"]
 
@@ -44,6 +44,7 @@ class SQLite(Database):
     poll_max = 0.2
     lease_grace = 1 / 3  # renewals wait for the one lock that there is
     locks_rows = False
+    reuses_ids = True
 
     def prepare(self, engine: Engine) -> None:
         event.listen(engine, "connect", _set_up)
@@ -89,7 +90,7 @@ class SQLite(Database):
 
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
         jobs = table_name(connection, tables.jobs)
-        conditions = [f"available_at <= {NOW}", *wanted.conditions("length")]
+        conditions = [wanted.is_due(NOW), *wanted.conditions("length")]
         if wanted.after is not None:
             conditions.append("(available_at, id) >= (:after, :after_id)")
         rows = connection.execute(
@@ -97,7 +98,7 @@ class SQLite(Database):
                 f"""
                 SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, last_error,
                     batch_id, ordered_by, chain IS NOT NULL AS chained,
-                    CAST(available_at AS TEXT) AS due, reserved_until, reserved_by, reserved_token, {NOW} AS now
+                    CAST({wanted.due_column} AS TEXT) AS due, reserved_until, reserved_by, reserved_token, {NOW} AS now
                 FROM {jobs} WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit""",
                 *CLAIMED,
                 "now",
@@ -110,7 +111,7 @@ class SQLite(Database):
         update = f"""
             UPDATE {jobs} SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts END,
                 reserved_until = {_later(":lease")}, available_at = {_later(":reach")}, reserved_by = :worker, reserved_token = :token
-            WHERE id IN ({found}) AND available_at <= {NOW}"""
+            WHERE id IN ({found}) AND {wanted.is_due(NOW)}"""
         if connection.exec_driver_sql(update, dict(lease)).rowcount == len(rows):
             return rows
         # The connection of a test may have begun no transaction before the SELECT, and another claim came between the two statements.
@@ -127,9 +128,13 @@ class SQLite(Database):
         return connection.execute(statement, execution_options={"preserve_rowcount": True}).rowcount == 1
 
     def insert_missing(
-        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: str | None = None
+        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
     ) -> None:
-        connection.execute(on_conflict(sqlite.insert(table), update), rows)
+        connection.execute(built_for(table, (self, update), lambda: on_conflict(sqlite.insert(table), update)), rows)
+
+    def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
+        names = source.selected_columns.keys()
+        return on_conflict(sqlite.insert(table).from_select(names, source), names)
 
 
 def _driver(connection: sa.Connection) -> Any:

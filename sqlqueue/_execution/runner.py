@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import time
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from dataclasses import replace
@@ -19,6 +20,7 @@ from sqlalchemy import Pool, event
 
 from .._database.invalidation import release_locks
 from .._database.queue_database import QueueDatabase
+from .._finished.recording import encode_result
 from .._jobs.backoff import delay_after, seconds
 from .._jobs.context import CallNext, Layer, RunningJob, make_current
 from .._jobs.delivery import Delivery
@@ -28,6 +30,7 @@ from .._jobs.logs import log
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
 from .._jobs.registry import Registry
+from .._lifecycle.in_handler import complete_in_handler
 from ..errors import JobTimeout, UnknownJob
 from ..events import JobAttempted, JobTimedOut
 from ..middleware.concurrency import ConcurrencyLimit
@@ -202,6 +205,8 @@ class _Run:
         self._is_sensitive = bool(signature.sensitive)
         running.arguments = partial(signature.complete, arguments)
         running.store = running.store or database.store
+        if self._registry.keeps_jobs and self._registry.retention(self._delivery.name):
+            self._delivery.started = time.monotonic()
         context = running.make_context()
         context.name = job.name  # the row may have an old name, by which middleware would count and lock apart from the others
         make_current(context)
@@ -263,6 +268,9 @@ class _Run:
                     with contextlib.suppress(Exception):
                         session.sync.invalidate()
 
+        self._running.complete = partial(
+            complete_in_handler, tables=self._database.tables, registry=self._registry, deliveries=[self._delivery]
+        )
         result = in_session(self._database, self._running, kind, work)
         self._is_committed = True
         return result
@@ -271,6 +279,8 @@ class _Run:
         raise_outcome(result)
         if self._running.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
             raise Release
+        if result is not None and (delivery := self._delivery).started is not None:
+            delivery.result, delivery.result_error = encode_result(self._registry.find(delivery.name).signature, result)
         return result
 
     @property

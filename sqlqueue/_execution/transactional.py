@@ -15,7 +15,6 @@ from weakref import WeakKeyDictionary
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from .._consumer.settlements import complete_own, lock_delivery, needs_lock
 from .._database import database_of, failover_during, is_temporary
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
@@ -24,7 +23,8 @@ from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release
-from ..errors import NotTransactional, StaleDelivery
+from .._lifecycle.in_handler import lock_delivery, needs_lock
+from ..errors import NotTransactional
 from .greenlets import await_only
 from .handler_sessions import HandlerSession, SessionType, open_session
 
@@ -83,8 +83,7 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
             if isinstance(session, Session) and not session.in_transaction() and not _ended_by_handler[session]:
                 raise RuntimeError("the handler has closed its session, which has undone its work: the worker commits and closes it")
             connection = _connection_of(session, tables)
-        if not complete_own(connection, tables, delivery):
-            raise StaleDelivery("complete", delivery.id)
+        running.complete(connection)
         running.has_lock = lambda: True  # also after the COMMIT: a renewal that finds no row must not take the job for lost
         is_committing = True
         session.commit()

@@ -111,6 +111,8 @@ class RunningJob:
     """The handler has asked whether the lease is lost, and the last answer was yes."""
     has_lock: Callable[[], bool] = lambda: False
     """Whether the handler's own transaction has locked the job's row. Then nobody else can take it, whatever the lease says."""
+    complete: Callable[[Any], object] = lambda connection: None
+    """Completes the job on the connection of its transactional handler, or raises StaleDelivery."""
     ignores_limits: bool = False
     """Rate limits, concurrency limits and circuit breakers let it pass, as in `queue.inline()`."""
     has_place: bool = False
@@ -271,6 +273,13 @@ class JobContext:
         The id of the batch that the job is a member of, for `queue.batches`. None if it is in none.
         """
         return None if self._job is None else self._job.delivery.batch
+
+    @property
+    def callback_of(self) -> int | None:
+        """
+        In a callback such as `on_success`, the id of its batch. Otherwise None.
+        """
+        return None if self._job is None else self._job.delivery.callback_of
 
     @property
     def arguments(self) -> Mapping[str, Any]:

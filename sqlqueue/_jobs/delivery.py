@@ -8,9 +8,21 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
-__all__ = ["Delivery"]
+__all__ = ["Delivery", "Limit"]
+
+
+class Limit(NamedTuple):
+    """
+    How many jobs of a key may run at once.
+    """
+
+    key: str
+    """As it is stored."""
+    size: int
+    expire_after: float
+    """Seconds after which a slot is free even while its holder runs."""
 
 
 @dataclass(slots=True)  # not frozen, which takes seven times as long to make; there are thousands a second
@@ -54,6 +66,48 @@ class Delivery:
     """When its lease began at the earliest, by the same clock."""
     lease_seconds: float = field(default=0.0, repr=False, compare=False)
     """How many seconds it lasts."""
+    priority: int = field(default=0, repr=False, compare=False)
+    due: datetime | str | None = field(default=None, repr=False, compare=False)
+    """Since when it could be claimed, as the driver reads a timestamp."""
+    callback_of: int | None = field(default=None, repr=False, compare=False)
+    limits: tuple[Limit, ...] = field(default=(), repr=False, compare=False)
+    """Those of which it holds a slot."""
+    blocked_by: Limit | None = field(default=None, repr=False, compare=False)
+    """The limit that had no slot for it when it started. Its settlement parks it."""
+    wait_reason: str | None = field(default=None, repr=False, compare=False)
+    """Which middleware has released it."""
+    handovers_began: float | None = field(default=None, repr=False, compare=False)
+    """If a settlement has leased it: when the first of its predecessors was claimed."""
+    started: float | None = field(default=None, repr=False, compare=False)
+    """When its run began, if finished jobs are kept."""
+    result: str | None = field(default=None, repr=False, compare=False)
+    """The handler's return value as JSON, if it is kept."""
+    result_error: str | None = field(default=None, repr=False, compare=False)
+
+    @property
+    def is_gated(self) -> bool:
+        """
+        Whether other jobs may be parked behind it.
+        """
+        return self.ordered_by is not None or bool(self.limits)
+
+    @property
+    def has_followers(self) -> bool:
+        """
+        Whether its end may let other jobs start.
+        """
+        return self.is_chained or self.batch is not None or self.is_gated
+
+    @property
+    def waited(self) -> float:
+        """
+        For how many seconds it had been due when it was claimed.
+        """
+        try:
+            due = self.due if isinstance(self.due, datetime) else datetime.fromisoformat(f"{self.due}+00:00")
+        except ValueError:  # a damaged row
+            return 0.0
+        return max((self.lease_until - due).total_seconds() - self.lease_seconds, 0.0)
 
     @property
     def last_attempt(self) -> bool:

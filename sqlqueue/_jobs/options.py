@@ -321,6 +321,7 @@ class HandlerOptions:
     fail_on_timeout: bool | None = _option(_check_flag)
     aliases: tuple[str, ...] | None = _option(_check_aliases)
     middleware: tuple[Layer, ...] | None = _option(check_middleware)
+    keep: float | None = _option(seconds)
     limit: int | None = _option(_integer(1, MOST_AT_ONCE))
     limit_key: str | Key | Callable[[JobContext], str | int] | None = _option(lambda value, name: check_key(name, value))
 
@@ -361,6 +362,7 @@ class JobOptionValues(PushOptionValues, total=False):
     fail_on_timeout: bool
     aliases: Sequence[str]
     middleware: Sequence[Middleware]
+    keep: float | timedelta
     limit: int
     limit_key: str | Key | Callable[[JobContext], str | int]
 

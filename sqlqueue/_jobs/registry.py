@@ -18,7 +18,7 @@ from .backoff import Backoff
 from .context import Layer
 from .job import Job
 from .middleware import is_async_layer
-from .options import JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
+from .options import DEFAULT_BACKOFF, JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
 from .serialization import Serializer
 
 __all__ = ["Registry", "check_event"]
@@ -32,7 +32,7 @@ class Registry:
 
     Args:
         defaults: the options of pushes for which nothing else says more.
-        backoff: the policy of jobs that have none.
+        handler_defaults: the backoff and `keep` of jobs that have none.
     """
 
     def __init__(
@@ -41,7 +41,7 @@ class Registry:
         middleware: Sequence[Layer],
         queue_middleware: Mapping[str, Sequence[Layer]],
         defaults: PushOptions,
-        backoff: Backoff,
+        handler_defaults: HandlerOptions,
     ) -> None:
         self.middleware = middleware
         """Around every handler of the queue."""
@@ -56,7 +56,10 @@ class Registry:
         self._imports = tuple(imports)
         self._imported = False
         self._defaults = defaults
-        self._backoff = backoff
+        self._backoff = handler_defaults.backoff or DEFAULT_BACKOFF
+        self._keep = handler_defaults.keep or 0.0
+        self.keeps_jobs: bool = self._keep > 0
+        """False if no job has a `retention`."""
         self._lock = threading.Lock()
         self._jobs: dict[str, Job[..., Any]] = {}
         self._routes: dict[str, Options] = {}
@@ -116,6 +119,7 @@ class Registry:
                     raise OptionError(f"limit_key: {known_as} has no limit; say with limit how many may run at once")
         self._jobs, self._routes, self._renamed = jobs, routes, renamed
         self._handler_options = {}
+        self.keeps_jobs |= any(job.code.keep for job in jobs.values()) or any(code.keep for _, code in routes.values())
 
     def find(self, name: str) -> Job[..., Any]:
         """
@@ -194,6 +198,13 @@ class Registry:
         The backoff policy for jobs of this name.
         """
         return self.code(name).backoff or self._backoff
+
+    def retention(self, name: str) -> float:
+        """
+        For how many seconds finished jobs of this name are kept.
+        """
+        keep = self.code(name).keep
+        return self._keep if keep is None else keep
 
     def not_repeated(self) -> frozenset[str]:
         """

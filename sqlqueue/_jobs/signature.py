@@ -10,7 +10,8 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from inspect import Parameter
 from threading import RLock
-from typing import Any, Optional
+from types import UnionType
+from typing import Any, Optional, Union, get_args, get_origin
 
 from ..errors import ArgumentError, RegistrationError
 from .annotations import UnsupportedAnnotation, evaluate, unwrap
@@ -42,6 +43,7 @@ class Signature:
         self._name: str = getattr(function, "__qualname__", type_name(function))
         self._lock = RLock()
         self._serializers: dict[str, Serializer] = {}
+        self._result: Serializer | None = None
         self._check_function()
         self.is_resolved: bool = False
         """Whether every annotation has been read."""
@@ -129,6 +131,25 @@ class Signature:
         self._check_names(payload)
         return {name: self._serializers[name].decode(value) for name, value in payload.items()}
 
+    def result_serializer(self) -> Serializer:
+        """
+        Converts the return value. Outcomes such as `Release` in the annotation are no results, and are left out.
+
+        Raises:
+            RegistrationError: the annotation cannot be resolved, or JSON cannot carry its values.
+        """
+        if self._result is None:
+            try:
+                declared = signature_of(self._function).return_annotation
+                annotation = self._evaluate(Parameter("result", Parameter.KEYWORD_ONLY, annotation=declared))
+                if get_origin(annotation) in (Union, UnionType):
+                    values = tuple(one for one in get_args(annotation) if not (isinstance(one, type) and issubclass(one, Exception)))
+                    annotation = Union[values]  # noqa: UP007  # not all have an |
+                self._result = Serializer(f"{self._name}(): the result", annotation)
+            except (UnsupportedAnnotation, NameError, AttributeError, TypeError) as error:
+                raise RegistrationError(f"{self._name}: its return annotation cannot be used ({error})") from error
+        return self._result
+
     def key_of(self, payload: str) -> str:
         """
         The key of `unique=True` for these arguments.
@@ -140,9 +161,8 @@ class Signature:
         """
         The arguments with the defaults of those that were left out, in the order of the parameters.
         """
-        parameters = self._read_parameters()
-        known = {one.name: one.default for one in parameters if one.name in arguments or one.default is not Parameter.empty}
-        return {**known, **arguments}
+        known = {**self._defaults, **arguments}
+        return {name: known[name] for name in self._serializers if name in known}
 
     def _check_names(self, given: Mapping[str, Any]) -> None:
         if given.keys() == self._serializers.keys():  # mostly

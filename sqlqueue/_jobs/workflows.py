@@ -21,16 +21,19 @@ if TYPE_CHECKING:
 
 __all__ = [
     "CALLBACKS",
-    "NO_PLACE",
+    "CALLBACK_HEADER",
+    "STANDALONE",
     "Batch",
     "Chain",
-    "Place",
+    "Membership",
     "Workflow",
     "batch",
     "chain",
     "checked_part",
+    "depth_of",
     "jobs_in",
     "pack",
+    "pop_callback_header",
     "replace_jobs",
     "split",
     "starting",
@@ -38,13 +41,15 @@ __all__ = [
     "with_headers",
 ]
 
-MOST_LINKS = 100
+MAX_LINKS = 100
+MAX_DEPTH = 100  # well within Python's recursion limit
 NAME_LENGTH = 190
+CALLBACK_HEADER = "sqlqueue-callback-of"
 
 
-class Place(NamedTuple):
+class Membership(NamedTuple):
     """
-    The place of a job in a chain and a batch, as it stands in the job's row.
+    The chain and the batch that a job belongs to, as they are stored in its row.
     """
 
     chain: str | None = None
@@ -53,7 +58,7 @@ class Place(NamedTuple):
     """The batch that the job is a member of."""
 
 
-NO_PLACE = Place()
+STANDALONE = Membership()
 
 
 class _Pushable:
@@ -111,6 +116,12 @@ class Batch(_Pushable):
     on_failure: Workflow | None = None
     on_finish: Workflow | None = None
     stop_on_failure: bool = False
+    depth: int = field(init=False, repr=False, compare=False)
+    """How many levels of batches it has, those of callbacks included."""
+
+    def __post_init__(self) -> None:
+        parts = (*self.members, self.on_success, self.on_failure, self.on_finish)
+        object.__setattr__(self, "depth", 1 + max(map(depth_of, parts)))
 
 
 Workflow: TypeAlias = BoundJob | Chain | Batch
@@ -133,8 +144,8 @@ def chain(*links: Workflow) -> Chain:
     flat: list[BoundJob | Batch] = []
     for link in links:
         flat += checked_part(link, "a link").links if isinstance(link, Chain) else [checked_part(link, "a link")]
-    if not 1 <= len(flat) <= MOST_LINKS:
-        raise OptionError(f"a chain has 1 to {MOST_LINKS} links, not {len(flat)}: use batch(…) for jobs that need not wait for each other")
+    if not 1 <= len(flat) <= MAX_LINKS:
+        raise OptionError(f"a chain has 1 to {MAX_LINKS} links, not {len(flat)}: use batch(…) for jobs that need not wait for each other")
     for link in flat[1:]:
         _check_later(link)
     return Chain(tuple(flat))
@@ -164,7 +175,7 @@ def batch(
         stop_on_failure: True to skip the members that have not started when one has failed for good.
 
     Raises:
-        OptionError: an option is not valid, or a callback has a unique key.
+        OptionError: an option is not valid, a callback has a unique key, or batches are nested more than 100 deep.
 
     Example:
         ```python
@@ -180,7 +191,24 @@ def batch(
     for callback in (on_success, on_failure, on_finish):
         if callback is not None:
             _check_later(checked_part(callback, "a callback"))
-    return Batch(members, name, on_success, on_failure, on_finish, stop_on_failure)
+    made = Batch(members, name, on_success, on_failure, on_finish, stop_on_failure)
+    if made.depth > MAX_DEPTH:
+        raise OptionError(f"batches can be nested at most {MAX_DEPTH} deep")
+    return made
+
+
+def depth_of(item: Workflow | None) -> int:
+    if isinstance(item, Chain):
+        return max(map(depth_of, item.links), default=0)
+    return item.depth if isinstance(item, Batch) else 0
+
+
+def pop_callback_header(headers: dict[str, str]) -> int | None:
+    """
+    Take the id of a callback's batch out of its headers.
+    """
+    id = headers.pop(CALLBACK_HEADER, "")
+    return int(id) if id.isdecimal() and len(id) < 20 else None
 
 
 def checked_part(item: Any, what: str) -> Any:
@@ -290,7 +318,7 @@ def unpack(text: str) -> Workflow:
     """
     try:
         return _unpacked(json.loads(text))  # type: ignore[no-any-return]
-    except (AttributeError, KeyError, TypeError, ValueError) as error:
+    except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
         raise ArgumentError(f"a chain or batch cannot be read: {type(error).__name__}") from None
 
 

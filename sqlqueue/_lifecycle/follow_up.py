@@ -1,57 +1,98 @@
 """
-After jobs have ended: let the next job of each `ordered_by` key run, and count the jobs in their batches.
+What follows the commit of a transition, and the repair of what nobody has followed up.
 
-This happens after the end of a job is committed, in short transactions of its own. If a worker dies in between, another one does it within
-a minute.
+Nothing hands a turn or a slot on when a worker dies, when a push replaces the holder, or when a row is deleted by hand. Workers look for
+such stalls every second, so they cost a delay and never a job.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from functools import partial
+from typing import Any, Literal, NamedTuple
 
-from .._database import first_line
-from .._database.controls import CANCEL, list_controls
-from .._database.schema import Tables
+import sqlalchemy as sa
+
+from .._database import MAX_IDS_PER_STATEMENT, first_line
+from .._database.schema import Query, Tables, built_once
 from .._database.transactions import Run
 from .._jobs.logs import log
-from .._waiting.turns import GROUP, pass_turns, stuck_turns, unpark
-from .._workflows.batches import fold, unfolded_batches
+from .._waiting.admission import Admission
+from .._waiting.cancelled import cancelled_leases
+from .._waiting.limit_rows import limits_in_use
+from .._waiting.limits import stalled_limits
+from .._waiting.turns import stalled_turns
+from .._workflows.counts import unfolded_batches
+from .batches import fold_batch
+from .transition import FollowUp
 
-__all__ = ["follow_up", "follow_up_all"]
-
-T = TypeVar("T")
+__all__ = ["Stall", "find_stalls", "follow_up", "repair_of"]
 
 
-def follow_up(
-    write: Run,
-    tables: Tables,
-    *,
-    ordered: Iterable[tuple[int, str | None]] = (),
-    batches: Iterable[int | None] = (),
-    following: Iterable[int] = (),
-) -> None:
+class Stall(NamedTuple):
     """
-    Let the next ordered jobs run, and push the callbacks of batches that are due. Errors are logged.
-
-    Args:
-        ordered: the ids of jobs that have ended, and their `ordered_by`.
-        batches: the batches of jobs that have ended.
-        following: the ids of ordered jobs whose turn has come.
+    Something that waits although it need not. A busy queue shows these for a moment all the time.
     """
-    turns, waiting = [(id, key) for id, key in ordered if key is not None], {id for id in batches if id is not None}
-    free = list(following)
-    with _logging_errors():
-        for start in range(0, len(turns), GROUP):
-            free += write(lambda connection, group=dict(turns[start : start + GROUP]): pass_turns(connection, tables, group))  # type: ignore[misc]
-        for start in range(0, len(free), GROUP):
-            write(lambda connection, group=free[start : start + GROUP]: unpark(connection, tables, group))  # type: ignore[misc]
-    while waiting:
-        id: Any = waiting.pop()
-        with _logging_errors():  # one that cannot be read must not keep the others waiting
-            if (outer := write(lambda connection, id=id: fold(connection, tables, id))) is not None:  # type: ignore[misc]
-                waiting.add(outer)
+
+    kind: Literal["turn", "limit", "batch"]
+    key: Any
+    state: int
+    """Changes when it makes progress."""
+
+
+def follow_up(write: Run, tables: Tables, work: FollowUp) -> bool:
+    """
+    Do it in short transactions. Errors are logged. Returns whether more jobs may be due now.
+    """
+
+    def hand_on(connection: sa.Connection) -> bool:
+        admission = Admission(connection, tables)
+        admission.recheck(work.keys)
+        return admission.flush(work.wake_at_least)[0] > 0
+
+    has_changed = work.has_woken
+    if work.keys:
+        with _logging_errors():
+            has_changed |= write(hand_on)
+    batches = set(work.batches)
+    while batches:
+        parents = set()
+        for id in sorted(batches, reverse=True):
+            with _logging_errors():  # one that cannot be read must not keep the others waiting
+                parents.add(write(partial(fold_batch, tables=tables, id=id)))
+                has_changed = True
+        batches = {id for id in parents if id is not None}
+    return has_changed
+
+
+def find_stalls(connection: sa.Connection, tables: Tables) -> set[Stall]:
+    """
+    Takes no locks, and only one statement if no job waits for another.
+    """
+    has_turns, has_limits, has_changes = connection.execute(_in_use(tables)).one()
+    cancelled = cancelled_leases(connection, tables) if has_turns or has_limits else set()
+    found: set[Stall] = set()
+    if has_turns:
+        found.update(Stall("turn", *one) for one in stalled_turns(connection, tables, cancelled).items())
+    if has_limits:
+        found.update(Stall("limit", *one) for one in stalled_limits(connection, tables, cancelled).items())
+    if has_changes:
+        found.update(Stall("batch", *one) for one in unfolded_batches(connection, tables).items())
+    return found
+
+
+def repair_of(stalls: Iterable[Stall]) -> FollowUp:
+    """
+    What ends these stalls.
+    """
+    work = FollowUp()
+    by_kind: dict[str, set[Any]] = {"turn": work.keys.order, "limit": work.keys.limits, "batch": work.batches}
+    for stall in stalls:
+        by_kind[stall.kind].add(stall.key)
+    # The first waiters of a limit may be in a queue that nobody works on, so many are woken. Those that find no slot are parked again.
+    work.wake_at_least = MAX_IDS_PER_STATEMENT // max(len(work.keys.limits), 1)
+    return work
 
 
 @contextmanager
@@ -59,15 +100,9 @@ def _logging_errors() -> Iterator[None]:
     try:
         yield
     except Exception as error:  # the jobs have ended all the same
-        log.warning("the next ordered jobs and the callbacks of batches come within a minute: %s", first_line(error))
+        log.warning("waiting jobs and the callbacks of batches are delayed until a worker tries again: %s", first_line(error))
 
 
-def follow_up_all(write: Run, tables: Tables) -> None:
-    """
-    Do what dead workers have left.
-    """
-    (ended, following), batches = write(lambda connection: (stuck_turns(connection, tables), unfolded_batches(connection, tables)))
-    if ended:  # the handler of a cancelled job may still run, and its worker passes the turn on
-        controls = write(lambda connection: list_controls(connection, tables))
-        ended = {id: key for id, key in ended.items() if f"{CANCEL}{id}" not in controls}
-    follow_up(write, tables, ordered=ended.items(), batches=batches, following=following)
+@built_once
+def _in_use(tables: Tables) -> Query:
+    return sa.select(sa.select(tables.turns.c.key).exists(), limits_in_use(tables).exists(), sa.select(tables.batch_changes.c.id).exists())

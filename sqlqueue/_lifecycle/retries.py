@@ -1,83 +1,94 @@
 """
-Moving failed jobs back into the jobs table, and forgetting them.
+The ways out of the failed table: back into the jobs table, or gone.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, now, wake_row_of
+from .._database import Database, database_of, now, wake_workers
 from .._database.schema import EARLIEST, LATEST, Query, Tables, built_once
-from .._unique.taking import take_key
-from .._workflows.batches import rejoin_batch
+from .._unique.taking import KeyPolicy, own_keys, reserve_keys, take_back_key
+from .._workflows.batches import erase_success
+from .._workflows.nesting import RETRIED, with_ancestors
+from .batches import rejoin_batches
+from .failed_rows import HELD_KEY_UNTIL_STARTED, copy_from_failed
 
 __all__ = ["forget_failed", "retry_failed"]
 
 
-def retry_failed(connection: sa.Connection, tables: Tables, id: int) -> bool:
+def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> int:
     """
-    Put one job back as it was pushed. It is due now, with no attempts used and the deadline as far away as it was from the push. It holds
-    its unique key only if that is free, and belongs to its batch unless that was cancelled. Returns False if another call was faster.
+    Put up to 500 jobs back as they were pushed. Returns how many: another call may have been faster.
 
-    Ids start over when the table of jobs is truncated. If another job has this id by now, the job gets a new one.
+    Each is due now, with no attempts used and the deadline as far away as it was from the push. It holds its unique key only if that is
+    free, and belongs to its batch unless that was cancelled.
     """
-    row = connection.execute(_locking(tables, connection), {"wanted": id}).one_or_none()
-    if row is None:
-        return False
-    moment: datetime = row.moment
-    deadline = None
-    if row.deadline is not None:
-        deadline = moment + max(EARLIEST - moment, min(row.deadline - row.created_at, LATEST - moment))
-    jobs = tables.jobs
-    key = row.unique_key if row.unique_key is not None and row.unique_key.isascii() else None  # else it is damaged, and nobody's
-    keeps_id = connection.execute(sa.select(jobs.c.id).where(jobs.c.id == id)).first() is None
-    keeps_key = keeps_id and key is not None and take_key(connection, tables, key, id)
-    batch = row.batch_id if row.batch_id is not None and rejoin_batch(connection, tables, row.batch_id) else None
-    values = {"wanted": id, "moment": moment, "until": deadline, "key": key if keeps_key else None, "batch": batch}
-    insert, wakes = _copy_back(tables, keeps_id), database_of(connection.dialect).wakes_by_push(connection)
-    result = connection.execute(insert.returning(jobs.c.id, wake_row_of(tables)) if wakes else insert, values)
-    if not keeps_id and key is not None:
-        new = result.scalar_one() if wakes else result.lastrowid
-        if take_key(connection, tables, key, new):
-            connection.execute(sa.update(jobs).where(jobs.c.id == new).values(unique_key=key))
-    connection.execute(database_of(connection.dialect).delete_by_key(tables.failed), {"ids": [id]})
-    return True
+    database = database_of(connection.dialect)
+    rows = connection.execute(_locking(tables, database), {"ids": ids}).all()
+    if not rows:
+        return 0
+    keys = _take_keys(connection, tables, rows)
+    batches = rejoin_batches(connection, tables, Counter(row.batch_id for row in rows if isinstance(row.batch_id, int)))
+    changes = [
+        {
+            "id": row.id,
+            "deadline": _new_deadline(row),
+            "unique_key": row.unique_key if row.id in keys else None,
+            "batch_id": row.batch_id if row.batch_id in batches else None,
+            "last_error": RETRIED if batches.get(row.batch_id) else None,
+        }
+        for row in rows
+    ]
+    for old, new in copy_from_failed(connection, tables, changes, rows[0].now).items():
+        if old in keys:
+            connection.execute(sa.update(tables.keys).where(tables.keys.c.key == keys[old]).values(job_id=new))
+    connection.execute(database.delete_by_key(tables.failed), {"ids": [row.id for row in rows]})
+    wake_workers(connection, tables, {row.queue for row in rows})
+    return len(rows)
 
 
 def forget_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> int:
     """
-    Delete these rows, at most `GROUP`. Returns how many there were.
+    Delete up to 500 failed jobs. Returns how many there were.
     """
-    locking = database_of(connection.dialect).lock_by_key(sa.select(tables.failed.c.id), tables.failed)
-    locked = list(connection.execute(locking, {"ids": ids}).scalars())
-    if locked:
-        connection.execute(database_of(connection.dialect).delete_by_key(tables.failed), {"ids": locked})
-    return len(locked)
+    database, failed = database_of(connection.dialect), tables.failed.c
+    rows = connection.execute(database.lock_by_key(sa.select(failed.id, failed.batch_id), tables.failed), {"ids": ids}).all()
+    if rows:
+        connection.execute(database.delete_by_key(tables.failed), {"ids": [row.id for row in rows]})
+        erase_success(
+            connection, tables, with_ancestors(connection, tables, {row.batch_id for row in rows if isinstance(row.batch_id, int)})
+        )
+    return len(rows)
 
 
-def _locking(tables: Tables, connection: sa.Connection) -> Query:
-    failed = tables.failed.c
-    columns = (failed.unique_key, failed.deadline, failed.created_at, failed.batch_id, now().label("moment"))
-    return database_of(connection.dialect).lock(sa.select(*columns).where(failed.id == sa.bindparam("wanted")))
+def _take_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[Any]]) -> dict[int, str]:
+    """
+    Returns the keys that jobs have got back, by job id.
+    """
+    keyed = [row for row in rows if isinstance(row.unique_key, str) and row.unique_key.isascii()]  # others are damaged
+    free = reserve_keys(connection, tables, {row.unique_key for row in keyed})
+    holders: dict[str, int] = {}
+    owners = []
+    for row in keyed:
+        key, policy = row.unique_key, KeyPolicy(until_started=str(row.token).endswith(HELD_KEY_UNTIL_STARTED))
+        if key not in holders and (key in free or take_back_key(connection, tables, key, row.id, policy)):
+            holders[key] = row.id
+            owners += [(key, row.id, policy)] if key in free else []
+    own_keys(connection, tables, owners)
+    return {id: key for key, id in holders.items()}
+
+
+def _new_deadline(row: sa.Row[Any]) -> datetime | None:
+    return None if row.deadline is None else row.now + max(EARLIEST - row.now, min(row.deadline - row.created_at, LATEST - row.now))
 
 
 @built_once
-def _copy_back(tables: Tables, keeps_id: bool) -> sa.Insert:
-    """
-    The server copies the row, so that a damaged one comes back as it was.
-    """
-    jobs, failed = tables.jobs.c, tables.failed.c
-    moment = sa.bindparam("moment", type_=jobs.due_at.type)
-    values: dict[str, sa.ColumnElement[Any]] = {column.name: failed[column.name] for column in jobs if column.name in failed}
-    values |= {"attempts": sa.literal(0), "due_at": moment, "available_at": moment, "created_at": moment}
-    values["deadline"] = sa.bindparam("until", type_=jobs.deadline.type)
-    values["unique_key"] = sa.bindparam("key", type_=jobs.unique_key.type)
-    values["batch_id"] = sa.bindparam("batch", type_=jobs.batch_id.type)
-    if not keeps_id:
-        del values["id"]
-    source = sa.select(*(value.label(name) for name, value in values.items())).where(failed.id == sa.bindparam("wanted"))
-    return sa.insert(tables.jobs).from_select([*values], source)
+def _locking(tables: Tables, database: Database) -> Query:
+    columns = (tables.failed.c[name] for name in ("id", "queue", "unique_key", "token", "deadline", "created_at", "batch_id"))
+    return database.lock_by_key(sa.select(*columns, now().label("now")), tables.failed)

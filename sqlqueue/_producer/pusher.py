@@ -31,9 +31,11 @@ from .._jobs.serialization import check_json, to_json
 from .._jobs.session_types import AnySession
 from .._jobs.stored_keys import former_once_key, stored_once_key
 from .._jobs.workflows import Workflow, jobs_in, replace_jobs, starting
-from .._lifecycle.rows import insert_job, insert_jobs, insert_keyed_job
+from .._lifecycle.enqueue import Written, enqueue
 from .._unique.taking import is_taken, take_once
-from .._workflows.batches import Change, Written, append_changes, write_workflows
+from .._workflows.chains import check_stored_size
+from .._workflows.counts import Change, append_changes
+from .._workflows.nesting import check_added_depth
 from ..errors import ArgumentError, UnknownJob
 from ..events import Event, JobCommitted, JobPushed, JobPushing
 from .after_commit import LocalWakeups, OpenTransaction, follow_transaction, open_transaction
@@ -173,10 +175,8 @@ class Pusher:
         if self._listeners.kinds:
             self._emit(JobPushing, job)
         with _writing(connection):
-            if job.options.unique:
-                pushed = insert_keyed_job(connection, self._tables, job, wakes, str(job.key))
-            else:
-                pushed = Pushed(insert_job(connection, self._tables, job, wakes), created=True)
+            pushed = enqueue(connection, self._tables, [(job, None)], wakes).pushed
+        assert pushed is not None
         if pushed.created or job.options.on_conflict == "replace":
             opened = opened or follow_transaction(session, connection, self._tables, wakes)
             self._after_writing(opened, [job], [(job, pushed.id)] if pushed.created else [])
@@ -184,7 +184,7 @@ class Pusher:
 
     def push_many(self, session: AnySession, jobs: Sequence[BoundJob], method: str) -> int:
         """
-        Write many jobs: those with a unique key one by one, in the order of their keys, so that two such calls cannot lock each other out.
+        Write many jobs. Returns how many are new.
         """
         filled: dict[tuple[str, int], PushOptions] = {}
         jobs = [self._prepare(job, filled) for job in jobs]
@@ -197,13 +197,9 @@ class Pusher:
         if self._listeners.kinds:
             for job in jobs:
                 self._emit(JobPushing, job)
-        keyed = sorted(((str(job.key), job) for job in jobs if job.options.unique), key=lambda item: item[0])
-        plain = [job for job in jobs if not job.options.unique]
         with _writing(connection):
-            pushed = [(job, insert_keyed_job(connection, self._tables, job, wakes, key)) for key, job in keyed]
-            insert_jobs(connection, self._tables, plain, wakes)
-        created = [*((job, one.id) for job, one in pushed if one.created), *((job, None) for job in plain)]
-        if created or any(job.options.on_conflict == "replace" for _, job in keyed):
+            created = enqueue(connection, self._tables, [(job, None) for job in jobs], wakes).created
+        if created or any(job.options.on_conflict == "replace" for job in jobs):
             self._after_writing(follow_transaction(session, connection, self._tables, wakes), jobs, created)
         return len(created)
 
@@ -227,7 +223,10 @@ class Pusher:
             for job in (job for workflow in workflows for job in starting(workflow)):
                 self._emit(JobPushing, job)
         with _writing(connection):
-            written = write_workflows(connection, self._tables, workflows, wakes, batch)
+            check_stored_size(connection, workflows)
+            if batch is not None:
+                check_added_depth(connection, self._tables, batch, workflows)
+            written = enqueue(connection, self._tables, [(workflow, batch) for workflow in workflows], wakes)
             if batch is not None:
                 append_changes(connection, self._tables, {batch: Change(total=written.count, pending=written.count)})
         if written.count and (opened := follow_transaction(session, connection, self._tables, wakes)) is not None:
@@ -287,7 +286,7 @@ class Pusher:
         """
         if JobPushed in self._listeners.kinds:
             self._emit_all(JobPushed, created)
-        if opened is not None:
+        if opened is not None and jobs:
             opened.add(jobs[0].name, partial(self._emit_all, JobCommitted, created) if JobCommitted in self._listeners.kinds else None)
             if self.local_wakeups.subscribers:
                 self.local_wakeups.add_to(opened, {str(job.options.queue) for job in jobs})

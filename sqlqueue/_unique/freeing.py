@@ -4,33 +4,55 @@ Freeing unique keys: when their job starts or ends, and when they expire.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence, Set
 from datetime import UTC, datetime
+from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import Database, database_of, now
+from .._database import Database, database_of, in_groups, now
 from .._database.schema import Query, Tables, built_once
 from .taking import ENDED, UNTIL_STARTED, is_unheld, kept
 
-__all__ = ["LOCKED_KEY_PAUSE", "LONGEST_AGO", "SWEPT", "delete_expired", "expired_keys", "free_keys", "free_keys_at_start", "start"]
+__all__ = [
+    "LOCKED_KEY_PAUSE",
+    "LONGEST_AGO",
+    "SWEPT",
+    "FreedKeys",
+    "delete_expired",
+    "expired_keys",
+    "free_key_waiting",
+    "free_keys",
+    "free_keys_at_start",
+    "start",
+]
 
 
-GROUP = 500
 LOCKED_KEY_PAUSE = 0.1  # seconds until a job tries again to start, if a push has locked its key
 SWEPT, LOOKED_AT = 100, 1000
 LONGEST_AGO = datetime(1000, 1, 2, tzinfo=UTC)
 
 
-def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> set[int]:
+class FreedKeys(NamedTuple):
     """
-    Free the keys of jobs that leave the table. Returns the ids of jobs that have to stay, because their key is locked elsewhere.
+    Job ids.
+    """
+
+    locked: Set[int] = frozenset()
+    """Their keys are locked elsewhere, and were not freed."""
+    until_started: Set[int] = frozenset()
+    """They would have freed their keys at their start."""
+
+
+def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> FreedKeys:
+    """
+    Free the keys of jobs that leave the table.
     """
     if not ids:
-        return set()
+        return FreedKeys()
     names = {row.id: row.unique_key for row in connection.execute(_key_names(tables, database_of(connection.dialect)), {"ids": ids})}
     if not names:
-        return set()
+        return FreedKeys()
     held = connection.execute(_locking_keys(tables, database_of(connection.dialect)), {"ids": sorted(set(names.values()))}).all()
     free = {row.key for row in held}
     missing = sorted(set(names.values()) - free)
@@ -40,7 +62,17 @@ def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> 
     )
     ours = [row for row in held if names.get(row.job_id) == row.key]
     _end_keys(connection, tables, [row.key for row in ours if not row.kept], [row.key for row in ours if row.kept])
-    return {id for id, name in names.items() if name in locked}
+    return FreedKeys({id for id, name in names.items() if name in locked}, {row.job_id for row in ours if row.owner == UNTIL_STARTED})
+
+
+def free_key_waiting(connection: sa.Connection, tables: Tables, key: str, id: int) -> None:
+    """
+    Free a key in a handler's transaction, which cannot try again later. Waits for open transactions that have pushed a duplicate.
+    """
+    keys, plan = tables.keys.c, database_of(connection.dialect).plan_comment()
+    ours = (keys.key == key, keys.job_id == id)
+    if not connection.execute(sa.delete(tables.keys).where(*ours, sa.not_(kept(tables))).prefix_with(plan)).rowcount:
+        connection.execute(sa.update(tables.keys).where(*ours).values(owner=ENDED).prefix_with(plan))
 
 
 def start(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
@@ -70,7 +102,7 @@ def free_keys_at_start(
     """
     found: set[int] = set()
     blocked: set[int] = set()
-    for group in _groups(sorted(jobs)):
+    for group in in_groups(sorted(jobs)):
         ids = {id for id, _ in group}
         marked = connection.execute(
             _keys_until_started(tables, database_of(connection.dialect)), {"ids": sorted({key for _, key in group})}
@@ -112,11 +144,6 @@ def delete_expired(connection: sa.Connection, tables: Tables, keys: Sequence[str
     return len(ending)
 
 
-def _groups(jobs: Sequence[tuple[int, str]]) -> Iterator[Sequence[tuple[int, str]]]:
-    for start in range(0, len(jobs), GROUP):
-        yield jobs[start : start + GROUP]
-
-
 def _end_keys(connection: sa.Connection, tables: Tables, ending: list[str], kept: list[str]) -> None:
     if ending:
         connection.execute(_delete_keys(tables, database_of(connection.dialect)), {"ids": sorted(ending)})
@@ -133,7 +160,7 @@ def _key_names(tables: Tables, database: Database) -> Query:
 @built_once
 def _locking_keys(tables: Tables, database: Database) -> Query:
     keys = tables.keys.c
-    return database.lock_by_key(sa.select(keys.key, keys.job_id, kept(tables)), tables.keys)
+    return database.lock_by_key(sa.select(keys.key, keys.job_id, keys.owner, kept(tables)), tables.keys)
 
 
 @built_once

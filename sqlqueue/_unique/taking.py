@@ -6,19 +6,21 @@ Each key is a row of its own, with the id of its job. A push changes it in the c
 
 from __future__ import annotations
 
+from collections.abc import Collection, Container, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import after, database_of, now
+from .._database import after, database_of, in_groups, microseconds, now
 from .._database.schema import Query, Tables, built_once
+from .._jobs.options import PushOptions
 from ..errors import LockTimeout
 
 __all__ = [
     "ENDED",
     "KEY_ROUNDS",
-    "PLAIN",
     "UNTIL_STARTED",
     "KeyOwner",
     "KeyPolicy",
@@ -26,10 +28,11 @@ __all__ = [
     "is_taken",
     "is_unheld",
     "kept",
-    "own_key",
+    "own_keys",
     "policy_columns",
     "policy_values",
-    "take_key",
+    "reserve_keys",
+    "take_back_key",
     "take_once",
     "transfer_key",
 ]
@@ -53,15 +56,17 @@ class KeyPolicy:
     replaces: bool = False
     """The push replaces the job that holds the key, if that is still waiting."""
 
+    @staticmethod
+    def of(options: PushOptions) -> KeyPolicy:
+        kept_for = microseconds(options.unique_for) if options.unique_for else None
+        return KeyPolicy(options.unique_until == "started", kept_for, options.on_conflict == "replace")
+
     @property
     def mark(self) -> str | None:
         """
         The value of the column `owner`.
         """
         return UNTIL_STARTED if self.until_started else None
-
-
-PLAIN = KeyPolicy()
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +90,7 @@ class KeyOwner:
         return self.present or self.kept
 
 
-def find_owner(connection: sa.Connection, tables: Tables, key: str, *, replacing: bool = False) -> KeyOwner | None:
+def _try_key(connection: sa.Connection, tables: Tables, key: str, *, replacing: bool = False) -> KeyOwner | None:
     """
     Take a key if it is free, and return its owner. Returns None if the key has changed meanwhile: then call it again.
 
@@ -103,33 +108,48 @@ def find_owner(connection: sa.Connection, tables: Tables, key: str, *, replacing
     return KeyOwner(key) if taken else None
 
 
-def take_key(connection: sa.Connection, tables: Tables, key: str, job_id: int) -> bool:
+def reserve_keys(connection: sa.Connection, tables: Tables, keys: Collection[str], replacing: Container[str] = ()) -> set[str]:
     """
-    Give a key to a job that is written in this transaction, if the key is free or was kept for this job.
+    `find_owner` for many keys, in sorted order, so that two such transactions cannot deadlock. Returns those that were free.
     """
-    owner = find_owner(connection, tables, key)
-    if owner is None:
+    free: set[str] = set()
+    for group in in_groups(sorted(keys)):
+        free |= database_of(connection.dialect).insert_new_keys(connection, tables.keys, group)
+    for key in sorted(set(keys) - free):
+        if not find_owner(connection, tables, key, replacing=key in replacing).alive:
+            free.add(key)
+    return free
+
+
+def find_owner(connection: sa.Connection, tables: Tables, key: str, *, replacing: bool) -> KeyOwner:
+    """
+    Take a key if it is free, and return its owner. See `_try_key`.
+    """
+    for _ in range(KEY_ROUNDS):
+        if (owner := _try_key(connection, tables, key, replacing=replacing)) is not None:
+            return owner
+    raise LockTimeout(f"the unique key had another owner each of {KEY_ROUNDS} times; nothing was written, push again")
+
+
+def take_back_key(connection: sa.Connection, tables: Tables, key: str, job_id: int, policy: KeyPolicy) -> bool:
+    """
+    Return a key to a retried job, if `unique_for` has kept it for that job.
+    """
+    seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
+    if seen is None or seen.job_id != job_id or seen.present is not None:
         return False
-    if owner.alive:
-        if owner.job_id != job_id:
-            return False
-        locked = connection.execute(_look_locked(tables, True), {"taken": key}).one_or_none()
-        if locked is None or locked.job_id != job_id:
-            return False
-        transfer_key(connection, tables, owner, job_id, PLAIN)
-        return True
-    own_key(connection, tables, key, job_id, PLAIN)
-    return True
+    return connection.execute(_transferring(tables), {"taken": key, "old": job_id, "id": job_id, "owner": policy.mark}).rowcount == 1
 
 
-def own_key(connection: sa.Connection, tables: Tables, key: str, job_id: int, policy: KeyPolicy) -> None:
+def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[str, int, KeyPolicy]]) -> None:
     """
-    Write the id of a new job into the key that was taken for it.
+    Write the ids of new jobs into the keys that were taken for them.
 
-    Call it after the INSERT of the job. If that fails and the caller commits all the same, the key counts as free.
+    A push calls it after the INSERT of the jobs. If that fails and the caller commits all the same, the keys count as free.
     """
-    values = {"taken": key, "id": job_id, **policy_values(policy)}
-    connection.execute(_own_key(tables, policy.kept_for is not None), values)
+    for keeps, group in groupby(owners, lambda owner: owner[2].kept_for is not None):
+        statement = _own_key(tables, keeps, database_of(connection.dialect).plan_comment())
+        connection.execute(statement, [{"taken": key, "id": id, **policy_values(policy)} for key, id, policy in group])
 
 
 def transfer_key(connection: sa.Connection, tables: Tables, owner: KeyOwner, job_id: int, policy: KeyPolicy) -> None:
@@ -265,14 +285,14 @@ def _take_over(tables: Tables) -> sa.Update:
 
 
 @built_once
-def _own_key(tables: Tables, keeps: bool) -> sa.Update:
+def _own_key(tables: Tables, keeps: bool, plan_comment: str) -> sa.Update:
     """
     An old snapshot on PostgreSQL shows two rows with this key. Ours is the one without a job. To touch the other one, which was deleted
     since, would be a serialization error.
     """
     keys = tables.keys.c
     ours = sa.update(tables.keys).where(keys.key == sa.bindparam("taken"), keys.job_id.is_(None))
-    return ours.values(job_id=sa.bindparam("id"), **policy_columns(tables, keeps))
+    return ours.values(job_id=sa.bindparam("id"), **policy_columns(tables, keeps)).prefix_with(plan_comment)
 
 
 @built_once

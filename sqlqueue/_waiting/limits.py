@@ -1,215 +1,172 @@
 """
-How many jobs run at once: the places of a limit, and the line of jobs that wait for one.
-
-All of it is in the table of keys. Of a limit named `base`, the row `base/0` is its first place, and holds the job that has it. The place
-counts as long as that job keeps its lease. `base/wait/<id>` is a job that waits, and `base/line` says when the last of them asks again.
+Who holds the slots of a concurrency limit, and who is next. A slot is held for as long as the lease of its job.
 """
 
 from __future__ import annotations
 
-import random
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Set
+from dataclasses import dataclass, field
 from datetime import timedelta
+from functools import cache
 from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import after, database_of, now
-from .._database.expressions import microseconds
-from .._database.schema import Query, Tables, built_once
-from ..middleware._rates import lock_key
+from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, lock_or_insert
+from .._database.schema import Tables
+from .._jobs.delivery import Delivery, Limit
+from .limit_rows import HAS_WAITING, LOCK, has_lease_ended, limits_in_use, locking_limits, read_slots, read_waiters, waiter_key
+from .parking import PARKED
 
-__all__ = ["SUFFIX", "Blocked", "Holder", "free_place", "park", "take_place"]
-
-SUFFIX = 26  # the most characters that follow the name of a limit
-LOOKED_AT = 20  # waiting jobs that are tried when a place is free
-CLOSEST, FARTHEST = timedelta(milliseconds=5), timedelta(seconds=1)  # between two jobs that ask again
-WAIT_EXPIRES = timedelta(hours=1)  # after a waiting job should have asked again
+__all__ = ["Limits", "stalled_limits"]
 
 
-@dataclass(frozen=True, slots=True)
-class Holder:
+@dataclass(slots=True)
+class _Usage:
+    stored: sa.Row[Any]
+    size: int
+    has_waiting: bool
+    holders: dict[int, tuple[int, str]] = field(default_factory=dict)
+    """Leases by the numbers of their slots."""
+    new_waiters: list[dict[str, Any]] = field(default_factory=list)
+
+
+class Limits:
     """
-    The job that takes a place, and for how long at most.
-    """
-
-    id: int
-    token: str
-    seconds: float
-
-
-@dataclass(frozen=True, slots=True)
-class Blocked:
-    """
-    There is no place for a job.
-    """
-
-    wait: float
-    """Seconds until it should ask again, if no other job makes it due before."""
-
-
-def take_place(connection: sa.Connection, tables: Tables, base: str, limit: int, holder: Holder, *, parks: bool = True) -> str | Blocked:
-    """
-    Take a place of a limit. Returns its key.
-
-    The first look takes no locks, so a job that finds no place keeps no other waiting.
+    The limits that one transaction has locked.
 
     Args:
-        parks: if there is no place, let the job wait in line for one.
+        cancelled: returns the leases of cancelled jobs that may still run.
     """
-    keys = [f"{base}/{number}" for number in range(limit)]
-    waiting = _waiting_key(base, holder.id)
-    rows = {row.key: row for row in connection.execute(_places(tables), {"keys": [*keys, waiting]})}
-    is_waiting = rows.pop(waiting, None) is not None
-    taken = [row for row in rows.values() if row.is_alive]
-    for row in taken:
-        if (row.job_id, row.owner) == (holder.id, holder.token):
-            return str(row.key)  # asked for again, after an answer that was lost
-    free = list(set(keys) - {row.key for row in taken})
-    if free and not _has_lease(connection, tables, holder):
-        return Blocked(0.0)  # its place would not count
-    random.shuffle(free)  # or all jobs would try the same one first
-    for key in free:
-        if _take(connection, tables, key, rows.get(key), holder):
-            if is_waiting:
-                _delete(connection, tables, waiting)
-            return key
-    if not parks:
-        return Blocked(0.0)
-    held_for = [row.moment - row.expires_at + timedelta(seconds=holder.seconds) for row in taken]
-    average = sum(held_for, timedelta()) / max(len(held_for), 1)
-    return Blocked(park(connection, tables, base, limit=limit, id=holder.id, held_for=average))
+
+    def __init__(self, connection: sa.Connection, tables: Tables, cancelled: Callable[[], Set[tuple[int, str]]]) -> None:
+        self._connection = connection
+        self._tables = tables
+        self._database = database_of(connection.dialect)
+        self._cancelled = cancelled
+        self._usage: dict[str, _Usage] = {}
+        self._new_slots: list[dict[str, Any]] = []
+        self._obsolete: set[str] = set()
+        """Rows to delete."""
+        self._offered: dict[int, str] = {}
+        """The rows of the waiters that `successors` has returned."""
+
+    def lock(self, sizes: Mapping[str, int], *, settled: Set[tuple[int, str]], exist: bool) -> None:
+        """
+        Lock limits, and free the slots whose leases are over.
+
+        Args:
+            sizes: by key. 0 if the caller does not know it.
+            settled: leases whose handlers have certainly ended.
+            exist: the limits are expected to be in use.
+        """
+        new = [{"key": key + LOCK, "count": size, "expires_at": PARKED} for key, size in sizes.items() if key not in self._usage]
+        widths = {}
+        for row in lock_or_insert(self._connection, self._tables.keys, locking_limits(self._tables, self._database), new, exist=exist):
+            key = row.key.removesuffix(LOCK)
+            self._usage[key] = _Usage(row, sizes[key] or row.size, row.owner == HAS_WAITING)
+            widths[key] = max(sizes[key], row.size)  # a deploy may have lowered it
+        cancelled = cache(self._cancelled)
+        # Locked as well, because release 0.2 takes slots without locking the limit.
+        for slot in list(read_slots(self._connection, self._tables, widths, lock=True)):
+            key, _, number = slot.key.rpartition("/")
+            if (slot.job_id, slot.owner) not in settled and self._is_held(slot, cancelled):
+                self._usage[key].holders[int(number)] = slot.job_id, slot.owner
+            else:
+                self._obsolete.add(slot.key)
+
+    def _is_held(self, slot: sa.Row[Any], cancelled: Callable[[], Set[tuple[int, str]]]) -> bool:
+        if slot.has_expired:
+            return False
+        if slot.lease_runs is None:
+            return (slot.job_id, slot.owner) in cancelled()
+        return bool(slot.lease_runs) or not has_lease_ended(self._connection, self._tables, slot.job_id)
+
+    def is_full(self, limit: Limit) -> bool:
+        return len(self._usage[limit.key].holders) >= limit.size
+
+    def is_held_by(self, limit: Limit, delivery: Delivery) -> bool:
+        return (delivery.id, delivery.token) in self._usage[limit.key].holders.values()
+
+    def take_slot(self, limit: Limit, delivery: Delivery) -> None:
+        usage = self._usage[limit.key]
+        number = next(number for number in range(limit.size) if number not in usage.holders)
+        usage.holders[number] = delivery.id, delivery.token
+        usage.size = max(usage.size, limit.size)
+        expires_at = usage.stored.now + timedelta(seconds=limit.expire_after)
+        self._new_slots.append({"key": f"{limit.key}/{number}", "job_id": delivery.id, "owner": delivery.token, "expires_at": expires_at})
+
+    def add_waiter(self, key: str, delivery: Delivery) -> None:
+        self._usage[key].new_waiters.append({"key": waiter_key(key, delivery.priority, delivery.id), "job_id": delivery.id})
+
+    def remove_waiter(self, key: str, priority: int, id: int) -> None:
+        self._obsolete.add(waiter_key(key, priority, id))
+
+    def successors(self, at_least: int = 0) -> dict[int, str]:
+        """
+        The first waiters of each limit, one for each free slot, with the keys of their limits.
+
+        Args:
+            at_least: so many of each limit that has a free slot.
+        """
+        found: dict[int, str] = {}
+        for key, usage in self._usage.items():
+            if usage.has_waiting and (free := usage.size - len(usage.holders)) > 0:
+                ids = self._first_waiters(key, max(free, at_least))
+                usage.has_waiting = bool(ids)
+                found |= dict.fromkeys(ids, key)
+        return found
+
+    def _first_waiters(self, key: str, count: int) -> list[int]:
+        ids: list[int] = []
+        page, after = count, None
+        while True:
+            rows = read_waiters(self._connection, self._tables, key, page, after)
+            for row in rows:
+                if row.waits_for != key:
+                    self._obsolete.add(row.key)
+                elif len(ids) < count:
+                    ids.append(row.job_id)
+                    self._offered[row.job_id] = row.key
+            if len(ids) == count or len(rows) < page:
+                return ids
+            page, after = min(4 * page, MAX_IDS_PER_STATEMENT), rows[-1].key
+
+    def flush(self, woken: Iterable[int]) -> None:
+        """
+        Args:
+            woken: the successors that were leased or unparked.
+        """
+        table = self._tables.keys
+        self._obsolete.update(self._offered[id] for id in woken if id in self._offered)
+        changed = []
+        for key, usage in self._usage.items():
+            owner = HAS_WAITING if usage.has_waiting or usage.new_waiters else None
+            size = max(usage.size, max(usage.holders, default=0) + 1)
+            if owner is None and not usage.holders:
+                self._obsolete.add(key + LOCK)
+            elif (owner, size) != (usage.stored.owner, usage.stored.size):
+                changed.append({"key": key + LOCK, "owner": owner, "count": size})
+        for keys in in_groups(sorted(self._obsolete)):
+            self._connection.execute(self._database.delete_by_key(table), {"ids": keys})
+        if changed:
+            self._database.insert_missing(self._connection, table, changed, update=("owner", "count"))
+        if self._new_slots:  # if release 0.2 has taken one meanwhile, this fails, and the transaction is repeated
+            self._database.insert_all(self._connection, table, self._new_slots)
+        if waiters := [row for usage in self._usage.values() for row in usage.new_waiters]:
+            self._database.insert_missing(self._connection, table, waiters)
 
 
-def park(connection: sa.Connection, tables: Tables, base: str, *, limit: int, id: int, held_for: timedelta) -> float:
+def stalled_limits(connection: sa.Connection, tables: Tables, cancelled: Set[tuple[int, str]]) -> dict[str, int]:
     """
-    Let a job wait in line for a place. Returns after how many seconds it should ask again, if no other job makes it due before.
-
-    The waiting jobs ask again one after another, about twice as often as a place is expected to become free. So a thousand jobs that wait
-    for something long cost no more than one.
-
-    Args:
-        held_for: how long the present holders have had their places. They are likely to need as long again.
+    The limits that have waiters and a free slot, or nobody at all, each with its first waiter's id or 0. Takes no locks.
     """
-    line, waiting = f"{base}/line", _waiting_key(base, id)
-    row = lock_key(connection, tables, line)
-    turn = max(row.expires_at, row.moment) + min(max(held_for, CLOSEST * limit), FARTHEST) / limit
-    _set_expiry(connection, tables, line, turn)
-    if not _set_expiry(connection, tables, waiting, turn + WAIT_EXPIRES):
-        values = {"key": waiting, "job_id": id, "expires_at": turn + WAIT_EXPIRES}
-        database_of(connection.dialect).insert_if_absent(connection, tables.keys, values)
-    return float((turn - row.moment).total_seconds())
-
-
-def free_place(connection: sa.Connection, tables: Tables, base: str, key: str, holder: Holder) -> None:
-    """
-    Give up a place if the holder still has it, and make the first job in line due.
-    """
-    keys = tables.keys.c
-    ours = (keys.key == key, keys.job_id == holder.id, keys.owner == holder.token)
-    if connection.execute(sa.delete(tables.keys).where(*ours)).rowcount != 1:
-        return
-    line = {"prefix": f"{base}/wait/", "first": _waiting_key(base, 0), "last": f"{base}/wait/{'9' * 20}"}
-    for waiting in connection.execute(_first_in_line(tables), line).all():
-        if connection.execute(_lock_waiting(tables), {"waiting": waiting.job_id}).first():
-            jobs = tables.jobs
-            _delete(connection, tables, waiting.key)
-            connection.execute(sa.update(jobs).where(jobs.c.id == waiting.job_id).values(available_at=now()))
-            # The line may be long because places were held for long. Now they become free, so the next job in it need not ask so late.
-            shorten = sa.update(tables.keys).where(keys.key == f"{base}/line", keys.expires_at > now())
-            connection.execute(shorten.values(expires_at=now()))
-            return
-        if not waiting.exists:
-            _delete(connection, tables, waiting.key)
-        # Else it asks for a place at this moment, or was refused one and is not released yet.
-
-
-def _waiting_key(base: str, id: int) -> str:
-    return f"{base}/wait/{id:020d}"
-
-
-def _has_lease(connection: sa.Connection, tables: Tables, holder: Holder) -> bool:
-    jobs = tables.jobs.c
-    ours = (jobs.id == holder.id, jobs.reserved_token == holder.token, jobs.reserved_until.is_not(None), jobs.available_at > now())
-    return connection.execute(sa.select(jobs.id).where(*ours)).first() is not None
-
-
-def _take(connection: sa.Connection, tables: Tables, key: str, row: sa.Row[Any] | None, holder: Holder) -> bool:
-    """
-    Take a place that is free. Returns False if another job was faster.
-
-    Args:
-        row: the place as an earlier holder has left it.
-    """
-    keys = tables.keys.c
-    values = {"job_id": holder.id, "owner": holder.token, "expires_at": after(microseconds(holder.seconds))}
-    if row is None:
-        return database_of(connection.dialect).insert_if_absent(connection, tables.keys, {"key": key, **values})
-    if row.may_be_alive and not connection.execute(_lock_ended(tables), {"held": row.job_id}).first():
-        return False  # a renewal is about to commit, or a transactional handler has locked the row: its holder is alive
-    same = (keys.key == key, keys.job_id == row.job_id, keys.owner == row.owner)
-    return connection.execute(sa.update(tables.keys).where(*same).values(values)).rowcount == 1
-
-
-def _delete(connection: sa.Connection, tables: Tables, key: str) -> None:
-    connection.execute(sa.delete(tables.keys).where(tables.keys.c.key == key))
-
-
-def _set_expiry(connection: sa.Connection, tables: Tables, key: str, until: Any) -> bool:
-    return connection.execute(sa.update(tables.keys).where(tables.keys.c.key == key).values(expires_at=until)).rowcount == 1
-
-
-@built_once
-def _places(tables: Tables) -> Query:
-    """
-    Rows by their `keys`. A place `is_alive` while its holder has the lease and its time is not over.
-    """
-    jobs, keys = tables.jobs.c, tables.keys.c
-    is_leased = sa.and_(jobs.id == keys.job_id, jobs.reserved_token == keys.owner, jobs.reserved_until.is_not(None))
-    has_expired = keys.expires_at <= now()
-    return (
-        sa.select(
-            keys.key,
-            keys.job_id,
-            keys.owner,
-            keys.expires_at,
-            sa.and_(sa.func.coalesce(jobs.available_at > now(), sa.false()), sa.not_(has_expired)).label("is_alive"),
-            sa.and_(jobs.id.is_not(None), sa.not_(has_expired)).label("may_be_alive"),
-            now().label("moment"),
-        )
-        .select_from(sa.outerjoin(tables.keys, tables.jobs, is_leased))
-        .where(keys.key.in_(sa.bindparam("keys", expanding=True)))
+    limits = {row.key.removesuffix(LOCK): row for row in connection.execute(limits_in_use(tables))}
+    held = Counter(
+        slot.key.rpartition("/")[0]
+        for slot in read_slots(connection, tables, {key: row.size for key, row in limits.items()}, lock=False)
+        if not slot.has_expired and (slot.lease_runs or (slot.job_id, slot.owner) in cancelled)
     )
-
-
-@built_once
-def _lock_ended(tables: Tables) -> Query:
-    """
-    The row of a job, if its lease has ended and no transaction is changing that.
-    """
-    jobs = tables.jobs.c
-    query = sa.select(jobs.id).where(jobs.id == sa.bindparam("held"), jobs.available_at <= now())
-    return query.with_for_update(skip_locked=True)
-
-
-@built_once
-def _first_in_line(tables: Tables) -> Query:
-    """
-    The first jobs that wait, by the `prefix` of their keys.
-    """
-    jobs, keys = tables.jobs.c, tables.keys.c
-    prefix: sa.BindParameter[str] = sa.bindparam("prefix", type_=sa.String())
-    between = keys.key.between(sa.bindparam("first"), sa.bindparam("last"))  # in the index. Some locales see other keys between them
-    exists = sa.exists().where(jobs.id == keys.job_id).label("exists")
-    found = sa.select(keys.key, keys.job_id, exists).where(between, sa.func.substr(keys.key, 1, sa.func.length(prefix)) == prefix)
-    return found.order_by(keys.key).limit(LOOKED_AT)
-
-
-@built_once
-def _lock_waiting(tables: Tables) -> Query:
-    """
-    The row of a job that waits to be due, unless a worker has claimed it or is claiming it.
-    """
-    jobs = tables.jobs.c
-    query = sa.select(jobs.id).where(jobs.id == sa.bindparam("waiting"), jobs.reserved_until.is_(None), jobs.available_at > now())
-    return query.with_for_update(skip_locked=True)
+    stalled = [key for key, row in limits.items() if held[key] < (row.size if row.owner == HAS_WAITING else 1)]
+    return {key: next((row.job_id for row in read_waiters(connection, tables, key, 1)), 0) for key in stalled[:MAX_IDS_PER_STATEMENT]}

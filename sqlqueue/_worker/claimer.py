@@ -11,13 +11,17 @@ import random
 import sys
 import threading
 import time
+from collections.abc import Sequence
 from functools import partial
+from typing import Any, NamedTuple
 
-from .._consumer.claims import ClaimRequest
 from .._consumer.consumer import Consumer
+from .._consumer.requests import ClaimRequest
 from .._consumer.settlements import Settlement
 from .._database import database_of
+from .._execution.limit_keys import find_limits
 from .._jobs.context import RunningJob
+from .._jobs.delivery import Delivery
 from .._jobs.outcomes import RETURNED, Outcome, Status
 from .._jobs.registry import Registry
 from ..events import WorkerLooping
@@ -31,9 +35,9 @@ from .wakeups import ChangeListener
 __all__ = ["MAX_JOBS", "Claimer", "memory_in_use"]
 
 MAX_JOBS = "max jobs"
-MOST_AT_ONCE = 1000
-MOST_ORDERED = 300
-MOST_UNSETTLED = 3000  # ended jobs that wait for their settlement, and keep their payloads in memory
+MAX_CLAIM_SIZE = 1000
+MAX_GATED_PREFETCH = 300
+MAX_UNSETTLED = 3000  # ended jobs that wait for their settlement, and keep their payloads in memory
 IN_ORDER_EVERY = 1.0  # seconds during which jobs that may wait for a slot overtake those that may not
 LIMITS_EVERY = 1.0  # seconds after which `max_time` and `max_memory` are looked at again
 FULL_PAUSE = 0.1  # until the next look for room, if no slot tells before that there is some
@@ -42,6 +46,19 @@ LONGEST_LINGER = 0.05
 LONGEST_IDLE_PAUSE = 3.0
 TROUBLE_PAUSE = 0.5
 STILL_RUNS_DELAY = 1.0
+
+
+class Demand(NamedTuple):
+    """
+    How many jobs a worker has, and how many it wants.
+    """
+
+    busy: int
+    wanted: int
+    free: int
+    """How many of the wanted ones would start at once."""
+    refill_at: int
+    """With so few jobs left, a busy worker claims without a pause."""
 
 
 class Claimer:
@@ -71,125 +88,166 @@ class Claimer:
         self._settler = settler
         self._outages = outages
         self._listener = listener
+        self._stop = threading.Event()
+        self._last_found = self._next_poll = self._prefetch_until = 0.0
+        self._not_before = 0.0
+        """A wakeup does not bring the next poll forward beyond this."""
+        self._is_full = False
+        """The last claim brought as many jobs as it asked for, so there are more."""
+        self._is_gated = False
+        """It brought some that have an order key or a limit."""
 
     def run(self, stop: threading.Event) -> str | None:
         """
         Claim until `stop` is set, or until a limit is reached. Returns which limit.
         """
-        settings, slots, listener = self._settings, self._slots, self._listener
-        began = last_found = time.monotonic()
-        next_poll = 0.0
-        not_before = 0.0  # what wakes us does not bring the next poll forward beyond this
-        prefetch_until = 0.0
-        is_full = False  # the last claim brought as many jobs as it asked for, so there are more
-        is_ordered = False  # it brought some that are `ordered_by` a key
-        while not stop.is_set():
-            now = time.monotonic()
-            if (limit := self._reached_limit(now - began)) is not None:
-                return limit
-            slots.return_overdue()
-
-            # How many: a job for each free slot, and some to wait in memory. Half of those have to be gone before more come, so that claims
-            # are few and large.
-            busy, prefetch = self._load(is_ordered)
-            prefetch = prefetch if now < prefetch_until else 0
-            refill_at = settings.concurrency + prefetch // 2
-            wanted = settings.concurrency + prefetch - busy if busy <= refill_at else 0
-            wanted = min(wanted, MOST_AT_ONCE, self._jobs_left()) if self._settler.backlog < MOST_UNSETTLED else 0
-            free = min(max(settings.concurrency - busy, 0), wanted)
-
-            # When: at once if there are more jobs and few of ours are left, otherwise when it is time.
-            few = refill_at if prefetch else 0
-            if not wanted or (now < next_poll and not (is_full and busy <= few)):
-                if is_full and (prefetch or free):
-                    slots.wake_at = few
-                else:
-                    slots.wake_at = -1 if free else settings.concurrency - 1
-                if self._load(is_ordered)[0] <= slots.wake_at < busy:
-                    continue  # so few are left by now, and nobody has woken us
-                pause = min(next_poll - now, LIMITS_EVERY if free else FULL_PAUSE) if wanted else FULL_PAUSE
-                if listener.wait(pause, has_room=wanted > 0 and not is_full):
-                    next_poll = min(next_poll, not_before)
-                continue
-
-            try:
-                claimed = self.claim(free, wanted - free, stop, announced=not is_full, sparing=True)
-                if not claimed and settings.stop_when_empty and self._is_empty():
+        began = self._last_found = time.monotonic()
+        self._stop = stop
+        self._settler.handover = self if self._settings.max_jobs is None else None
+        try:
+            while not stop.is_set():
+                now = time.monotonic()
+                if (limit := self._reached_limit(now - began)) is not None:
+                    return limit
+                self._slots.return_overdue()
+                demand = self._demand(now)
+                # At once if there are more jobs and few of ours are left, otherwise when it is time.
+                if not demand.wanted or (now < self._next_poll and not (self._is_full and demand.busy <= demand.refill_at)):
+                    self._wait(demand, now)
+                elif not self._poll(demand, now):
                     return "empty"
-            except DATABASE_ERRORS as error:
-                self._outages.failed(error)
-                is_full, next_poll = False, time.monotonic() + TROUBLE_PAUSE
-                not_before = next_poll
-                continue
-            slots.put(claimed)
-            took, now = time.monotonic() - now, time.monotonic()
-            if claimed:
-                last_found = now
-                is_ordered = any(held.delivery.ordered_by is not None for held in claimed)
-            if free:
-                # Prefetching passes over jobs that may not wait. So there has to be a claim without it now and then, and as long as such
-                # claims bring any of them nothing overtakes the others.
-                prefetch_until = now + IN_ORDER_EVERY if all(held.delivery.may_wait for held in claimed) else 0.0
-            is_full = len(claimed) >= wanted
-            # After a claim more may come together if we wait as long as it took. And wakeups in vain have to become fewer.
-            not_before = now + min(took if claimed else (now - last_found) / 20, LONGEST_LINGER)
-            next_poll = not_before if is_full else now + self._pause(now - last_found)
-            if listener.polled(bool(claimed)):
-                next_poll = now
-        return None
+            return None
+        finally:
+            self._settler.handover = None
 
-    def _load(self, is_ordered: bool) -> tuple[int, int]:
+    def _demand(self, now: float) -> Demand:
         """
-        How many jobs this worker has, and how many more than it has slots it should have.
+        How many to claim: a job for each free slot, and some to wait in memory. Half of those have to be gone before more come, so that
+        claims are few and large.
+        """
+        concurrency, busy = self._settings.concurrency, self._busy()
+        prefetch = self._slots.prefetch if now < self._prefetch_until else 0
+        prefetch = min(prefetch, MAX_GATED_PREFETCH) if self._is_gated else prefetch
+        refill_at = concurrency + prefetch // 2
+        wanted = concurrency + prefetch - busy if busy <= refill_at and self._settler.backlog < MAX_UNSETTLED else 0
+        wanted = min(wanted, MAX_CLAIM_SIZE, self._jobs_left())
+        return Demand(busy, wanted, min(max(concurrency - busy, 0), wanted), refill_at if prefetch else 0)
 
-        Args:
-            is_ordered: they are `ordered_by` keys. Then a job is claimed in vain as long as another one of its key is not settled.
+    def _busy(self) -> int:
+        """
+        How many jobs this worker has. Those that others wait for count until they are settled: a claim would only park their successors.
+        """
+        return len(self._in_flight) - self._settler.blocked if self._is_gated else self._slots.busy
+
+    def _wait(self, demand: Demand, now: float) -> None:
+        """
+        Sleep until it is time to poll, slots have room, or a push is announced.
         """
         slots = self._slots
-        if is_ordered:
-            return len(self._in_flight) - self._settler.blocked, min(slots.prefetch, MOST_ORDERED)
-        return slots.busy, slots.prefetch
+        if self._is_full and (demand.refill_at or demand.free):
+            slots.wake_at = demand.refill_at
+        else:
+            slots.wake_at = -1 if demand.free else self._settings.concurrency - 1
+        if self._busy() <= slots.wake_at < demand.busy:
+            return  # so few are left by now, and nobody has woken us
+        pause = min(self._next_poll - now, LIMITS_EVERY if demand.free else FULL_PAUSE) if demand.wanted else FULL_PAUSE
+        if self._listener.wait(pause, has_room=demand.wanted > 0 and not self._is_full):
+            self._next_poll = min(self._next_poll, self._not_before)
 
-    def claim(self, free: int, prefetch: int, stop: threading.Event, *, announced: bool = False, sparing: bool = False) -> list[RunningJob]:
+    def _poll(self, demand: Demand, began: float) -> bool:
+        """
+        Claim once. Returns False if the worker has to stop because the queue is empty.
+        """
+        try:
+            claimed = self.claim(demand.free, demand.wanted - demand.free, self._stop, announced=not self._is_full, best_effort=True)
+            if not claimed and self._settings.stop_when_empty and self._is_empty():
+                return False
+        except DATABASE_ERRORS as error:
+            self._outages.failed(error)
+            self._is_full = False
+            self._next_poll = self._not_before = time.monotonic() + TROUBLE_PAUSE
+        else:
+            self._slots.put(claimed)
+            self._plan_next_poll(claimed, demand, began)
+        return True
+
+    def _plan_next_poll(self, claimed: Sequence[RunningJob], demand: Demand, began: float) -> None:
+        now = time.monotonic()
+        if claimed:
+            self._last_found = now
+            self._is_gated = any(held.delivery.ordered_by is not None or held.delivery.limits for held in claimed)
+        if demand.free:
+            # Prefetching passes over jobs that may not wait. So there has to be a claim without it now and then, and as long as such
+            # claims bring any of them nothing overtakes the others.
+            self._prefetch_until = now + IN_ORDER_EVERY if all(held.delivery.may_wait for held in claimed) else 0.0
+        self._is_full = len(claimed) >= demand.wanted
+        # After a claim, wait as long as it took, so that more jobs come together. After empty polls, back off.
+        self._not_before = now + min(now - began if claimed else (now - self._last_found) / 20, LONGEST_LINGER)
+        self._next_poll = self._not_before if self._is_full else now + self._pause(now - self._last_found)
+        if self._listener.polled(bool(claimed)) or self._consumer.lookahead:
+            self._next_poll = now
+
+    def claim(
+        self, free: int, prefetch: int, stop: threading.Event, *, announced: bool = False, best_effort: bool = False
+    ) -> list[RunningJob]:
         """
         Claim jobs for free slots, and others that are going to wait for one.
 
         Args:
             announced: try first what a notification has named. After a full claim there may be more urgent jobs.
-            sparing: the caller claims again soon, so this claim may miss a due job.
+            best_effort: the caller claims again soon, so this claim may miss a due job.
         """
-        settings, consumer = self._settings, self._consumer
         self._emit(WorkerLooping, free=free)
-        request = ClaimRequest(
+        request = self._request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), best_effort=best_effort)
+        with self._outages.asking():
+            deliveries = self._listener.claim(request if announced else None) or self._consumer.claim(request)
+        return self._hold(deliveries, stop)
+
+    def successor_request(self, count: int, /) -> ClaimRequest | None:
+        """
+        What a settlement may lease in place of so many jobs. They may have to wait for a slot.
+        """
+        return None if self._stop.is_set() else self._request(0, prefetch=min(count, MAX_GATED_PREFETCH))
+
+    def start(self, deliveries: Sequence[Delivery], /) -> None:
+        """
+        Run what a settlement has leased.
+        """
+        self._slots.put(self._hold(deliveries, self._stop))
+
+    def _request(self, limit: int, **options: Any) -> ClaimRequest:
+        settings = self._settings
+        return ClaimRequest(
             settings.queues,
-            free,
+            limit,
             settings.lease,
             settings.name,
-            prefetch=prefetch,
-            quarantine=self._in_flight.quarantine(),
             never_rerun=self._registry.not_repeated(),
-            count_failed=partial(self._in_flight.count, Status.FAILED),
+            count_failed=lambda failed: self._in_flight.count(Status.FAILED, len(failed)),
+            find_limits=partial(find_limits, self._registry),
             held=self._in_flight,
-            sparing=sparing,
+            **options,
         )
-        with self._outages.asking():
-            deliveries = self._listener.claim(free if announced else 0) or consumer.claim(request)
+
+    def _hold(self, deliveries: Sequence[Delivery], stop: threading.Event) -> list[RunningJob]:
+        """
+        Add leased jobs to those in flight. Returns those that may start.
+        """
+        if deliveries and stop.is_set():  # returned here, as the settler may have ended
+            with contextlib.suppress(*DATABASE_ERRORS):  # then they come back when their leases end
+                results = self._consumer.settle([Settlement(one, RETURNED) for one in deliveries], worker=self._settings.name)
+                self._in_flight.count(Status.RETURNED, len(results.settled))
+            return []
         claimed: list[RunningJob] = []
-        late: list[Settlement] = []
         for delivery in deliveries:
             held = RunningJob(delivery, delivery.claimed_at, delivery.lease_seconds)
             earlier = self._in_flight.get(delivery.id)
-            if stop.is_set():
-                late.append(Settlement(delivery, RETURNED))
-            elif earlier is not None and earlier.outcome is None:  # it was lost, but its handler goes on
+            if earlier is not None and earlier.outcome is None:  # it was lost, but its handler goes on
                 held.outcome = Outcome(Status.RELEASED, STILL_RUNS_DELAY)
                 self._settler.put(held)
             else:
                 claimed.append(held)
                 self._in_flight.add(held)
-        if late:  # here, as the settler may have ended
-            with contextlib.suppress(*DATABASE_ERRORS):  # then they come back when their leases end
-                self._in_flight.count(Status.RETURNED, len(consumer.settle(late, worker=settings.name).settled))
         return claimed
 
     def _reached_limit(self, seconds: float) -> str | None:
@@ -217,7 +275,7 @@ class Claimer:
         if self._in_flight or self._settler.backlog:
             return False
         due_in = self._consumer.due_in(self._settings.queues)
-        return due_in is None or due_in > 0
+        return (due_in is None or due_in > 0) and not self._consumer.repair()
 
     def _pause(self, silence: float) -> float:
         """

@@ -9,7 +9,7 @@ import time
 
 from .._consumer.claims import WAITING_LEASE
 from .._consumer.consumer import Consumer
-from .._consumer.settlements import GROUP
+from .._database import MAX_IDS_PER_STATEMENT
 from .._jobs.context import RunningJob
 from .._jobs.logs import log
 from .in_flight import InFlight
@@ -85,8 +85,8 @@ class LeaseRenewer:
         Renew leases in groups. Returns False if others have locked some of the rows.
         """
         complete = True
-        for start in range(0, len(jobs), GROUP):
-            group = {held.delivery.id: held for held in jobs[start : start + GROUP]}
+        for start in range(0, len(jobs), MAX_IDS_PER_STATEMENT):
+            group = {held.delivery.id: held for held in jobs[start : start + MAX_IDS_PER_STATEMENT]}
             progress = {id: said for id, held in group.items() if (said := held.progress) is not held.written_progress and said is not None}
             asked = time.monotonic()
             with self._outages.asking():

@@ -17,13 +17,14 @@ from .._consumer.consumer import Consumer
 from .._database.controls import delete_old_controls
 from .._database.queue_database import QueueDatabase
 from .._jobs.logs import log
-from .._lifecycle.follow_up import follow_up_all
 from .._schedules.scheduler import Scheduler
 from .._schedules.statements import delete_old_schedules
 from .._unique.freeing import LONGEST_AGO
+from .._waiting.cancelled import delete_ended_leases
 from .._workflows.batches import delete_old_batches
 from .in_flight import InFlight
 from .outages import REMINDER, first_line
+from .repairer import Repairer
 from .settings import Settings
 from .steering import Steering
 from .wakeups import ChangeListener
@@ -31,6 +32,7 @@ from .wakeups import ChangeListener
 __all__ = ["Maintenance"]
 
 STEERING, SCHEDULES, HEARTBEAT, CLEANING = 1.0, 1.0, 10.0, 60.0  # seconds between two runs of a task
+REPAIR = 1.0
 MOST_LISTED = 100
 
 Task = tuple[str, float, Callable[[], None]]
@@ -67,7 +69,8 @@ class Maintenance:
             ("schedules", SCHEDULES, scheduler.run),
             ("expired keys", CLEANING, self._delete_expired_keys),
             ("dead workers", CLEANING, lambda: self._write(delete_dead_workers)),
-            ("what dead workers have left", CLEANING, self._follow_up),
+            ("repair", REPAIR, Repairer(consumer, listener.wakeup.set).run),
+            ("leases of cancelled jobs", CLEANING, lambda: self._write(delete_ended_leases)),
             ("history", CLEANING, self._write_history),
             ("old history", CLEANING, lambda: self._write(delete_old_history)),
             ("old batches", CLEANING, lambda: self._write(delete_old_batches)),
@@ -123,10 +126,6 @@ class Maintenance:
 
     def _delete_expired_keys(self) -> None:
         self._expired_since = self._consumer.sweep_keys(self._expired_since)
-
-    def _follow_up(self) -> None:
-        database = self._database
-        follow_up_all(database.write, database.tables)
 
     def _write(self, operation: Callable[..., None], *arguments: object) -> None:
         database = self._database

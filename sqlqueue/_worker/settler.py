@@ -6,22 +6,24 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import queue as stdlib_queue
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Sequence
 from queue import Empty
-from typing import Any
+from typing import Protocol
 
 from .._consumer.consumer import Consumer
-from .._consumer.settlements import GROUP, LEAVING, Results, Settlement
-from .._database import ErrorKind
-from .._database.queue_database import QueueDatabase
+from .._consumer.requests import ClaimRequest
+from .._consumer.settlements import Results, Settlement
+from .._database import MAX_IDS_PER_STATEMENT, ErrorKind
 from .._jobs.context import CANCELLED, RunningJob
+from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
 from .._jobs.logs import job_log, log, log_ended
 from .._jobs.outcomes import Outcome, Status
-from .._lifecycle.follow_up import follow_up
+from .._lifecycle.transition import FollowUp
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor, error_kind, first_line
 from .settings import Settings
@@ -33,7 +35,18 @@ RETRY_PAUSE = 0.1
 PACE = 0.005  # seconds from one group to the next, at least
 FOLD_AFTER = 0.05  # seconds from the end of a member until its batch counts, if no other member ends here meanwhile
 FOLD_EVERY = 1.0
+LINGER = 0.001  # seconds for which an unpaced group waits for the other running jobs
+HANDOVER_SECONDS = 0.5
 LEVELS = {Status.FAILED: logging.ERROR, Status.RETRYING: logging.WARNING}
+
+
+class Handover(Protocol):
+    """
+    Takes the jobs that a settlement leases.
+    """
+
+    def successor_request(self, count: int, /) -> ClaimRequest | None: ...
+    def start(self, deliveries: Sequence[Delivery], /) -> None: ...
 
 
 class Settler:
@@ -45,7 +58,6 @@ class Settler:
         self,
         settings: Settings,
         *,
-        database: QueueDatabase,
         consumer: Consumer,
         listeners: Listeners,
         in_flight: InFlight,
@@ -53,7 +65,6 @@ class Settler:
         wakeup: Wakeup,
     ) -> None:
         self._settings = settings
-        self._database = database
         self._consumer = consumer
         self._listeners = listeners
         self._in_flight = in_flight
@@ -65,6 +76,9 @@ class Settler:
         self._batches: set[int] = set()
         """Batches that have to count."""
         self._fold_at = self._fold_by = 0.0
+        self._is_paced = True
+        """False while other jobs may be parked behind those that end."""
+        self.handover: Handover | None = None
 
     @property
     def backlog(self) -> int:
@@ -103,11 +117,12 @@ class Settler:
             began = time.monotonic()
             self._again = self._settle(group)
             if self._batches and (not is_open or time.monotonic() >= self._fold_at):
-                self._follow_up(batches=self._batches)
+                self._consumer.follow_up(FollowUp(self._batches))
                 self._batches = set()
+                self._wakeup.set()
             # Groups that follow each other more slowly are larger. Asleep, not at the queue, where each job that ends would wake this
             # thread.
-            if self.backlog < GROUP:
+            if self._is_paced and self.backlog < MAX_IDS_PER_STATEMENT:
                 give_up.wait(max(PACE - (time.monotonic() - began), 0.0))
         if self._again:
             self._settle(self._again, is_last_try=True)
@@ -116,14 +131,16 @@ class Settler:
         """
         Wait for ended jobs, and add them to a group of those to be tried again. Returns False when no more come.
         """
-        most = len(group) + GROUP  # however many there are that a stranger has locked
+        most = len(group) + MAX_IDS_PER_STATEMENT  # however many there are that a stranger has locked
         with contextlib.suppress(Empty):
             held = self._ended.get(timeout=RETRY_PAUSE if group else FOLD_AFTER if self._batches else None)
+            until = time.monotonic() + LINGER
             while held is not None:
                 group.append(held)
                 if len(group) >= most:
                     return True
-                held = self._ended.get_nowait()
+                lingers = not self._is_paced and len(group) < len(self._in_flight)
+                held = self._ended.get(timeout=max(until - time.monotonic(), 0)) if lingers else self._ended.get_nowait()
             return False
         return True
 
@@ -138,12 +155,16 @@ class Settler:
         if len(first) < len(group):  # a job was returned, and the handler that it was taken from has ended too
             others = [held for held in group if first[held.delivery.id] is not held]
             return self._settle(list(first.values()), is_last_try=is_last_try) + others
-        settlements = [Settlement(held.delivery, held.outcome) for held in group if held.outcome is not None and not held.outcome.committed]
+        settlements = [
+            Settlement(held.delivery, outcome)
+            for held in group
+            if (outcome := held.outcome) is not None and (not outcome.committed or held.delivery.has_followers)
+        ]
         results = Results()
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
             with self._outages.asking():
-                results = self._consumer.settle(settlements, worker=self._settings.name, is_last_try=is_last_try)
+                results = self._write(settlements, is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
             if error_kind(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
                 self._outages.failed(error)
@@ -151,37 +172,40 @@ class Settler:
             if len(group) > 1:  # something in it cannot be written: find it, so that it does not take the others with it
                 return [again for held in group for again in self._settle([held])]
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
-        results.settled.update(held.delivery.id for held in group if held.outcome is not None and held.outcome.committed)
-        leaving = [
-            held.delivery
-            for held in group
-            if held.outcome is not None and held.outcome.status in LEAVING and held.delivery.id in results.settled
-        ]
-        written = {one.delivery.id for one in settlements} & results.settled  # these have passed their turns on
-        ordered = [(one.id, one.ordered_by) for one in leaving if one.ordered_by is not None and one.id not in written]
-        if ordered or results.following:
-            self._follow_up(ordered=ordered, following=results.following)
-        if batches := {delivery.batch for delivery in leaving if delivery.batch is not None}:
-            now = time.monotonic()
-            self._fold_by = self._fold_by if self._batches else now + FOLD_EVERY
-            # While members end here all the time, it is not the last one, and nobody waits for the count. Only a failure counts at once.
-            has_failed = any(held.outcome is not None and held.outcome.status is Status.FAILED for held in group)
-            self._fold_at = now if has_failed else min(now + FOLD_AFTER, self._fold_by)
-            self._batches |= batches
+        if results.batches:
+            self._fold_later(results.batches, at_once=any(one.outcome.status is Status.FAILED for one in settlements))
         for held in group:
             if held.outcome is not None and held.delivery.id not in results.blocked:
-                self.finish(held, held.outcome, None if held.delivery.id in results.settled else problem)
-        if any(delivery.is_chained or delivery.ordered_by is not None for delivery in leaving):
+                self.finish(held, held.outcome, None if held.delivery.id in results.settled or held.outcome.committed else problem)
+        if sum(1 for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits) > len(results.successors):
             self._wakeup.set()  # there may be others to claim now
         return [held for held in group if held.delivery.id in results.blocked]
 
-    def _follow_up(self, **ended: Iterable[Any]) -> None:
+    def _write(self, settlements: list[Settlement], *, is_last_try: bool) -> Results:
         """
-        Let the jobs follow for which the ended ones have made room, and claim them soon.
+        Settle, and take the successors of quick jobs in the same transaction. After a while they go through a claim again, which puts more
+        urgent jobs first.
         """
-        database = self._database
-        follow_up(database.write, database.tables, **ended)
-        self._wakeup.set()
+        gated = [one for one, _ in settlements if one.ordered_by is not None or one.limits]
+        began = min((one.handovers_began or one.claimed_at for one in gated), default=-math.inf)
+        handover = self.handover if time.monotonic() - began < HANDOVER_SECONDS else None
+        request = handover.successor_request(len(gated)) if handover else None
+        results = self._consumer.settle(settlements, worker=self._settings.name, is_last_try=is_last_try, handover=request)
+        self._is_paced = not gated
+        if handover and results.successors:
+            for successor in results.successors:
+                successor.handovers_began = began
+            handover.start(results.successors)
+        return results
+
+    def _fold_later(self, batches: set[int], *, at_once: bool) -> None:
+        """
+        While members end here all the time, none is the last one, and nobody waits for the count. Only a failure counts at once.
+        """
+        now = time.monotonic()
+        self._fold_by = self._fold_by if self._batches else now + FOLD_EVERY
+        self._fold_at = now if at_once else min(now + FOLD_AFTER, self._fold_by)
+        self._batches |= batches
 
     def finish(self, held: RunningJob, outcome: Outcome, problem: str | None = None) -> None:
         """

@@ -111,10 +111,10 @@ class Slots:
         with self._guard:
             self.busy += len(jobs)
             self.given += len(jobs)
-        for held in jobs:
-            self._waiting.put((held, start_by))
-        self._total_put += len(jobs)
-        self._claims.append((start_by, self._total_put))
+            for held in jobs:
+                self._waiting.put((held, start_by))
+            self._total_put += len(jobs)
+            self._claims.append((start_by, self._total_put))
 
     def run(self) -> None:
         """
@@ -156,7 +156,7 @@ class Slots:
 
     def return_overdue(self) -> None:
         """
-        Return all waiting jobs if one has waited too long. Call it often, from the thread that calls `put`.
+        Return all waiting jobs if one has waited too long. Call it often, from one thread.
 
         Other workers can take them then, and the next claim applies pauses, priorities and cancelled batches afresh.
         """
@@ -217,9 +217,7 @@ class Slots:
             if self._listeners.kinds:
                 emit_attempted(self._listeners, held.delivery, settings.name, outcome, held.took)
         if self._in_flight.end(held, outcome):
-            delivery = held.delivery
-            has_followers = delivery.batch is not None or delivery.ordered_by is not None or delivery.is_chained
-            if outcome.committed and not has_followers and not held.is_async:  # listeners must not block an event loop
+            if outcome.committed and not held.delivery.has_followers and not held.is_async:  # listeners must not block an event loop
                 self._settler.finish(held, outcome)
             else:
                 self._settler.put(held)

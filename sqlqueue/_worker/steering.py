@@ -9,7 +9,7 @@ from collections.abc import Callable
 from .._consumer.consumer import Consumer
 from .._database.controls import CANCEL, RESTART, list_controls, paused_queues
 from .._database.queue_database import QueueDatabase
-from .._workflows.batches import stopped_batches
+from .._workflows.nesting import Stop, stopped_batches
 from .in_flight import InFlight
 
 __all__ = ["Steering"]
@@ -55,6 +55,6 @@ class Steering:
         # A job can wait for long even after it has got a slot: for a pooled connection, or for the lifespan.
         jobs = self._in_flight.running()
         batches = {held.delivery.batch for held in jobs if held.delivery.batch is not None}
-        stopped = consumer.read(lambda connection: stopped_batches(connection, tables, batches)) if batches else ()
+        stopped = consumer.read(lambda connection: stopped_batches(connection, tables, batches)) if batches else {}
         for held in jobs:
-            held.is_withdrawn = held.delivery.queue in paused or held.delivery.batch in stopped
+            held.is_withdrawn = held.delivery.queue in paused or stopped.get(held.delivery.batch, Stop.NONE).skips(held.delivery.last_error)

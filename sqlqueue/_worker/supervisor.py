@@ -87,7 +87,7 @@ class Supervisor:
         self.outages = OutageMonitor(patience)
         self._start_up = partial(start_up, settings, database, registry, emit=self._emit, outages=self.outages, stop=self.stopping)
         self._timeouts = Timeouts(self._note_stuck)
-        self._listener = ChangeListener(settings, database=database, consumer=consumer, registry=registry, outages=self.outages)
+        self._listener = ChangeListener(settings, database=database, consumer=consumer, outages=self.outages)
         self._steering = Steering(database, consumer, self.in_flight, restart=self._restart, wake=self._listener.wakeup.set)
         scheduler = Scheduler(database, parts.pusher, parts.schedules)
         self._maintenance = Maintenance(
@@ -102,7 +102,6 @@ class Supervisor:
         self._renewer = LeaseRenewer(settings, consumer=consumer, in_flight=self.in_flight, outages=self.outages)
         self._settler = Settler(
             settings,
-            database=database,
             consumer=consumer,
             listeners=listeners,
             in_flight=self.in_flight,

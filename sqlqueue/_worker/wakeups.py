@@ -10,13 +10,12 @@ import time
 import weakref
 
 from .._admin.workers import set_asleep
-from .._consumer.claims import ClaimRequest
 from .._consumer.consumer import Consumer
+from .._consumer.requests import ClaimRequest
 from .._database import CannotListen, Listener, database_of
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
 from .._jobs.logs import log
-from .._jobs.registry import Registry
 from .outages import OutageMonitor, first_line
 from .settings import Settings
 
@@ -69,13 +68,10 @@ class ChangeListener:
     at intervals that grow slowly.
     """
 
-    def __init__(
-        self, settings: Settings, *, database: QueueDatabase, consumer: Consumer, registry: Registry, outages: OutageMonitor
-    ) -> None:
+    def __init__(self, settings: Settings, *, database: QueueDatabase, consumer: Consumer, outages: OutageMonitor) -> None:
         self._settings = settings
         self._database = database
         self._consumer = consumer
-        self._registry = registry
         self._outages = outages
         self.wakeup = Wakeup()
         self.is_idle = False
@@ -126,16 +122,16 @@ class ChangeListener:
             has_changed = True
         return self.wakeup.wait(0) or has_changed
 
-    def claim(self, limit: int) -> list[Delivery]:
+    def claim(self, request: ClaimRequest | None) -> list[Delivery]:
         """
-        Claim up to `limit` of the jobs that a notification has named, on the connection that received it. This saves the search for lanes.
+        Claim jobs that a notification has named, on the connection that received it. This saves the search for lanes.
+        Without a request the notifications are dropped.
         """
-        settings, watch = self._settings, self._watch
+        watch = self._watch
         lanes = [] if watch is None else watch.announced()
-        if watch is None or watch.connection is None or len(lanes) != 1 or not limit:
+        if watch is None or watch.connection is None or len(lanes) != 1 or request is None or not request.limit:
             return []
         try:
-            request = ClaimRequest(settings.queues, limit, settings.lease, settings.name, never_rerun=self._registry.not_repeated())
             return self._consumer.claim_announced(watch.connection, lanes[0], request)
         except Exception as error:
             self._lose(error)

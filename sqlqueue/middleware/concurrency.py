@@ -10,10 +10,11 @@ from datetime import timedelta
 
 from .._jobs.backoff import seconds
 from .._jobs.context import JobContext, RunningJob, Store
-from .._jobs.logs import log
+from .._jobs.delivery import Limit
 from .._jobs.options import Key, check_key
 from .._jobs.outcomes import Release
-from .._waiting.limits import SUFFIX, Blocked, Holder, free_place, take_place
+from .._waiting.admission import acquire_slot
+from .._waiting.limit_rows import SUFFIX_LENGTH
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["ConcurrencyLimit", "WithoutOverlapping"]
@@ -29,28 +30,33 @@ class ConcurrencyLimit(SharedState):
     """A text as a key belongs to this job only."""
     expire_after: float = LONGEST
     release_after: float | None = None
+    is_known_at_claim: bool = True
+    """False if the key depends on what outer middleware does, or blocked jobs are not parked."""
 
     def __init__(self, limit: int, key: AnyKey | None) -> None:
         self._limit = limit
         self._key = key
 
+    def limit_of(self, context: JobContext) -> Limit:
+        return Limit(key_of(self.kind, self._key, context, of_job=self.of_job, spare=SUFFIX_LENGTH), self._limit, self.expire_after)
+
     @contextmanager
     def guard(self, context: JobContext, job: RunningJob, store: Store) -> Iterator[None]:
-        base = key_of(self.kind, self._key, context, of_job=self.of_job, spare=SUFFIX)
-        holder = Holder(context.id, job.delivery.token, self.expire_after)
-        parks = self.release_after is None
-        with released_in_trouble("its place cannot be asked for", context):
-            place = store.write(lambda connection, tables: take_place(connection, tables, base, self._limit, holder, parks=parks))
-        if isinstance(place, Blocked):
-            raise Release(jittered(place.wait, 0.1) if self.release_after is None else jittered(self.release_after))
+        """
+        Mostly the claim has taken the slot already. The settlement frees it.
+        """
+        delivery = job.delivery
+        held = {limit.key for limit in delivery.limits if limit.key.startswith(f"{self.kind}:")}
+        if not (held and self.of_job) and (limit := self.limit_of(context)).key not in held:
+            self.is_known_at_claim &= not held  # the claim has computed another key
+            with released_in_trouble("its slot cannot be asked for", context):
+                has_slot = store.write(lambda connection, tables: acquire_slot(connection, tables, delivery, limit))
+            if not has_slot:
+                delivery.blocked_by = limit
+                raise Release(jittered(self.release_after or 0))
+            delivery.limits += (limit,)
         job.has_place = True
-        try:
-            yield
-        finally:
-            try:
-                store.write(lambda connection, tables: free_place(connection, tables, base, place, holder))
-            except Exception as error:  # the place is free as soon as the job is settled
-                log.warning("job %d (%s): its place is free when its lease ends: %s", context.id, context.name, type(error).__name__)
+        yield
 
 
 class WithoutOverlapping(ConcurrencyLimit):
@@ -65,8 +71,7 @@ class WithoutOverlapping(ConcurrencyLimit):
         key: a text, or a function of the context. Of the jobs that name the same key one runs at a time. Each job has its own if not given.
         expire_after: the lock is free after so long (seconds or a timedelta) even while its holder runs. 30 days if not given.
         release_after: a job that finds the lock taken is due again after so long, more or less a quarter. If not given, the jobs wait in
-            line, and the job that gives up the lock makes the next one due. Should that fail they come back one after
-            another, at most a second apart.
+            the database, and the job that ends brings back the next.
 
     Example:
         `@queue.job(middleware=[WithoutOverlapping(lambda context: f"account:{context.arguments['account_id']}")])`
@@ -86,3 +91,4 @@ class WithoutOverlapping(ConcurrencyLimit):
             self.expire_after: float = seconds(expire_after, "expire_after", minimum=0.001)
         if release_after is not None:
             self.release_after: float | None = seconds(release_after, "release_after", maximum=LONGEST)
+            self.is_known_at_claim = False

@@ -20,7 +20,7 @@ from .._jobs.options import Key, check_integer, check_key
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release
 from ..errors import OptionError
 from ._rates import closed_for, forget_exceptions, note_exception
-from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, released_in_trouble
+from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
 
 __all__ = ["FailOn", "SkipIf", "ThrottlesExceptions"]
 
@@ -67,6 +67,7 @@ class ThrottlesExceptions(SharedState):
         with released_in_trouble("its exceptions cannot be counted", context):
             closed = store.read(lambda connection, tables: closed_for(connection, tables, key))
         if closed:
+            note_wait(context, "circuit breaker")
             raise Release(closed + jittered(min(closed, 1.0) / 8, 1))
         try:
             yield

@@ -23,7 +23,7 @@ from .._jobs.outcomes import Release
 from .._jobs.stored_keys import shared_key
 from .._unique.freeing import LOCKED_KEY_PAUSE, start
 
-__all__ = ["LONGEST", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "released_in_trouble"]
+__all__ = ["LONGEST", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "note_wait", "released_in_trouble"]
 
 AnyKey: TypeAlias = "str | Key | Callable[[JobContext], str | int]"
 LONGEST = timedelta(days=30).total_seconds()
@@ -68,6 +68,14 @@ def key_of(kind: str, key: AnyKey | None, context: JobContext, *, of_job: bool =
         raise TypeError(f"the function for the key of {kind} returned a {type(found).__name__}; it has to return a text or a number")
     text = str(found).encode("utf-8", "replace").decode()
     return shared_key(kind, context.name if of_job else "", text, spare=spare)
+
+
+def note_wait(context: JobContext, reason: str) -> None:
+    """
+    Tell operators why a job that is about to be released waits.
+    """
+    if (job := running_job(context)) is not None:
+        job.delivery.wait_reason = reason
 
 
 def jittered(delay: float, part: float = 0.25) -> float:

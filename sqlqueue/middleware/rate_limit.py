@@ -18,7 +18,7 @@ from .._jobs.options import Key, check_integer, check_key
 from .._jobs.outcomes import Release
 from ..errors import OptionError
 from ._rates import Permit, Rate, take_permits
-from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, released_in_trouble
+from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
 
 __all__ = ["RateLimited"]
 
@@ -80,6 +80,7 @@ class RateLimited(SharedState):
         with released_in_trouble("its permit cannot be asked for", context):
             permit, answered = self._ask(store, key)
         if not permit.granted:
+            note_wait(context, "rate limit")
             raise Release(max(permit.wait, 0.0) + jittered(AHEAD.total_seconds() / 8, 1))
         left = answered + permit.wait - time.monotonic()
         if left < -LAPSES:

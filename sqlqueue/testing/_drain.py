@@ -8,35 +8,41 @@ import asyncio
 import itertools
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, get_args
 
 import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 from sqlalchemy.orm import Session, scoped_session
 
-from .._consumer.claims import Claim, ClaimRequest, report
+from .._consumer.claims import Claim
 from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_lease, check_queues
 from .._consumer.lanes import KnownLanes
 from .._consumer.leases import find_lanes, renew
-from .._consumer.settlements import LEAVING, Settlement, settle
+from .._consumer.requests import ClaimRequest
+from .._consumer.screening import report
+from .._consumer.settlements import Settlement, settle
 from .._database import database_of
 from .._database.queue_database import KeyStore, QueueDatabase
 from .._database.sessions import check_async, producer_connection
 from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._execution.handler_sessions import SessionType
+from .._execution.limit_keys import find_limits
 from .._execution.runner import emit_attempted, run_delivery
 from .._execution.transactional import Work, run_in_session
 from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
+from .._jobs.endings import LEAVING
 from .._jobs.job import Job
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
 from .._jobs.session_types import AnySession
-from .._lifecycle.follow_up import follow_up
+from .._lifecycle.follow_up import find_stalls, follow_up, repair_of
+from .._lifecycle.transition import FollowUp, Transition
 from .._queue import Queue, parts_of
 from ..errors import LockTimeout, OptionError
 from ..events import JobProcessing
@@ -132,7 +138,8 @@ class _Worker:
 
     def __init__(self, queue: Queue, transactions: Transactions, queues: Sequence[str], lease: float) -> None:
         self._queue = queue
-        self._tables = parts_of(queue).database.tables
+        self._parts = parts = parts_of(queue)
+        self._tables, self._registry, self._listeners = parts.database.tables, parts.registry, parts.listeners
         self._transactions = transactions
         self._queues = queues
         self._lease = lease
@@ -158,30 +165,43 @@ class _Worker:
         Claim the first due job. Returns it, and the jobs that must not run and have failed instead.
         """
 
-        def take(connection: sa.Connection) -> Claim:
-            request = ClaimRequest(
-                self._queues, 1, self._lease, self._name, never_rerun=parts_of(self._queue).registry.not_repeated(), skip=self._skip
-            )
-            known = KnownLanes(time.monotonic(), 0.0, find_lanes(connection, self._tables, self._queues))
-            claim = Claim(connection, self._tables, request)
+        registry = self._registry
+        limits = None if self.ignores_limits else partial(find_limits, registry)
+        request = ClaimRequest(
+            self._queues, 1, self._lease, self._name, never_rerun=registry.not_repeated(), skip=self._skip, find_limits=limits
+        )
+        lookahead = 0
+
+        def take(transition: Transition) -> Claim:
+            known = KnownLanes(time.monotonic(), 0.0, find_lanes(transition.connection, self._tables, self._queues))
+            claim = Claim(transition, request, lookahead)
             claim.take_from(known, known.due())
-            claim.take_turns()
+            claim.admit()
             return claim
 
         while True:
-            claim = self._transactions.run(take)
-            report(parts_of(self._queue).listeners, claim, self._name)
-            ended = [*(row for _, row, _ in claim.rejected), *claim.skipped]
-            self._follow_up(ordered=[(row.id, row.ordered_by) for row in ended], batches=[row.batch_id for row in ended])
-            if claim.deliveries or claim.rejected or not claim.goes_on:
+            claim = self._transition(take)
+            lookahead = claim.next_lookahead
+            report(self._listeners, claim.screening, self._name)
+            if claim.deliveries or claim.screening.rejected or not (claim.may_have_more or self._repair()):
                 break
         return claim.deliveries, [
             JobRun(row.id, row.name, queue, row.attempts, Arguments({}), Status.FAILED, failure.message, None, failure.reason)
-            for queue, row, failure in claim.rejected
+            for queue, row, failure in claim.screening.rejected
         ]
 
-    def _follow_up(self, **ended: Iterable[Any]) -> None:
-        follow_up(self._transactions.run, self._tables, **ended)
+    def _transition(self, change: Callable[[Transition], T]) -> T:
+        def write(connection: sa.Connection) -> tuple[T, FollowUp]:
+            transition = Transition(connection, self._tables, self._registry)
+            return change(transition), transition.finish()
+
+        result, work = self._transactions.run(write)
+        follow_up(self._transactions.run, self._tables, work)
+        return result
+
+    def _repair(self) -> bool:
+        stalls = self._transactions.run(lambda connection: find_stalls(connection, self._tables))
+        return follow_up(self._transactions.run, self._tables, repair_of(stalls))
 
     def work(self, delivery: Delivery) -> JobRun:
         """
@@ -189,18 +209,18 @@ class _Worker:
         """
 
         def run(status: str, note: str, error: BaseException | None = None) -> JobRun:
-            arguments = arguments_of(parts_of(self._queue).registry, delivery.name, delivery.payload)
+            arguments = arguments_of(self._registry, delivery.name, delivery.payload)
             return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error)
 
         if _dies(self._queue, "before_run", delivery):
             return run(DIED, "before its handler was called")
-        listeners, raised = parts_of(self._queue).listeners, list[BaseException]()
+        listeners, raised = self._listeners, list[BaseException]()
         began = time.monotonic()
         store = KeyStore(self._tables, self._transactions.run, self._transactions.run)
         running = RunningJob(delivery, began, renew=self._renew, store=store, started=began, ignores_limits=self.ignores_limits)
         running.emit_progress = listeners.progress_of(delivery, self._name)
         listeners.emit(JobProcessing, delivery, worker=self._name)
-        outcome = run_delivery(parts_of(self._queue), running, caught=raised.append, in_session=self._run_in_session)
+        outcome = run_delivery(self._parts, running, caught=raised.append, in_session=self._run_in_session)
         self._after_handler()
         if self._died:
             return run(DIED, "before its transaction was committed")
@@ -208,18 +228,10 @@ class _Worker:
         emit_attempted(listeners, delivery, self._name, outcome, time.monotonic() - began)
         if _dies(self._queue, "before_settle", delivery):
             return run(DIED, f"before it was settled as {outcome.status}", error)
-        stale = False
-        if not outcome.committed:
-            settlement = Settlement(delivery, outcome)
-            results = self._transactions.run(lambda connection: settle(connection, self._tables, [settlement], self._name))
-            if results.blocked:
-                raise LockTimeout(f"job {delivery.id} cannot be settled: another transaction holds its row or its unique key")
-            stale = bool(results.stale)
-            self._follow_up(following=results.following)
-        elif outcome.status in LEAVING:
-            self._follow_up(ordered=[(delivery.id, delivery.ordered_by)])
-        if not stale and outcome.status in LEAVING:
-            self._follow_up(batches=[delivery.batch])
+        results = self._transition(lambda transition: settle(transition, [Settlement(delivery, outcome)], self._name))
+        if results.blocked:
+            raise LockTimeout(f"job {delivery.id} cannot be settled: another transaction holds its row or its unique key")
+        stale = bool(results.stale)
         listeners.emit_outcome(delivery, self._name, outcome, lost=stale)
         return run(Status.LOST, f"its lease had ended: {outcome.status}", error) if stale else run(outcome.status, outcome.note, error)
 

@@ -11,13 +11,12 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 
-from .._consumer.settlements import complete_own
 from .._database.queue_database import QueueDatabase, is_async_instance
 from .._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
 from .._execution.session_scopes import registered
 from .._execution.transactional import InSession, Work
 from .._jobs.context import RunningJob
-from ..errors import NotTransactional, StaleDelivery
+from ..errors import NotTransactional
 
 __all__ = ["joined_to"]
 
@@ -30,18 +29,12 @@ def joined_to(outer: sa.Connection) -> InSession:
     """
 
     def run_joined(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
-        delivery = running.delivery
-
-        def complete() -> None:
-            if not complete_own(outer, database.tables, delivery):
-                raise StaleDelivery("complete", delivery.id)
-
         with (_open_async if is_async_type(kind) else _open)(outer, kind, database.session_factory) as opened:
             session = opened.sync
             if isinstance(session, sa.Connection):
                 with outer.begin_nested():
                     result = work(opened)
-                    complete()
+                    running.complete(outer)
                 return result
             if _begin(session) is not outer:
                 raise NotTransactional(
@@ -51,7 +44,7 @@ def joined_to(outer: sa.Connection) -> InSession:
             result = work(opened)
             session.flush()
             _begin(session)
-            complete()
+            running.complete(outer)
             session.commit()
         return result
 

@@ -174,7 +174,7 @@ def test_damaged_rows_are_moved_at_once_as_they_are(queue: Queue, observer: Engi
     for id in damaged:
         assert failed[id]["reason"] == "damaged"
         assert failed[id]["error_message"].startswith("the row is damaged: ")
-        kept = [name for name in before[id] if name in failed[id]]
+        kept = [name for name in before[id] if name in failed[id] and name != "errors"]
         assert {name: failed[id][name] for name in kept} == {name: before[id][name] for name in kept}
 
 

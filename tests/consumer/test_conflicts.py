@@ -471,7 +471,7 @@ def test_a_settlement_that_the_server_is_still_at_when_its_connection_is_lost_co
 def test_only_the_latest_settlements_without_an_answer_are_remembered(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(consumer, "MOST_MAYBE_APPLIED", 2)
+    monkeypatch.setattr(consumer, "MAX_MAYBE_APPLIED", 2)
     put(observer, queue, 3)
     first, *others = queue.claim(limit=3)
     for delivery in (first, *others):
@@ -501,7 +501,7 @@ def test_a_whole_group_may_be_repeated(queue: Queue, observer: Engine) -> None:
 def test_of_many_groups_it_is_known_which_were_settled_before_the_trouble(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(consumer, "GROUP", 2)
+    monkeypatch.setattr(consumer, "MAX_IDS_PER_STATEMENT", 2)
     ids = put(observer, queue, 5)
     group = [Settlement(one, DONE) for one in queue.claim(limit=5)]
     make = next(iter(conflicts(observer).values()))

@@ -303,20 +303,20 @@ def test_slow_searches_take_a_tenth_of_the_time_and_claims_go_on(
     for _ in range(100):
         clock.now += 0.02
         job = put(observer, queue, due_in=0)
-        assert claim(queue, 10, sparing=True) == job
+        assert claim(queue, 10, best_effort=True) == job
     assert 50 * len(slow_searches) <= 100 * (clock.now - began) + 50
 
 
 def test_a_new_lane_is_found_by_the_next_search(queue: Queue, observer: Engine, clock: Clock, slow_searches: list[float]) -> None:
     put(observer, queue)
-    claim(queue, 10, sparing=True)
+    claim(queue, 10, best_effort=True)
     urgent = put(observer, queue, priority=9)
-    assert claim(queue, 10, sparing=True) == []
+    assert claim(queue, 10, best_effort=True) == []
     back_in = consumer_of(queue).soonest(QUEUES)
     assert back_in is not None
     assert 0 < back_in <= 0.5
     clock.now += back_in
-    assert claim(queue, 10, sparing=True) == urgent
+    assert claim(queue, 10, best_effort=True) == urgent
 
 
 @pytest.mark.databases("postgresql")
@@ -336,7 +336,7 @@ def test_claims_in_a_queue_that_is_nearly_empty_pass_over_few_dead_rows(
             clock.now += 0.02
             job = put(observer, queue, due_in=0)
             found: list[int] = []
-            pages.append(pages_read(queue, lambda found=found: found.extend(claim(queue, 10, sparing=True)), "SELECT"))  # type: ignore[misc]
+            pages.append(pages_read(queue, lambda found=found: found.extend(claim(queue, 10, best_effort=True)), "SELECT"))  # type: ignore[misc]
             assert found == job
     assert sum(pages) / len(pages) < 250, "without marks, a page or so for each of the rows that are gone"
 

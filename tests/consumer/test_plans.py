@@ -33,11 +33,12 @@ from tests.support.internals import (
     after,
     again_in,
     claim_as_worker,
-    complete_own,
+    complete_in_handler,
     consumer_of,
     database_of,
     failing,
     lock_delivery,
+    registry_of,
     start,
     tables_of,
 )
@@ -427,7 +428,7 @@ def test_plans_of_the_application_s_connection_are_made_anew(
                 before = connection.exec_driver_sql(counters).scalar_one()
                 assert lock_delivery(connection, tables, id, "of-the-dead")
                 delivery = Delivery(id, "job", "default", {}, 1, 5, "of-the-dead", datetime.now(UTC), {}, unique=True)
-                assert complete_own(connection, tables, delivery)
+                complete_in_handler(connection, tables, registry_of(queue), [delivery])
                 read.append(int(connection.exec_driver_sql(counters).scalar_one() - before))
         return read
 

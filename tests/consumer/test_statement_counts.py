@@ -69,8 +69,9 @@ OUTCOMES: dict[str, tuple[Callable[[], Outcome], bool, Callable[[ServerKind], in
     "done": (lambda: DONE, False, lambda kind: 1 if kind.writes_with_key else 2),
     # Keys: which, locked, which of them are somebody else's, freed.
     "done, with a key": (lambda: DONE, True, lambda kind: 5),
-    "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2),
-    "failed": (lambda: failing(Failure(Reason.EXCEPTION, "ValueError", "an error")), False, lambda kind: 3),
+    # Errors: the version of the tables (once for a process), the earlier ones, the new one.
+    "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2 + 3),
+    "failed": (lambda: failing(Failure(Reason.EXCEPTION, "ValueError", "an error")), False, lambda kind: 3 + 3),
 }
 
 

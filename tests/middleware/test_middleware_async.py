@@ -31,7 +31,6 @@ from sqlqueue.middleware import (
     SkipIf,
     ThrottlesExceptions,
     WithoutOverlapping,
-    concurrency,
 )
 from tests.execution.test_executor import error_of
 from tests.middleware.test_middleware_builtin import delivered, keys_in, take, wait_until_empty
@@ -440,19 +439,6 @@ def test_exceptions_of_async_handlers_are_counted_and_hold_up_their_jobs(queue: 
     make_due(observer, queue)
     assert work_off(queue).counts == {"released": 2}
     assert [row["attempts"] for row in jobs(observer, queue)] == [1, 1]
-
-
-def test_a_lock_that_cannot_be_given_up_changes_nothing(
-    queue: Queue, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    def free(*arguments: object) -> None:
-        raise RuntimeError("no")
-
-    monkeypatch.setattr(concurrency, "free_place", free)
-    register(queue, "a", lambda context: None, "job", limit=1)
-    push(queue, "job")
-    assert work_off(queue).counts == {"done": 1}
-    assert "its place is free when its lease ends: RuntimeError" in caplog.text
 
 
 def test_who_has_timed_out_or_was_cancelled_gives_up_its_place(queue: Queue, observer: Engine) -> None:

@@ -8,7 +8,6 @@ import threading
 import time
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from functools import partial
 from typing import Any
 
 import pytest
@@ -30,21 +29,18 @@ from sqlqueue.middleware import (
     rate_limit,
 )
 from tests.support.internals import (
-    Blocked,
-    Holder,
     KeyStore,
+    Limit,
     Permit,
     Rate,
+    acquire_slot,
     closed_for,
     consumer_of,
     context_with,
-    free_place,
     note_exception,
-    park,
     registry_of,
     tables_of,
     take_permits,
-    take_place,
 )
 from tests.support.rows import can_lock_rows, conflicts, expire, holding, in_threads, lock_of, moment_of, put, statements_of
 from tests.support.workers import PATIENCE, Gate, failures, jobs, make_due, push, work_off, working
@@ -142,26 +138,23 @@ def delivered(queue: Queue, observer: Engine, count: int) -> list[Delivery]:
 
 
 def take(queue: Queue, delivery: Delivery, limit: int = 1, base: str = "a", seconds: float = 3600) -> Any:
-    holder = Holder(delivery.id, delivery.token, seconds)
-    return store_of(queue).write(lambda connection, tables: take_place(connection, tables, base, limit, holder))
+    """The key of the slot that the delivery gets, or None."""
+
+    def acquire(connection, tables):
+        if not acquire_slot(connection, tables, delivery, Limit(base, limit, seconds)):
+            return None
+        return connection.scalar(sa.select(tables.keys.c.key).where(tables.keys.c.job_id == delivery.id))
+
+    return store_of(queue).write(acquire)
 
 
 def test_a_place_is_taken_once(queue: Queue, observer: Engine) -> None:
     first, second = delivered(queue, observer, 2)
     assert first.token == second.token, "the token alone does not tell them apart"
     assert take(queue, first) == "a/0"
-    assert isinstance(take(queue, second), Blocked)
+    assert take(queue, second) is None
     assert take(queue, first) == "a/0", "its own: asked for again after an answer that was lost"
     assert take(queue, second, 2) == "a/1"
-
-
-def test_a_place_is_given_up_by_its_holder_only(queue: Queue, observer: Engine) -> None:
-    first, second = delivered(queue, observer, 2)
-    take(queue, first)
-    for delivery, left in ((second, ["a/0"]), (first, [])):
-        holder = Holder(delivery.id, delivery.token, 1)
-        store_of(queue).write(lambda connection, tables, holder=holder: free_place(connection, tables, "a", "a/0", holder))  # type: ignore[misc]
-        assert list(keys_in(observer, queue)) == left
 
 
 def test_a_place_is_free_when_its_holders_lease_has_ended(queue: Queue, observer: Engine) -> None:
@@ -169,8 +162,8 @@ def test_a_place_is_free_when_its_holders_lease_has_ended(queue: Queue, observer
     take(queue, first)
     expire(observer, queue, [first.id])
     assert take(queue, second) == "a/0"
-    assert isinstance(take(queue, third), Blocked)
-    assert take(queue, first, base="b") == Blocked(0.0), "without a lease it could not keep anything"
+    assert take(queue, third) is None
+    assert take(queue, first, base="b") is None, "without a lease it could not keep anything"
 
 
 @pytest.mark.parametrize("end", ["complete", "release", "fail", "reclaim"])
@@ -196,7 +189,7 @@ def test_a_place_is_kept_by_a_transaction_that_has_locked_the_jobs_row(queue: Qu
     take(queue, first)
     expire(observer, queue, [first.id])
     with holding(engine, lock_of(tables_of(queue).jobs, tables_of(queue).jobs.c.id == first.id)):
-        assert isinstance(take(queue, second), Blocked)
+        assert take(queue, second) is None
     assert take(queue, second) == "a/0"
 
 
@@ -204,7 +197,7 @@ def test_a_place_is_free_when_its_time_is_over(queue: Queue, observer: Engine) -
     first, second = delivered(queue, observer, 2)
     take(queue, first, seconds=60)
     let_pass(observer, queue, 59)
-    assert isinstance(take(queue, second), Blocked)
+    assert take(queue, second) is None
     let_pass(observer, queue, 2)
     assert take(queue, second) == "a/0"
 
@@ -213,68 +206,12 @@ def test_threads_that_take_at_once_take_each_place_once(queue: Queue, observer: 
     deliveries = delivered(queue, observer, 8)
     found = in_threads(8, lambda number: take(queue, deliveries[number], 3))
     assert sorted(one for one in found if isinstance(one, str)) == ["a/0", "a/1", "a/2"]
-    assert sum(isinstance(one, Blocked) for one in found) == 5
+    assert sum(one is None for one in found) == 5
     for delivery in deliveries:
         queue.complete(delivery)
     late = delivered(queue, observer, 8)
     found = in_threads(8, lambda number: take(queue, late[number], 3))
     assert sorted(one for one in found if isinstance(one, str)) == ["a/0", "a/1", "a/2"], "left behind by others"
-
-
-def test_who_is_blocked_comes_back_one_after_another_and_later_the_longer_it_takes(queue: Queue, observer: Engine) -> None:
-    def wait(slots: int, held_for: float) -> float:
-        stand = partial(park, base=f"base {slots}", limit=slots, id=1, held_for=timedelta(seconds=held_for))
-        return store_of(queue).write(stand)
-
-    short = [wait(1, 0.0) for _ in range(20)]
-    assert short[0] >= 0.005
-    assert short[-1] <= 0.1
-    many = [wait(3, 0.3) for _ in range(10)]  # three places, each free after 0.6 s: every 0.2 s one of them, twice as often somebody asks
-    assert 0.6 < many[-1] - many[0] <= 0.91
-    few = [wait(2, 3600.0) for _ in range(5)]
-    assert 1.5 < few[-1] - few[0] <= 2.01, "never more than a second for a place"
-
-
-def test_who_gives_up_a_place_calls_the_first_in_line(queue: Queue, observer: Engine) -> None:
-    holder, *waiting = delivered(queue, observer, 4)
-    take(queue, holder)
-    for one in reversed(waiting):
-        store_of(queue).write(partial(park, base="a", limit=1, id=one.id, held_for=timedelta(0)))
-        queue.release(one, delay=60)
-    queue.clear("default")
-    give_up(queue, holder)
-    assert [one.id for one in queue.claim(limit=9)] == []
-    assert sorted(keys_in(observer, queue)) == ["a/line"], "those that are not there any more were passed over"
-
-
-def give_up(queue: Queue, delivery: Delivery) -> None:
-    holder = Holder(delivery.id, delivery.token, 1)
-    store_of(queue).write(lambda connection, tables: free_place(connection, tables, "a", "a/0", holder))
-
-
-def test_who_is_called_is_due_at_once_and_out_of_the_line(queue: Queue, observer: Engine) -> None:
-    holder, *waiting = delivered(queue, observer, 4)
-    for one in reversed(waiting):
-        store_of(queue).write(partial(park, base="a", limit=1, id=one.id, held_for=timedelta(0)))
-        queue.release(one, delay=60)
-    for number, one in enumerate(waiting):
-        take(queue, holder)
-        give_up(queue, holder)
-        (claimed,) = queue.claim(limit=9)
-        assert claimed.id == one.id
-        assert len(keys_in(observer, queue)) == len(waiting) - number
-        queue.complete(claimed)
-
-
-def test_who_takes_a_place_does_not_wait_any_more(queue: Queue, observer: Engine) -> None:
-    (one,) = delivered(queue, observer, 1)
-    store_of(queue).write(partial(park, base="a", limit=1, id=one.id, held_for=timedelta(0)))
-    assert len(keys_in(observer, queue)) == 2
-    take(queue, one)
-    assert sorted(keys_in(observer, queue)) == ["a/0", "a/line"]
-
-
-# --- WithoutOverlapping --------------------------------------------------------------------------------------------------
 
 
 class Running:
@@ -313,7 +250,7 @@ def test_jobs_of_one_key_do_not_overlap_and_lose_no_attempt(queue: Queue, observ
         wait_until_empty(observer, queue)
     assert running.most == 1
     assert running.attempts == [1] * 20
-    assert set(keys_in(observer, queue)) <= {"overlap:/a/line"}
+    assert not keys_in(observer, queue)
 
 
 def wait_until_empty(observer: Engine, queue: Queue) -> None:
@@ -351,30 +288,14 @@ def test_release_after_says_when_to_look_again(queue: Queue, observer: Engine) -
     assert 70 < (row["available_at"] - moment_of(observer)).total_seconds() <= 125
 
 
-def test_a_lock_that_cannot_be_given_up_changes_nothing(
-    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    def free(*arguments: object) -> None:
-        raise RuntimeError("no")
-
-    monkeypatch.setattr(concurrency, "free_place", free)
-    register(queue, lambda context: None, middleware=[WithoutOverlapping("a")])
-    push(queue, "job", 3)
-    with working(queue, concurrency=1) as worker:
-        wait_until_empty(observer, queue)
-    assert worker.summary is not None
-    assert set(worker.summary.counts) <= {"done", "released"}
-    assert "its place is free when its lease ends: RuntimeError" in caplog.text
-
-
 def test_a_job_that_cannot_ask_the_database_is_released(queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*arguments: object, **options: object) -> Any:
         raise DBAPIError("", {}, next(iter(conflicts(engine).values()))())
 
-    for module, name in ((concurrency, "take_place"), (rate_limit, "take_permits"), (exceptions, "closed_for")):
+    for module, name in ((concurrency, "acquire_slot"), (rate_limit, "take_permits"), (exceptions, "closed_for")):
         monkeypatch.setattr(module, name, fail)
     monkeypatch.setattr("sqlqueue._database.transactions.PAUSE", 0.0)
-    for number, middleware in enumerate([WithoutOverlapping(), RateLimited(1, per=1), ThrottlesExceptions(1, per=1)]):
+    for number, middleware in enumerate([WithoutOverlapping(release_after=1), RateLimited(1, per=1), ThrottlesExceptions(1, per=1)]):
         register(queue, lambda context: None, f"job-{number}", middleware=[middleware])
         push(queue, f"job-{number}")
     assert work_off(queue).counts == {"released": 3}
@@ -395,7 +316,7 @@ def test_keys_of_different_kinds_and_of_any_length_do_not_meet(queue: Queue, obs
         register(queue, lambda context: seen.append(set(keys_in(observer, queue))), f"job-{number}", **options)
         push(queue, f"job-{number}")
         assert work_off(queue, concurrency=1).counts["done"] == 1
-    kinds = [sorted(key.split(":")[0] for key in keys) for keys in seen]
+    kinds = [sorted(key.split(":")[0] for key in keys if not key.endswith("/lock")) for keys in seen]
     assert kinds == [["limit", "overlap", *["rate"] * (number + 1), "unique"] for number in range(5)]
     assert max(len(key) for keys in seen for key in keys) <= 190
 

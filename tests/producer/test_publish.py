@@ -159,7 +159,7 @@ def test_without_subscribers_nothing_is_written_and_nothing_asked(queue: Queue, 
     with statements(engine) as seen, Session(engine) as session, session.begin():
         assert queue.publish(session, Unheard(1)) == 0
         assert queue.publish(session, OrderPaidTwice(ORDER, PAID.amount, PAID.at)) == 0  # exactly the class counts
-        with pytest.raises(UnknownJob, match=r"nobody in this process subscribes to tests\.test_publish.*Unheard"):
+        with pytest.raises(UnknownJob, match=r"nobody in this process subscribes to tests\.producer\.test_publish.*Unheard"):
             queue.publish(session, Unheard(1), required=True)
     assert seen == []
 

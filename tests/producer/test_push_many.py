@@ -128,7 +128,7 @@ def test_many_jobs_are_the_clock_and_one_insert_for_each_500(
             inserts = inserts_at_server(connection, tables_of(queue).jobs)
             with statements(engine) as sent:
                 assert queue.push_many(connection, bound) == count
-            assert [statement.split()[0] for statement in sent] == (["SELECT"] if count else []) + ["INSERT"] * chunks
+            assert [statement.split()[0] for statement in sent] == (["SELECT"] if count > 1 else []) + ["INSERT"] * chunks
             assert inserts() == chunks
             connection.rollback()
 

@@ -20,12 +20,13 @@ from sqlqueue._admin.workers import register_worker
 from sqlqueue._consumer import claims as consumer_claims
 from sqlqueue._consumer import consumer, lanes, leases
 from sqlqueue._consumer import deliveries as operations
-from sqlqueue._consumer.claims import ClaimRequest
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.judging import Quarantine, judge, quarantine_of
 from sqlqueue._consumer.lanes import LaneCache
 from sqlqueue._consumer.leases import ClaimedRow, Lane, Lease
-from sqlqueue._consumer.settlements import GROUP, Results, Settlement, complete_own, lock_delivery
+from sqlqueue._consumer.requests import ClaimRequest
+from sqlqueue._consumer.settlements import Results, Settlement
+from sqlqueue._database import MAX_IDS_PER_STATEMENT as GROUP
 from sqlqueue._database import (
     OFFLINE_URLS,
     READS,
@@ -61,6 +62,7 @@ from sqlqueue._execution.timeouts import Watch as TimeoutWatch
 from sqlqueue._jobs import serialization as _serialization
 from sqlqueue._jobs.backoff import Backoff, delay_after, seconds
 from sqlqueue._jobs.context import RunningJob, running_job
+from sqlqueue._jobs.delivery import Limit
 from sqlqueue._jobs.event_bus import Listeners
 from sqlqueue._jobs.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
 from sqlqueue._jobs.json_codecs import JSON
@@ -70,7 +72,7 @@ from sqlqueue._jobs.registry import Registry
 from sqlqueue._jobs.serialization import check_json, from_json, to_json
 from sqlqueue._jobs.signature import Signature
 from sqlqueue._lifecycle import rows as store_jobs
-from sqlqueue._lifecycle.follow_up import follow_up_all
+from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
 from sqlqueue._schedules.rules import cron_schedule
@@ -78,7 +80,7 @@ from sqlqueue._schedules.scheduler import Scheduler
 from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
-from sqlqueue._waiting.limits import Blocked, Holder, free_place, park, take_place
+from sqlqueue._waiting.admission import acquire_slot
 from sqlqueue._worker import Summary, maintenance, outages, steering, wakeups
 from sqlqueue._worker import claimer as claiming
 from sqlqueue._worker import lease_renewer as renewing
@@ -111,7 +113,6 @@ __all__ = [
     "TRIES",
     "UNTIL_STARTED",
     "Backoff",
-    "Blocked",
     "BlockingCalls",
     "ChangeListener",
     "ClaimRequest",
@@ -121,12 +122,12 @@ __all__ = [
     "ErrorKind",
     "Failure",
     "HandlerLoop",
-    "Holder",
     "Instant",
     "KeyStore",
     "Lane",
     "LaneCache",
     "Lease",
+    "Limit",
     "Listener",
     "Listeners",
     "Outcome",
@@ -149,6 +150,7 @@ __all__ = [
     "Timeouts",
     "Wakeup",
     "_serialization",
+    "acquire_slot",
     "after",
     "after_commit",
     "again_in",
@@ -160,7 +162,7 @@ __all__ = [
     "claiming",
     "clean_text",
     "closed_for",
-    "complete_own",
+    "complete_in_handler",
     "consumer",
     "consumer_claims",
     "consumer_engine",
@@ -174,8 +176,6 @@ __all__ = [
     "delay_after",
     "failed_jobs",
     "failing",
-    "follow_up_all",
-    "free_place",
     "from_json",
     "has_v2",
     "held",
@@ -195,7 +195,6 @@ __all__ = [
     "one_line",
     "operations",
     "outages",
-    "park",
     "quarantine_of",
     "register_worker",
     "registry_of",
@@ -211,7 +210,6 @@ __all__ = [
     "supervisor_for",
     "tables_of",
     "take_permits",
-    "take_place",
     "timeouts",
     "to_json",
     "transactions",

@@ -62,21 +62,13 @@ KINDS = ["plain", "transactional", "async"]
 
 def test_pushes_during_a_run_leave_one_job_that_waits_for_its_place(queue: Queue, observer: Engine) -> None:
     gate = Gate()
-    tries: list[int] = []
-
-    def ask(context: JobContext) -> str:
-        tries.append(context.id)
-        return "a"
-
-    register(queue, lambda context, number: gate.pass_through(), limit=1, limit_key=ask)
+    register(queue, lambda context, number: gate.pass_through(), limit=1)
     running = push(queue)
     with working(queue, concurrency=4):
         gate.await_arrivals()
         waiting = push(queue)
-        for _ in range(3):
-            tries.clear()
-            eventually(lambda: waiting.id in tries, "it asks for its place")
-            assert push(queue) == Pushed(waiting.id, created=False)
+        eventually(lambda: queue.get(waiting.id).available_at is None, "it is parked")
+        assert push(queue) == Pushed(waiting.id, created=False)
         assert [row["id"] for row in jobs(observer, queue)] == [running.id, waiting.id]
         gate.open()
         gate.await_arrivals()

@@ -26,7 +26,7 @@ def test_no_more_than_so_many_run_at_once_whatever_worker_they_are_in(queue: Que
         wait_until_empty(observer, queue)
     assert running.most <= 3
     assert running.attempts == [1] * 40
-    assert set(keys_in(observer, queue)) <= {"limit:job//line"}, "nothing is left but where the last one stood in line"
+    assert not keys_in(observer, queue)
 
 
 def test_all_places_are_used(queue: Queue, observer: Engine) -> None:
@@ -36,7 +36,7 @@ def test_all_places_are_used(queue: Queue, observer: Engine) -> None:
     with working(queue, concurrency=5):
         gate.await_arrivals(3)
         eventually(lambda: len([row for row in jobs(observer, queue) if row["reserved_until"] is None]) == 2, "two are released")
-        assert {key.split("/")[2] for key in keys_in(observer, queue)} == {"0", "1", "2", "line", "wait"}
+        assert {key.split("/")[2] for key in keys_in(observer, queue)} == {"0", "1", "2", "lock", "wait"}
         gate.open()
         gate.await_arrivals(2)
 
@@ -91,7 +91,7 @@ def test_a_job_that_is_blocked_uses_no_permit(queue: Queue, observer: Engine) ->
     push(queue, "job", 5)
     with working(queue, concurrency=5):
         gate.await_arrivals()
-        eventually(lambda: "limit:job//line" in keys_in(observer, queue), "somebody is blocked")
+        eventually(lambda: any("/wait/" in key for key in keys_in(observer, queue)), "somebody is blocked")
         row = keys_in(observer, queue)["rate:/a"]
         gate.open()
         wait_until_empty(observer, queue)

@@ -14,7 +14,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fail, Fixed, Job, JobContext, OptionError, Queue, Worker
 from sqlqueue.testing import Clock
-from tests.support.internals import consumer_of, follow_up_all, maintenance, tables_of
+from tests.support.internals import maintenance, tables_of
 from tests.support.workers import Gate, eventually, working
 
 
@@ -132,8 +132,6 @@ def test_a_turn_that_a_dead_worker_has_not_passed_on_is_found(
     (delivery,) = queue.claim(limit=5)
     with observer.begin() as connection:  # as if it had died between the end of the job and the next turn
         connection.execute(sa.delete(tables_of(queue).jobs).where(tables_of(queue).jobs.c.id == delivery.id))
-    assert queue.claim() == []
-    follow_up_all(consumer_of(queue).write, tables_of(queue))
     queue.drain()
     assert seen == ["a 2", "a 3"]
 
@@ -235,14 +233,12 @@ def test_a_job_that_a_later_push_has_delayed_lets_the_others_run(queue: Queue, s
     queue.release(first, error="no", delay=1)  # it keeps its turn
     with queue.begin() as session:
         keyed.options(delay=3600).push(session, "a 1")
-    assert len(queue.drain()) == 0
-    follow_up_all(consumer_of(queue).write, tables_of(queue))  # within a minute
     queue.drain()
     assert seen == ["a 2"]
 
 
 def test_the_next_job_waits_for_a_cancelled_one_that_still_runs(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(maintenance, "CLEANING", 0.1)
+    monkeypatch.setattr(maintenance, "REPAIR", 0.1)
     gate, ran = Gate(), list[str]()
 
     @queue.job(name="step")

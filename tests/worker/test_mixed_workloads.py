@@ -84,7 +84,7 @@ def test_a_pause_stops_prefetched_jobs(queue, observer, workload):
 def test_a_pause_does_not_wait_for_other_maintenance(queue, observer, monkeypatch):
     gate, workload = Gate(), Workload(queue, "plain")
     monkeypatch.setattr(maintenance, "CLEANING", 0.1)
-    monkeypatch.setattr(maintenance, "follow_up_all", lambda *arguments: gate.pass_through())
+    monkeypatch.setattr(maintenance.Repairer, "run", lambda *arguments: gate.pass_through())
     push(queue, "slow", BACKLOG)
     with working(queue, None, **SLOTS):
         gate.await_arrivals()

@@ -208,7 +208,7 @@ def test_large_payloads_do_not_fill_the_memory_however_short_the_jobs(
 ) -> None:
     """Neither those that wait for a slot nor those that wait for their settlement."""
     payload = '{"text": "' + "x" * 20_000 + '"}'
-    monkeypatch.setattr(claiming, "MOST_UNSETTLED", 30)
+    monkeypatch.setattr(claiming, "MAX_UNSETTLED", 30)
     held: list[int] = []
     settles = threading.Event()
     settle = consumer_of(queue).settle

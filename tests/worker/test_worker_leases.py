@@ -410,7 +410,7 @@ def test_what_has_been_renewed_is_known_whatever_becomes_of_the_rest(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch, trouble: str, at: int, number: int
 ) -> None:
     """Three transactions renew, and a fourth looks at what may be lost."""
-    monkeypatch.setattr(renewing, "GROUP", 10)
+    monkeypatch.setattr(renewing, "MAX_IDS_PER_STATEMENT", 10)
     supervisor = supervisor_for(queue)
     put(observer, queue, 30)
     holdings = [RunningJob(delivery, confirmed=0.0, lease_seconds=30, started=0.0) for delivery in queue.claim(limit=30, lease=30)]
@@ -469,7 +469,7 @@ def test_a_database_that_stays_away_ends_a_worker_that_only_renews_or_settles(
     worker = Worker(queue, concurrency=1, lease=LEASE if operation == "renew" else 3600)
     if operation == "settle":
         handler.gate.open()
-        monkeypatch.setattr("sqlqueue._worker.claimer.MOST_UNSETTLED", 1)  # so that it does not claim, which would succeed
+        monkeypatch.setattr("sqlqueue._worker.claimer.MAX_UNSETTLED", 1)  # so that it does not claim, which would succeed
     with pytest.raises(UnusableDatabase, match="no statement has succeeded for"):
         worker.run()
     assert next(calls) > 2

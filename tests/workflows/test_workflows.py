@@ -278,8 +278,8 @@ def test_a_batch_that_cannot_be_read_keeps_no_other_waiting(queue: Queue, step: 
 
 
 def test_members_of_a_cancelled_batch_are_skipped(queue: Queue, step: Job[[str], None], seen: list[str]) -> None:
-    inner = batch(bind(step, "c", "d"))  # written first
-    id = push(queue, chain(batch([*bind(step, "a", "b"), inner], **callbacks(step)), step.bind("next")))
+    inner = batch(bind(step, "c", "d"))
+    id = push(queue, chain(batch([inner, *bind(step, "a", "b")], **callbacks(step)), step.bind("next")))
     (running,) = queue.claim()
     assert queue.batches.cancel(id)
     assert not queue.batches.cancel(id)

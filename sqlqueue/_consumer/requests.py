@@ -1,0 +1,45 @@
+"""
+What a claim asks for.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Container, Sequence
+from dataclasses import dataclass
+
+from .._jobs.delivery import Delivery
+from .judging import Quarantine
+
+__all__ = ["ClaimRequest"]
+
+
+@dataclass(frozen=True, slots=True)
+class ClaimRequest:
+    """
+    The options of one claim.
+    """
+
+    queues: Sequence[str]
+    """In order of precedence. All queues if none is named."""
+    limit: int
+    """How many jobs start at once."""
+    lease: float
+    worker: str
+    prefetch: int = 0
+    """How many more to take that are going to wait in memory."""
+    quarantine: Quarantine = Quarantine.NONE
+    """Which abandoned jobs the worker runs already."""
+    never_rerun: Collection[str] = ()
+    """The names of the jobs that fail when their worker dies."""
+    held: Container[tuple[int, str | None]] = ()
+    """The leases (job id, token) of the jobs that the worker runs already. If one has ended, it is renewed."""
+    starting: bool = False
+    """The jobs start at once, so unique keys that last until the start are freed."""
+    best_effort: bool = False
+    """For callers that claim again soon: limit the time spent searching, so an empty result does not prove that nothing is due."""
+    skip: Collection[int] = ()
+    """The ids of jobs that may not be taken."""
+    count_failed: Callable[[list[tuple[str, str]]], None] | None = None
+    """Called with the queue and the name of each job that was moved to the failed table."""
+    find_limits: Callable[[Sequence[Delivery]], None] | None = None
+    """Sets `limits` of the jobs that have some. Without it the claim knows no limits."""

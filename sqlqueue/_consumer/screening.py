@@ -1,0 +1,172 @@
+"""
+Screens leased rows: those that must not run are failed, skipped or put back, and the others become candidates.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Any, NamedTuple
+
+from .._database.schema import in_utc
+from .._finished.attempts import WORKER_LOST, append_errors
+from .._jobs.delivery import Delivery
+from .._jobs.endings import Ending
+from .._jobs.event_bus import Listeners
+from .._jobs.failure import Failure, Reason, one_line
+from .._jobs.logs import log, log_ended
+from .._lifecycle.cancelling import ending_of
+from .._lifecycle.transition import Transition
+from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
+from .._workflows.nesting import Stop, stopped_batches
+from ..errors import ArgumentError
+from ..events import JobFailed
+from .judging import checked_headers, judge, quarantine_of
+from .leases import ClaimedRow, Lane, Lease, put_back
+from .requests import ClaimRequest
+
+__all__ = ["Candidate", "Screening", "report"]
+
+
+Rejected = list[tuple[str, ClaimedRow, Failure]]
+"""Jobs that were moved to the failed table: queue, row and reason."""
+BLOCKED_PAUSE = 1.0
+
+
+class Candidate(NamedTuple):
+    """
+    A leased job that runs unless it has to wait for another. Sorts in order of precedence.
+    """
+
+    precedence: tuple[int, float]
+    due: Any
+    id: int
+    delivery: Delivery
+    row: ClaimedRow
+
+
+class Screening:
+    """
+    Of all rows of one claim.
+    """
+
+    def __init__(self, transition: Transition, request: ClaimRequest) -> None:
+        self.rejected: Rejected = []
+        self.skipped: list[ClaimedRow] = []
+        """Jobs whose batch has been cancelled or stopped."""
+        self.postponed: list[int] = []
+        """Jobs that were put back for a moment. They may be due again before this claim ends."""
+        self.quarantine = request.quarantine
+        self.has_quarantined = False
+        """An abandoned job was put back, because another one runs."""
+        self.has_locked_keys = False
+        self._transition = transition
+        self._connection, self._tables = transition.connection, transition.tables
+        self._request = request
+
+    def screen(self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease) -> list[Candidate]:
+        if not rows:
+            return []
+        now = in_utc(rows[0].now)
+        rows = self._skip_stopped(lane, self._renew_own(rows, now), now)
+        return self._postpone_locked_keys(self._judge(lane, rows, lease, now), now)
+
+    def _renew_own(self, rows: Sequence[ClaimedRow], now: datetime) -> Sequence[ClaimedRow]:
+        """
+        Renew the ended leases of jobs that this worker still runs.
+        """
+        if not (abandoned := [row for row in rows if row.reserved_until is not None]):
+            return rows
+        own = {row.id: row for row in abandoned if (row.id, row.reserved_token) in self._request.held}
+        lease_end = now + timedelta(seconds=self._request.lease)
+        self._postpone([row._replace(reserved_until=lease_end) for row in own.values()], lease_end)
+        return [row for row in rows if row.id not in own]
+
+    def _skip_stopped(self, lane: Lane, rows: Sequence[ClaimedRow], now: datetime) -> Sequence[ClaimedRow]:
+        """
+        Remove the members of batches that were cancelled or have stopped.
+        """
+        batches = {row.batch_id for row in rows if type(row.batch_id) is int}  # anything else is damage
+        if not (batches and (stops := stopped_batches(self._connection, self._tables, batches))):
+            return rows
+        members = {row.id: row for row in rows if stops.get(row.batch_id, Stop.NONE).skips(row.last_error)}
+        staying = self._remove([ending_of(row, lane.priority) for row in members.values()], rows, now)
+        self.skipped += [row for row in members.values() if row.id not in staying]
+        return [row for row in rows if row.id not in members]
+
+    def _judge(self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease, now: datetime) -> list[Candidate]:
+        candidates: list[Candidate] = []
+        failures: list[tuple[ClaimedRow, Failure]] = []
+        quarantined: set[int] = set()
+        precedence = lane.precedence
+        for row in rows:
+            verdict = judge(row, lane, lease, now=now, quarantine=self.quarantine, never_rerun=self._request.never_rerun)
+            if isinstance(verdict, Delivery):
+                candidates.append(Candidate(precedence, row.due, row.id, verdict, row))
+                if verdict.reclaimed_from is not None:
+                    self.quarantine = max(self.quarantine, quarantine_of([verdict]))
+            elif verdict is None:
+                put_back(self._connection, self._tables, [(row, None)])
+                quarantined.add(row.id)
+                self.has_quarantined = True
+            else:
+                failures.append((row, verdict))
+        self._record_deaths([row for row in rows if row.reserved_until is not None and row.id not in quarantined])
+        if failures:
+            endings = [
+                ending_of(row, lane.priority, failure, row.reserved_by if failure.reason is Reason.WORKER_LOST else lease.worker)
+                for row, failure in failures
+            ]
+            staying = self._remove(endings, rows, now)
+            self.rejected += [(lane.queue, row, failure) for row, failure in failures if row.id not in staying]
+        return candidates
+
+    def _record_deaths(self, abandoned: Sequence[ClaimedRow]) -> None:
+        intact = (row for row in abandoned if type(row.attempts) is int and type(row.reserved_by) is str)
+        append_errors(self._connection, self._tables, {row.id: (row.attempts, row.reserved_by, WORKER_LOST) for row in intact})
+
+    def _postpone_locked_keys(self, candidates: list[Candidate], now: datetime) -> list[Candidate]:
+        """
+        A job with `unique_until="started"` must not start while a duplicate of it is being pushed.
+        """
+        if not (keyed := [(one.id, one.row.unique_key) for one in candidates if one.row.unique_key is not None]):
+            return candidates
+        until_started, locked = free_keys_at_start(self._connection, self._tables, keyed, starting=False)
+        for one in candidates:
+            one.delivery.until_started = one.id in until_started
+        self._postpone([one.row for one in candidates if one.id in locked], now + timedelta(seconds=LOCKED_KEY_PAUSE))
+        self.has_locked_keys |= bool(locked)
+        return [one for one in candidates if one.id not in locked]
+
+    def _remove(self, endings: Sequence[Ending], rows: Sequence[ClaimedRow], now: datetime) -> set[int]:
+        """
+        Returns the ids of the jobs that stay for a moment, because a duplicate push holds their key.
+        """
+        staying = self._transition.remove(endings)
+        self._postpone([row for row in rows if row.id in staying], now + timedelta(seconds=BLOCKED_PAUSE))
+        return staying
+
+    def _postpone(self, rows: Sequence[ClaimedRow], until: datetime) -> None:
+        if rows:
+            put_back(self._connection, self._tables, [(row, until) for row in rows])
+            self.postponed += [row.id for row in rows]
+
+
+def report(listeners: Listeners, screening: Screening, worker: str) -> None:
+    """
+    Log and emit what a claim has moved to the failed table or skipped, once that is committed.
+    """
+    for batch, number in Counter(row.batch_id for row in screening.skipped).items():
+        log.info("%d jobs of batch %s are skipped: it was cancelled, or stopped after a failure", number, batch)
+    for queue, row, failure in screening.rejected:
+        log_ended(logging.ERROR, "failed", f": {one_line(failure.message)}", id=row.id, name=row.name, queue=queue, attempt=row.attempts)
+        if JobFailed in listeners.kinds:
+            try:
+                headers = {} if row.headers is None else checked_headers(row.headers)
+            except ArgumentError:
+                headers = {}
+            about: dict[str, Any] = {"id": row.id, "name": row.name, "queue": queue, "headers": headers, "worker": worker}
+            about |= {"attempt": row.attempts, "max_attempts": row.max_attempts, "reason": failure.reason}
+            listeners.emit(JobFailed, failure=failure, **about)

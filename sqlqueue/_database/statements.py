@@ -1,0 +1,53 @@
+"""
+Statements that several features need, on any database.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+import sqlalchemy as sa
+
+from .base import in_groups
+from .engines import database_of
+from .notifications import wake_sleepers
+from .schema import Query, Tables, built_once
+
+__all__ = ["lock_or_insert", "wake_workers"]
+
+
+def lock_or_insert(
+    connection: sa.Connection, table: sa.Table, locking: Query, rows: Iterable[Mapping[str, Any]], *, exist: bool
+) -> list[sa.Row[Any]]:
+    """
+    Lock rows by their column `key`, and insert those that are not there.
+
+    Args:
+        locking: locks and reads the rows whose keys are in the parameter `ids`.
+        exist: they are expected to be there, which saves a statement.
+    """
+    missing, locked = {row["key"]: row for row in rows}, list[sa.Row[Any]]()
+    while missing:  # again if the transaction that we waited for has deleted some
+        groups = list(in_groups(sorted(missing)))
+        for keys in () if exist else groups:
+            database_of(connection.dialect).insert_missing(connection, table, [missing[key] for key in keys])
+        for keys in groups:
+            for row in connection.execute(locking, {"ids": keys}).all():
+                locked.append(row)
+                del missing[row.key]
+        exist = False
+    return locked
+
+
+def wake_workers(connection: sa.Connection, tables: Tables, queues: Collection[str]) -> None:
+    """
+    Wake the idle workers of these queues at the commit, where they poll rarely.
+    """
+    if queues and database_of(connection.dialect).wakes_by_push(connection):
+        connection.execute(_waking(tables), {"queues": sorted(set(queues))})
+
+
+@built_once
+def _waking(tables: Tables) -> Query:
+    return sa.select(wake_sleepers(tables))

@@ -1,0 +1,49 @@
+"""
+Computes the limits of jobs at their claim, so that blocked ones are parked without going through a slot.
+"""
+
+from __future__ import annotations
+
+import contextvars
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+
+from .._jobs.context import RunningJob, make_current
+from .._jobs.delivery import Delivery
+from .._jobs.registry import Registry
+from ..middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
+
+__all__ = ["find_limits"]
+
+MAX_SECONDS = 0.5  # key functions are the application's, and the claim's transaction is open
+
+
+def find_limits(registry: Registry, deliveries: Sequence[Delivery]) -> None:
+    """
+    Set `limits` of each job. A limit that is left out here is checked when the job starts.
+    """
+    layers = {kind: found for kind in {(one.name, one.queue) for one in deliveries} if (found := _limiting_layers(registry, *kind))}
+    until = time.monotonic() + MAX_SECONDS
+    for delivery in deliveries if layers else ():
+        if (delivery.name, delivery.queue) in layers and time.monotonic() < until:
+            with suppress(BaseException):  # it is raised again in the run, where it is the job's failure
+                contextvars.copy_context().run(_set_limits, registry, delivery, layers[delivery.name, delivery.queue])
+
+
+def _limiting_layers(registry: Registry, name: str, queue: str) -> list[ConcurrencyLimit]:
+    options = registry.code(name)
+    layers = (*registry.middleware, *registry.queue_middleware.get(queue, ()), *(options.middleware or ()))
+    # A key function may read what a header reader sets, and a subclass may do anything.
+    own = [] if options.limit is None or registry.header_readers else [ConcurrencyLimit(options.limit, options.limit_key)]
+    return own + [layer for layer in layers if type(layer) is WithoutOverlapping and layer.is_known_at_claim]
+
+
+def _set_limits(registry: Registry, delivery: Delivery, layers: Sequence[ConcurrencyLimit]) -> None:
+    job = registry.find(delivery.name)
+    arguments = partial(job.signature.complete, job.signature.decode(delivery.payload))
+    context = RunningJob(delivery, delivery.claimed_at, arguments=arguments).make_context()
+    context.name = job.name
+    make_current(context)
+    delivery.limits = tuple({limit.key: limit for layer in layers for limit in [layer.limit_of(context)]}.values())

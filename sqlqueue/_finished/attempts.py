@@ -1,0 +1,79 @@
+"""
+The errors of a job's failed attempts. They are a JSON list in its row, and move with it between the tables.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+
+import sqlalchemy as sa
+
+from .._database import Database, by_primary_key, database_of, in_groups, now
+from .._database.schema import Query, Tables, built_once
+from .._database.versions import has_v2
+
+__all__ = ["WORKER_LOST", "AttemptError", "append_errors", "read_errors"]
+
+FIRST_KEPT, LAST_KEPT = 5, 15
+MAX_ERROR_LENGTH = 1000
+WORKER_LOST = "the worker died or lost its lease"
+
+
+@dataclass(frozen=True, slots=True)
+class AttemptError:
+    """
+    One failed attempt. A job keeps its first 5 and its last 15.
+    """
+
+    attempt: int
+    """Its number, which starts at 1 again after a manual retry."""
+    failed_at: datetime
+    worker: str | None
+    error: str
+    """The class and the message, cut to 1,000 characters."""
+
+
+def read_errors(text: str | None) -> tuple[AttemptError, ...]:
+    """
+    The oldest first. None of a damaged row.
+    """
+    try:
+        entries = json.loads(text or "[]")
+        return tuple(AttemptError(one["attempt"], datetime.fromisoformat(one["at"]), one["worker"], one["error"]) for one in entries)
+    except (KeyError, RecursionError, TypeError, ValueError):
+        return ()
+
+
+def append_errors(connection: sa.Connection, tables: Tables, errors: Mapping[int, tuple[int, str | None, str]]) -> None:
+    """
+    Add an attempt, its worker and its error to each of these jobs, which this transaction has locked.
+    """
+    if not errors or not has_v2(connection, tables):
+        return
+    changes = []
+    for ids in in_groups(sorted(errors)):
+        for row in connection.execute(_reading(tables, database_of(connection.dialect)), {"ids": ids}):
+            attempt, worker, error = errors[row.id]
+            kept = list(read_errors(row.errors))
+            if error == WORKER_LOST and kept and (kept[-1].attempt, kept[-1].worker, kept[-1].error) == (attempt, worker, error):
+                continue  # an abandoned job can be claimed and returned several times
+            kept.append(AttemptError(attempt, row.now, worker, error[:MAX_ERROR_LENGTH]))
+            del kept[FIRST_KEPT:-LAST_KEPT]
+            entries = [{"attempt": one.attempt, "at": one.failed_at.isoformat(), "worker": one.worker, "error": one.error} for one in kept]
+            changes.append({"row": row.id, "text": json.dumps(entries, separators=(",", ":"))})
+    if changes:
+        connection.execute(_writing(tables), changes)
+
+
+@built_once
+def _reading(tables: Tables, database: Database) -> Query:
+    jobs = tables.jobs.c
+    return by_primary_key(sa.select(jobs.id, jobs.errors, now().label("now")).where(database.among(jobs.id)), tables.jobs)
+
+
+@built_once
+def _writing(tables: Tables) -> sa.Update:
+    return sa.update(tables.jobs).where(tables.jobs.c.id == sa.bindparam("row")).values(errors=sa.bindparam("text"))

@@ -1,0 +1,129 @@
+"""
+Writes the record of a finished job, in the transaction that ends it.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import Database, after, database_of, joined_by_id, json_rows, microseconds, now
+from .._database.schema import Tables, built_once
+from .._database.versions import HOW_TO_MIGRATE, has_v2
+from .._jobs.endings import Ending
+from .._jobs.logs import log
+from .._jobs.outcomes import Status
+from .._jobs.registry import Registry
+from .._jobs.serialization import from_json, to_json
+from .._jobs.signature import Signature
+from ..errors import ArgumentError, SqlQueueError
+
+__all__ = ["HIDDEN", "encode_result", "record_finished"]
+
+HIDDEN = "(sensitive)"
+MAX_RESULT_BYTES = MAX_STATEMENT_BYTES = 1024 * 1024
+
+
+def encode_result(signature: Signature, value: object) -> tuple[str | None, str | None]:
+    """
+    A return value as JSON, or why it is not kept. Never raises: the job is done, and must not run again because of it.
+    """
+    if value is None:
+        return None, None
+    try:
+        serializer = signature.result_serializer()
+        if serializer.is_sensitive:
+            return None, "its annotation is marked Sensitive"
+        text = to_json(serializer.encode(value))
+    except Exception as error:  # only our own messages are known to quote no values
+        problem = str(error) if isinstance(error, SqlQueueError) else type(error).__name__
+        return None, f"it cannot be encoded: {problem[:500].encode('unicode_escape').decode()}"
+    if len(text) > MAX_RESULT_BYTES:
+        return None, f"it takes {len(text):,} bytes as JSON, and the limit is {MAX_RESULT_BYTES:,}"
+    return text, None
+
+
+def record_finished(connection: sa.Connection, tables: Tables, registry: Registry, endings: Sequence[Ending]) -> None:
+    """
+    Copy the rows of those jobs that have not failed and whose option `keep` asks for it.
+    """
+    groups: dict[tuple[str, Status], list[Ending]] = {}
+    for one in endings:
+        groups.setdefault((one.name, one.status), []).append(one)
+    for (name, status), group in groups.items():
+        if status is Status.FAILED or not (seconds := registry.retention(name)):
+            continue
+        if not has_v2(connection, tables):
+            _warn_once(tables)
+            return
+        payloads = _redacted_payloads(connection, tables, registry, group)
+        for rows in _portions(group, payloads):
+            values = {"rows": json.dumps(rows), "state": status.value, "keep": microseconds(seconds)}
+            database = database_of(connection.dialect)
+            connection.execute(_recording(tables, database, database.plan_comment()), values)
+
+
+def _redacted_payloads(connection: sa.Connection, tables: Tables, registry: Registry, group: Sequence[Ending]) -> dict[int, str]:
+    """
+    The payloads of jobs of one name, if they may hold sensitive values. Any argument that this code does not know may be one.
+    """
+    try:
+        signature = registry.find(group[0].name).signature
+        shown = signature.names - signature.sensitive
+    except SqlQueueError:
+        shown = frozenset()
+    ids = [one.id for one in group if one.delivery is None or not shown.issuperset(one.delivery.payload)]
+    jobs, payloads = tables.jobs.c, {}
+    for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))) if ids else ():
+        try:
+            payloads[row.id] = to_json({name: value if name in shown else HIDDEN for name, value in from_json(row.payload).items()})
+        except (ArgumentError, ValueError):
+            payloads[row.id] = "{}"
+    return payloads
+
+
+def _portions(group: Sequence[Ending], payloads: dict[int, str]) -> Iterator[list[tuple[Any, ...]]]:
+    rows: list[tuple[Any, ...]] = []
+    size, clock = 0, time.monotonic()
+    for one in group:
+        run, payload = one.delivery, payloads.get(one.id)
+        started = None if run is None else int(((run.started or run.claimed_at) - clock) * 1e6)
+        result, problem = (run.result, run.result_error) if run is not None and one.status is Status.DONE else (None, None)
+        rows.append((one.id, started, one.attempts if type(one.attempts) is int else None, payload, result, problem))
+        size += len(payload or "") + len(result or "")
+        if size > MAX_STATEMENT_BYTES:
+            yield rows
+            rows, size = [], 0
+    if rows:
+        yield rows
+
+
+@built_once
+def _warn_once(tables: Tables) -> None:
+    log.warning("finished jobs are not kept, because that needs version 2 of the tables: %s", HOW_TO_MIGRATE)
+
+
+@built_once
+def _recording(tables: Tables, database: Database, plan_comment: str) -> sa.Insert:
+    jobs, finished = tables.jobs.c, tables.finished.c
+    texts = dict.fromkeys(("payload", "result", "result_error"), finished.payload.type)
+    listed = json_rows({"id": sa.BigInteger(), "started": sa.BigInteger(), "attempts": sa.Integer(), **texts})
+    has_run = listed.c.started.is_not(None)
+    values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in jobs if one.name in finished}
+    values |= {name: sa.func.coalesce(listed.c[name], jobs[name]) for name in ("attempts", "payload")}
+    values |= {
+        "state": sa.bindparam("state", type_=sa.String()),
+        "result": listed.c.result,
+        "result_error": listed.c.result_error,
+        "worker": sa.case((has_run, jobs.reserved_by)),
+        "started_at": sa.case((has_run, after(listed.c.started))),
+        "finished_at": now(),
+        "expires_at": after(sa.bindparam("keep")),
+    }
+    source = sa.select(*(value.label(name) for name, value in values.items())).prefix_with(plan_comment)
+    # Ids start over when the jobs table is truncated. The record of the earlier job must not keep this one from ending.
+    return database.replace_from(tables.finished, joined_by_id(source, listed, tables.jobs))

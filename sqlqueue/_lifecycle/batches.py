@@ -1,0 +1,88 @@
+"""
+Changes of whole batches, with the callbacks and links that follow from them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+import sqlalchemy as sa
+
+from .._database.schema import Tables
+from .._jobs.outcomes import Status
+from .._workflows.batches import delete_finished, erase_success, lift_stop, mark_cancelled
+from .._workflows.counts import Change, append_changes, count_endings, fold, missing_members
+from .._workflows.nesting import Stop, stopped_batches, with_ancestors, with_descendants
+from .enqueue import enqueue
+
+__all__ = ["cancel_batch", "fold_batch", "forget_batch", "rejoin_batches"]
+
+
+def fold_batch(connection: sa.Connection, tables: Tables, id: int) -> int | None:
+    """
+    Bring a batch up to date, and push what is due. Returns the batch to fold next, if any.
+    """
+    folded = fold(connection, tables, id)
+    if folded.following:
+        enqueue(connection, tables, folded.following)
+    return folded.parent
+
+
+def cancel_batch(connection: sa.Connection, tables: Tables, id: int) -> bool:
+    """
+    Let no member of a batch start any more, nor of the batches in it. Returns False if it was cancelled or finished already.
+    """
+    tree = with_descendants(connection, tables, id)
+    _fold_all(connection, tables, tree)
+    cancelled = mark_cancelled(connection, tables, tree)
+    missing = missing_members(connection, tables, tree)
+    count_endings(connection, tables, {(batch, Status.SKIPPED): number for batch, number in missing.items()})
+    _fold_all(connection, tables, with_ancestors(connection, tables, [id, *missing]))
+    return bool(cancelled)
+
+
+def forget_batch(connection: sa.Connection, tables: Tables, id: int) -> bool:
+    """
+    Delete a batch that has finished. Returns False if there is none.
+    """
+    around = with_ancestors(connection, tables, [id])
+    _fold_all(connection, tables, around)
+    failed = connection.scalar(sa.select(tables.batches.c.failed).where(tables.batches.c.id == id))
+    if not delete_finished(connection, tables, [id]):
+        return False
+    if failed:  # it stays a failed member of its parent, whatever is retried
+        erase_success(connection, tables, around)
+    return True
+
+
+def rejoin_batches(connection: sa.Connection, tables: Tables, retried: Mapping[int, int]) -> dict[int, bool]:
+    """
+    Let retried jobs count as pending again, which reopens their batches and all around them.
+
+    Args:
+        retried: how many jobs of each batch.
+
+    Returns:
+        The batches that take them back, and whether a failure can stop each. The jobs of a cancelled or forgotten batch run without it, as
+        they would be skipped otherwise.
+    """
+    known = with_ancestors(connection, tables, retried)
+    _fold_all(connection, tables, known)  # first, or a retry could hide a failure from `on_failure`
+    stops = stopped_batches(connection, tables, retried)
+    around = with_ancestors(connection, tables, [id for id in retried if stops.get(id) is not Stop.CANCELLED])
+    rejoined = retried.keys() & around.keys()
+    append_changes(connection, tables, {id: Change(pending=retried[id], failed=-retried[id]) for id in rejoined})
+    _fold_all(connection, tables, around)
+    lift_stop(connection, tables, [id for id, row in around.items() if row.stop])
+    can_stop: dict[int, bool] = {}
+    for id, row in around.items():
+        can_stop[id] = bool(row.stop_on_failure) or can_stop.get(row.batch_id, False)
+    return {id: can_stop[id] for id in rejoined}
+
+
+def _fold_all(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> None:
+    """
+    Lock and fold batches from the inside out.
+    """
+    for id in sorted(ids, reverse=True):
+        fold_batch(connection, tables, id)

@@ -1,0 +1,86 @@
+"""
+Removing jobs on an operator's behalf.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import database_of, now
+from .._database.controls import CANCEL, set_control
+from .._database.schema import Query, Tables
+from .._jobs.context import CANCELLED
+from .._jobs.endings import Ending
+from .._jobs.failure import Failure, Reason
+from .._jobs.outcomes import Status
+from .._waiting.cancelled import keep_lease
+from .._waiting.limit_rows import limit_waited_for
+from ..errors import LockTimeout
+from .transition import Transition
+
+__all__ = ["cancel_job", "clear_jobs", "ending_of"]
+
+
+def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: str | None = None) -> Ending:
+    """
+    The ending of a row that no settlement ends: it fails, or is skipped.
+    """
+    return Ending(
+        row.id,
+        row.name,
+        Status.SKIPPED if failure is None else Status.FAILED,
+        has_key=row.unique_key is not None,
+        batch=row.batch_id,
+        failure=failure,
+        worker=worker,
+        attempts=row.attempts,
+        ordered_by=row.ordered_by,
+        waited_for=limit_waited_for(row.reserved_by, row.reserved_until),
+        priority=priority,
+    )
+
+
+def cancel_job(transition: Transition, id: int) -> bool:
+    """
+    Move a job that waits or runs to the failed table, and tell its worker. Returns False if there is no such job.
+
+    Raises:
+        LockTimeout: a transaction holds its row or its unique key.
+    """
+    connection, tables = transition.connection, transition.tables
+    jobs = tables.jobs.c
+    query = _reading(tables).add_columns(jobs.reserved_token, jobs.available_at, now().label("now")).where(jobs.id == id)
+    row = connection.execute(database_of(connection.dialect).lock(query)).one_or_none()
+    if row is None:
+        if connection.execute(query).first() is None:
+            return False
+        raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its row")
+    is_leased = row.reserved_until is not None
+    if transition.remove(
+        [ending_of(row, row.priority, Failure(Reason.CANCELLED, None, CANCELLED), row.reserved_by if is_leased else None)]
+    ):
+        raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its unique key")
+    if is_leased:
+        set_control(connection, tables, f"{CANCEL}{id}", row.reserved_token)
+        if row.available_at > row.now:
+            keep_lease(connection, tables, (id, row.reserved_token), (row.available_at - row.now).total_seconds())
+    return True
+
+
+def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
+    """
+    Skip those of up to 500 jobs that still wait in this queue and are not locked. Returns how many.
+    """
+    connection, tables = transition.connection, transition.tables
+    waiting = _reading(tables).add_columns(tables.jobs.c.queue).where(tables.jobs.c.reserved_until.is_(None))
+    rows = connection.execute(database_of(connection.dialect).lock_by_key(waiting, tables.jobs), {"ids": ids})
+    endings = [ending_of(row, row.priority) for row in rows if row.queue == queue]
+    return len(endings) - len(transition.remove(endings))
+
+
+def _reading(tables: Tables) -> Query:
+    names = ("id", "name", "priority", "attempts", "batch_id", "ordered_by", "unique_key", "reserved_by", "reserved_until")
+    return sa.select(*(tables.jobs.c[name] for name in names))

@@ -1,0 +1,155 @@
+"""
+The one way into the jobs table: for pushes, batches, links, callbacks and schedules. Ids follow the order in which jobs are given.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+
+import sqlalchemy as sa
+
+from .._database import database_of
+from .._database.schema import Tables
+from .._jobs.job import BoundJob, Pushed
+from .._jobs.workflows import STANDALONE, Batch, Membership, Workflow, split
+from .._unique.taking import KeyPolicy, own_keys, reserve_keys
+from .._workflows.batches import insert_batch, set_total
+from .._workflows.counts import fold
+from .._workflows.nesting import stopped_batches
+from .rows import insert_job, insert_jobs
+from .unique_jobs import insert_unique_job, key_for
+
+__all__ = ["Written", "enqueue"]
+
+
+@dataclass(slots=True)
+class Written:
+    """
+    What was written of some jobs, chains and batches.
+    """
+
+    count: int = 0
+    """How many of them are new. A job is not written if another one holds its unique key."""
+    pushed: Pushed | None = None
+    """The result for the caller if there was only one: the id of its first job or of the batch."""
+    created: list[tuple[BoundJob, int | None]] = field(default_factory=list)
+    """The new jobs, with their ids if these are known."""
+
+
+def enqueue(connection: sa.Connection, tables: Tables, items: Sequence[tuple[Workflow, int | None]], wakes: bool | None = None) -> Written:
+    """
+    Write everything that can start now.
+
+    Args:
+        items: each with the batch that it is a member of. That batch has to be folded later: an empty batch in it ends at once.
+        wakes: whether statements can wake idle workers, if the caller knows.
+    """
+    writer = _Writer(connection, tables, database_of(connection.dialect).wakes_by_push(connection) if wakes is None else wakes)
+    written = writer.write(items)
+    writer.end_empty_batches()
+    return written
+
+
+class _Writer:
+    """
+    Works through lists instead of recursing, because stored workflows may be nested deeper than Python's stack allows.
+    """
+
+    def __init__(self, connection: sa.Connection, tables: Tables, wakes: bool) -> None:
+        self._connection = connection
+        self._tables = tables
+        self._wakes = wakes
+        self._sizes: dict[int, int] = {}
+        """Of the batches written here. Only these are folded: others are shared, and this may be the application's transaction."""
+        self._is_stopped: dict[int, bool] = {}
+        self._to_fold: list[int] = []
+
+    def write(self, items: Sequence[tuple[Workflow, int | None]]) -> Written:
+        jobs, memberships, batches = self._write_batches(items)
+        results = self._write_jobs(jobs, memberships)
+        written = Written(len(items), Pushed(batches[0], created=True) if batches else results[0] if results else None)
+        written.created = [(job, one.id if one else None) for job, one in zip(jobs, results, strict=True) if one is None or one.created]
+        if len(written.created) < len(jobs):
+            duplicates = Counter(member.batch for member, one in zip(memberships, results, strict=True) if one and not one.created)
+            for id in batches:
+                if id in duplicates:
+                    self._sizes[id] -= duplicates.pop(id)
+                    set_total(self._connection, self._tables, id, self._sizes[id])
+            written.count -= duplicates.total()
+        self._to_fold += [id for id in reversed(batches) if not self._sizes[id]]
+        return written
+
+    def end_empty_batches(self) -> None:
+        while self._to_fold:
+            folded = fold(self._connection, self._tables, self._to_fold.pop())
+            if folded.parent is not None and folded.parent in self._sizes:
+                self._to_fold.append(folded.parent)
+            self.write(folded.following)
+
+    def _write_batches(self, items: Sequence[tuple[Workflow, int | None]]) -> tuple[list[BoundJob], list[Membership], list[int]]:
+        """
+        Returns the jobs that can start, in order, what each belongs to, and the ids of the new batches.
+        """
+        jobs, memberships, batches = list[BoundJob](), list[Membership](), list[int]()
+        stack = list(reversed(items))
+        while stack:
+            item, parent = stack.pop()
+            part, chain = (item, None) if isinstance(item, BoundJob) else split(item)
+            membership = STANDALONE if chain is None and parent is None else Membership(chain, parent)
+            if isinstance(part, Batch):
+                batches.append(id := self._write_batch(part, membership))
+                stack += [(member, id) for member in reversed(part.members)]
+            else:
+                jobs.append(part)
+                memberships.append(membership)
+        return jobs, memberships, batches
+
+    def _write_batch(self, batch: Batch, membership: Membership) -> int:
+        parent = membership.batch
+        if parent is not None and parent not in self._is_stopped:
+            self._is_stopped[parent] = bool(stopped_batches(self._connection, self._tables, [parent]))
+        is_cancelled = parent is not None and self._is_stopped[parent]
+        id = insert_batch(self._connection, self._tables, batch, membership, is_cancelled=is_cancelled)
+        self._sizes[id], self._is_stopped[id] = len(batch.members), is_cancelled
+        return id
+
+    def _write_jobs(self, jobs: Sequence[BoundJob], memberships: Sequence[Membership]) -> list[Pushed | None]:
+        """
+        Returns the result of each job, or None for those that were written in bulk.
+        """
+        connection, tables = self._connection, self._tables
+        keys = {index: key_for(connection, tables, job) for index, job in enumerate(jobs) if job.options.unique}
+        reserved = self._reserve((key, jobs[index]) for index, key in keys.items()) if len(keys) > 1 else set()
+        owners: list[tuple[str, int, KeyPolicy]] = []
+        results: list[Pushed | None] = []
+        for is_unique, indexes in groupby(range(len(jobs)), keys.__contains__):
+            run = list(indexes)
+            if not is_unique and len(run) > 1:
+                span = slice(run[0], run[-1] + 1)
+                insert_jobs(connection, tables, jobs[span], self._wakes, memberships[span])
+                results += [None] * len(run)
+                continue
+            for index in run:
+                job, key, membership = jobs[index], keys.get(index), memberships[index]
+                if key is None or key in reserved:
+                    id = insert_job(connection, tables, job, self._wakes, key, membership=membership)
+                    results.append(Pushed(id, created=True))
+                    owners += [] if key is None else [(key, id, KeyPolicy.of(job.options))]
+                else:
+                    results.append(insert_unique_job(connection, tables, job, self._wakes, key, membership=membership))
+        own_keys(connection, tables, owners)
+        return results
+
+    def _reserve(self, keyed: Iterable[tuple[str, BoundJob]]) -> set[str]:
+        """
+        Lock all keys before the first job is written. Returns those that are free and that only one of the jobs asks for.
+        """
+        uses, replacing = Counter[str](), set[str]()
+        for key, job in keyed:
+            uses[key] += 1
+            if job.options.on_conflict == "replace":
+                replacing.add(key)
+        return {key for key in reserve_keys(self._connection, self._tables, uses, replacing) if uses[key] == 1}

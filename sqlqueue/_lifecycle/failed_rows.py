@@ -1,0 +1,118 @@
+"""
+Copies rows between the jobs table and the failed table. The server does it, so that a damaged payload arrives byte for byte.
+
+Ids start over when the jobs table is truncated. A row whose id is taken in the other table gets a new one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import database_of, joined_by_id, json_rows, now, rows_as_json
+from .._database.schema import Tables, built_once
+from .._database.versions import missing_job_columns
+from .._finished.attempts import append_errors
+from .._jobs.endings import Ending
+from .._jobs.failure import CLASS_LENGTH
+
+__all__ = ["HELD_KEY_UNTIL_STARTED", "copy_from_failed", "copy_to_failed", "failed_tokens"]
+
+HELD_KEY_UNTIL_STARTED = ":until-started"
+"""Appended to the token of a failed job, so that a retry restores `unique_until`. Version 1 of the tables has no other place for it."""
+
+
+def copy_to_failed(connection: sa.Connection, tables: Tables, endings: Sequence[Ending], until_started: Container[int]) -> None:
+    """
+    Args:
+        until_started: the ids of the jobs that held their unique key until their start.
+    """
+
+    def storable(text: str | None) -> str | None:
+        return text and database_of(connection.dialect).storable(connection, text)
+
+    rows, errors = [], {}
+    for one in endings:
+        assert one.failure is not None
+        if one.delivery is not None:
+            errors[one.id] = one.delivery.attempt, one.worker, one.failure.last_error
+        rows.append(
+            {
+                "row": one.id,
+                "attempts": one.attempts,
+                "reason": one.failure.reason.value,
+                "error_class": (storable(one.failure.error_class) or "")[:CLASS_LENGTH] or None,
+                "message": storable(one.failure.message),
+                "trace": storable(one.failure.traceback),
+                "worker": one.worker,
+                "suffix": HELD_KEY_UNTIL_STARTED if one.id in until_started else None,
+            }
+        )
+    if rows:
+        append_errors(connection, tables, errors)
+        connection.execute(_to_failed(tables, missing_job_columns(connection, tables)), rows)
+
+
+def failed_tokens(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> dict[int, str]:
+    """
+    The token under which each of these jobs has failed, if it has.
+    """
+    rows = connection.execute(sa.select(tables.failed.c.id, tables.failed.c.token).where(tables.failed.c.id.in_(ids)))
+    return {row.id: str(row.token).removesuffix(HELD_KEY_UNTIL_STARTED) for row in rows}
+
+
+def copy_from_failed(connection: sa.Connection, tables: Tables, changes: Sequence[Mapping[str, Any]], due: datetime) -> dict[int, int]:
+    """
+    Returns the new ids of the jobs that could not keep theirs.
+
+    Args:
+        changes: for each job its id, and the columns that differ from the failed row.
+    """
+    jobs, names, missing = tables.jobs.c, tuple(changes[0]), missing_job_columns(connection, tables)
+
+    def copy(statement: sa.Insert, rows: Sequence[Mapping[str, Any]]) -> sa.CursorResult[Any]:
+        listed = rows_as_json(connection.dialect, tables.jobs, {name: [row[name] for row in rows] for name in names})
+        return connection.execute(statement, {"rows": listed, "due": due})
+
+    among = database_of(connection.dialect).among(jobs.id)
+    taken = set(connection.scalars(sa.select(jobs.id).where(among), {"ids": [row["id"] for row in changes]}))
+    copy(_from_failed(tables, names, missing), [row for row in changes if row["id"] not in taken])
+    renumbered = {}
+    for row in (row for row in changes if row["id"] in taken):
+        insert, returns = _from_failed(tables, names, ("id", *missing)), connection.dialect.insert_returning
+        renumbered[row["id"]] = copy(insert.returning(jobs.id), [row]).scalar_one() if returns else copy(insert, [row]).lastrowid
+    return renumbered
+
+
+@built_once
+def _to_failed(tables: Tables, without: tuple[str, ...]) -> sa.Insert:
+    jobs, there = tables.jobs.c, tables.failed.alias("there")
+    next_free = sa.select(sa.func.max(there.c.id) + 1).scalar_subquery()
+    suffixed = sa.func.coalesce(jobs.reserved_token, "") + sa.bindparam("suffix", type_=sa.String())
+    values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in jobs if one.name in there.c and one.name not in without}
+    values |= {
+        "id": sa.case((sa.exists().where(there.c.id == jobs.id), next_free), else_=jobs.id),
+        "attempts": sa.func.coalesce(sa.bindparam("attempts", type_=sa.Integer()), jobs.attempts),
+        "reason": sa.bindparam("reason", type_=sa.String()),
+        "error_class": sa.bindparam("error_class", type_=sa.String()),
+        "error_message": sa.bindparam("message", type_=sa.Text()),
+        "traceback": sa.bindparam("trace", type_=sa.Text()),
+        "token": sa.func.coalesce(suffixed, jobs.reserved_token),
+        "worker": sa.bindparam("worker", type_=sa.String()),
+        "failed_at": now(),
+    }
+    source = sa.select(*(value.label(name) for name, value in values.items())).where(jobs.id == sa.bindparam("row"))
+    return sa.insert(tables.failed).from_select(list(values), source)
+
+
+@built_once
+def _from_failed(tables: Tables, changed: tuple[str, ...], without: tuple[str, ...]) -> sa.Insert:
+    jobs, due = tables.jobs.c, sa.bindparam("due", type_=tables.jobs.c.due_at.type)
+    listed = json_rows({name: jobs[name].type for name in changed})
+    values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in (*tables.failed.c, *listed.c) if one.name in jobs}
+    values |= {"attempts": sa.literal(0), "due_at": due, "available_at": due, "created_at": due}
+    values = {name: value.label(name) for name, value in values.items() if name not in without}
+    return sa.insert(tables.jobs).from_select(list(values), joined_by_id(sa.select(*values.values()), listed, tables.failed))

@@ -1,0 +1,124 @@
+"""
+Completing jobs in the transaction of their handler. It runs on the application's connection, at any isolation level.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import Database, database_of, in_groups, table_name
+from .._database.schema import Query, Tables, built_once
+from .._jobs.delivery import Delivery
+from .._jobs.endings import Ending
+from .._jobs.outcomes import DONE, Status
+from .._jobs.registry import Registry
+from .._unique.freeing import FreedKeys, free_key_waiting
+from ..errors import ArgumentError, StaleDelivery
+from .transition import Transition
+
+__all__ = ["complete_in_handler", "lock_delivery", "needs_lock"]
+
+
+def needs_lock(connection: sa.Connection) -> bool:
+    """
+    Whether the row has to be locked before the handler starts. Otherwise a renewal meanwhile would make the DELETE fail, or, where rows
+    cannot be locked, a transaction that reads first could not write later.
+    """
+    database = database_of(connection.dialect)
+    return not database.locks_rows or database.has_strict_snapshots(connection)
+
+
+def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
+    """
+    Lock the row until the transaction ends. Returns False if it is not this delivery's any more.
+
+    Claims and renewals pass over a locked row, so no other worker can take the job, however long it takes. On SQLite a write that changes
+    nothing locks the whole database.
+    """
+    if database_of(connection.dialect).locks_rows:
+        return _on_own_row(connection, tables, (id, token), "SELECT {plan} id FROM {jobs} WHERE {ours} FOR UPDATE").first() is not None
+    return _on_own_row(connection, tables, (id, token), "UPDATE {jobs} SET reserved_token = :token WHERE {ours}").rowcount == 1
+
+
+def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Registry, deliveries: Sequence[Delivery]) -> None:
+    """
+    Remove done jobs. Their worker hands on turns and slots after the commit: an old snapshot would not show who is next.
+
+    Raises:
+        StaleDelivery: a row is not its delivery's any more. Roll back.
+    """
+    with database_of(connection.dialect).writing(connection):
+        _InHandler(connection, tables, registry).remove([Ending.of(delivery, DONE) for delivery in deliveries])
+
+
+def lock_deliveries(connection: sa.Connection, tables: Tables, deliveries: Sequence[Delivery]) -> None:
+    """
+    Lock the rows of a chunk until the transaction ends.
+
+    Raises:
+        StaleDelivery: one is not its delivery's any more.
+    """
+    database = database_of(connection.dialect)
+    for group in in_groups(sorted((one.id, one.token) for one in deliveries)):
+        rows = connection.execute(_locking(tables, database, database.plan_comment()), {"ids": [id for id, _ in group]}).all()
+        if stale := set(group) - set(map(tuple, rows)):
+            raise StaleDelivery("complete", min(stale)[0])
+
+
+class _InHandler(Transition):
+    """
+    The rows are not locked beforehand. Their DELETE is fenced instead, and a rollback undoes the rest.
+    """
+
+    def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
+        reading = "SELECT {plan} unique_key FROM {jobs} WHERE {ours}"
+        keys = {one.id: _on_own_row(self.connection, self.tables, (one.id, one.token), reading).scalar() for one in _deliveries(endings)}
+        for key, id in sorted((key, id) for id, key in keys.items() if key is not None):
+            free_key_waiting(self.connection, self.tables, key, id)
+        return FreedKeys()
+
+    def _delete(self, endings: Sequence[Ending]) -> None:
+        first, *others = _deliveries(endings)
+        if others:
+            lock_deliveries(self.connection, self.tables, [first, *others])
+            super()._delete(endings)
+        elif _on_own_row(self.connection, self.tables, (first.id, first.token), "DELETE {plan} FROM {jobs} WHERE {ours}").rowcount != 1:
+            raise StaleDelivery("complete", first.id)
+        if any(one.status is Status.FAILED for one in endings):
+            raise ArgumentError("the rest of the chain is damaged")
+
+
+def _deliveries(endings: Sequence[Ending]) -> list[Delivery]:
+    return [one.delivery for one in endings if one.delivery is not None]
+
+
+@built_once
+def _locking(tables: Tables, database: Database, plan_comment: str) -> Query:
+    jobs = tables.jobs.c
+    query = sa.select(jobs.id, jobs.reserved_token).where(jobs.reserved_until.is_not(None)).prefix_with(plan_comment)
+    return database.lock_by_key(query, tables.jobs, wait=True)
+
+
+def _on_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, str], statement: str) -> sa.CursorResult[Any]:
+    """
+    Run a statement about the row of a delivery, in the handler's transaction. As text for the driver, which takes SQLAlchemy a third of
+    the time.
+    """
+    sql, order = _for_driver(
+        tables, connection.dialect, statement, table_name(connection, tables.jobs), database_of(connection.dialect).plan_comment()
+    )
+    values = {"id": lease[0], "token": lease[1]}
+    return connection.exec_driver_sql(sql, values if order is None else tuple(values[name] for name in order))
+
+
+@built_once
+def _for_driver(tables: Tables, dialect: sa.Dialect, statement: str, jobs: str, plan: str) -> tuple[str, Sequence[str] | None]:
+    """
+    A statement with the parameters as this driver writes them, and their order if they have no names.
+    """
+    ours = "id = :id AND reserved_token = :token AND reserved_until IS NOT NULL"
+    compiled: Any = sa.text(statement.format(jobs=jobs, ours=ours, plan=plan)).compile(dialect=dialect)
+    return str(compiled), compiled.positiontup

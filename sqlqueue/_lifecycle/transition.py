@@ -1,0 +1,149 @@
+"""
+The one way out of the jobs table.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+import sqlalchemy as sa
+
+from .._database import database_of, in_groups
+from .._database.schema import Tables
+from .._finished.recording import record_finished
+from .._jobs.delivery import Delivery
+from .._jobs.endings import Ending
+from .._jobs.failure import Failure, Reason
+from .._jobs.outcomes import DONE, Status
+from .._jobs.registry import Registry
+from .._jobs.workflows import Workflow
+from .._unique.freeing import FreedKeys, free_keys
+from .._waiting.admission import Admission, Keys
+from .._workflows.chains import read_chains
+from .._workflows.counts import count_endings
+from .enqueue import enqueue
+from .failed_rows import copy_to_failed
+
+__all__ = ["FollowUp", "Transition"]
+
+DAMAGED_CHAIN = Failure(Reason.DAMAGED, None, "the job is done, but the rest of its chain is damaged")
+
+
+@dataclass(slots=True)
+class FollowUp:
+    """
+    What is left to do after the commit. If it is never done, the repair finds it.
+    """
+
+    batches: set[int] = field(default_factory=set)
+    """To fold."""
+    keys: Keys = field(default_factory=Keys)
+    """Their next jobs were locked."""
+    has_woken: bool = False
+    """Some jobs are back at their old positions in the queue."""
+    wake_at_least: int = 0
+    """So many waiters of each limit that has a free slot."""
+
+
+class Transition:
+    """
+    What one transaction does to jobs, with all that follows from it. Call `finish` last.
+    """
+
+    def __init__(self, connection: sa.Connection, tables: Tables, registry: Registry) -> None:
+        self.connection = connection
+        self.tables = tables
+        self.admission = Admission(connection, tables)
+        self._registry = registry
+        self._batches: set[int] = set()
+
+    def remove(self, endings: Sequence[Ending], *, ignore_locked_keys: bool = False) -> set[int]:
+        """
+        Remove jobs that this transaction has locked. This frees their unique keys, records them as failed or finished, writes the next
+        links of their chains, counts them in their batches, and hands on their turns and slots.
+
+        Returns:
+            The ids of the jobs that have to stay, because an open transaction has locked their unique key.
+        """
+        staying: set[int] = set()
+        for group in in_groups(endings):
+            keys = self._free_keys([one for one in group if one.has_key])
+            staying |= set() if ignore_locked_keys else keys.locked
+            leaving, links = self._read_links([one for one in group if one.id not in staying])
+            if not leaving:
+                continue
+            copy_to_failed(self.connection, self.tables, [one for one in leaving if one.status is Status.FAILED], keys.until_started)
+            if self._registry.keeps_jobs:
+                record_finished(self.connection, self.tables, self._registry, leaving)
+            self._delete(leaving)
+            self._account_for(leaving, links)
+        return staying
+
+    def complete(self, deliveries: Iterable[Delivery]) -> set[int]:
+        """
+        A shortcut of `remove` for done jobs of whose rows nothing is needed: one statement locks and deletes them. Returns the ids of
+        those that were still ours.
+        """
+        by_token: defaultdict[str, list[int]] = defaultdict(list)
+        entangled = []
+        for delivery in deliveries:
+            by_token[delivery.token].append(delivery.id)
+            if delivery.batch is not None or delivery.ordered_by is not None or delivery.limits:
+                entangled.append(delivery)
+        deleted: set[int] = set()
+        for token, ids in by_token.items():
+            deleted.update(database_of(self.connection.dialect).complete(self.connection, self.tables, token, sorted(ids)))
+        self._account_for([Ending.of(delivery, DONE) for delivery in entangled if delivery.id in deleted], {})
+        return deleted
+
+    def completed_by_handler(self, delivery: Delivery) -> None:
+        """
+        Do what the transaction of a transactional handler has left.
+        """
+        self.admission.settled(delivery, keeps_turn=False)
+        if delivery.batch is not None:
+            self._batches.add(delivery.batch)
+
+    def needs_row(self, delivery: Delivery) -> bool:
+        """
+        Whether a done job has to go through `remove`.
+        """
+        return delivery.unique or delivery.is_chained or (self._registry.keeps_jobs and self._registry.retention(delivery.name) > 0)
+
+    def finish(self) -> FollowUp:
+        woken, keys = self.admission.flush()
+        return FollowUp(self._batches, keys, woken > 0)
+
+    def _read_links(self, endings: list[Ending]) -> tuple[list[Ending], dict[int, Workflow]]:
+        """
+        Returns the endings, as failures where the rest of a chain cannot be read, and the next links by job id.
+        """
+        continuing = {one.id for one in endings if one.is_chained and one.status in (Status.DONE, Status.DISCARDED)}
+        if not continuing:
+            return endings, {}
+        links = read_chains(self.connection, self.tables, continuing)
+        damaged = continuing - links.keys()
+        return [one._replace(status=Status.FAILED, failure=DAMAGED_CHAIN) if one.id in damaged else one for one in endings], links
+
+    def _account_for(self, removed: Sequence[Ending], links: Mapping[int, Workflow]) -> None:
+        if links:
+            enqueue(self.connection, self.tables, [(links[one.id], one.batch) for one in removed if one.id in links])
+        # On SQLite a damaged job can have anything in `batch_id`.
+        if members := [(one.batch, one) for one in removed if isinstance(one.batch, int)]:
+            # The next link of a chain is still the same member.
+            count_endings(self.connection, self.tables, Counter((batch, one.status) for batch, one in members if one.id not in links))
+            self._batches.update(batch for batch, _ in members)
+        for one in removed:
+            if one.delivery is None:
+                self.admission.removed(one.id, ordered_by=one.ordered_by, waited_for=one.waited_for, priority=one.priority)
+            elif one.delivery.is_gated:
+                self.admission.settled(one.delivery, keeps_turn=False)
+
+    def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
+        return free_keys(self.connection, self.tables, [one.id for one in endings])
+
+    def _delete(self, endings: Sequence[Ending]) -> None:
+        statement = database_of(self.connection.dialect).delete_by_key(self.tables.jobs)
+        self.connection.execute(statement, {"ids": sorted(one.id for one in endings)})

@@ -1,0 +1,123 @@
+"""
+Inserts a job together with its unique key, or finds or replaces the job that holds the key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import database_of, insert_with_key, wake_row_of
+from .._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
+from .._database.versions import missing_job_columns
+from .._jobs.argument_keys import literal_arguments_key
+from .._jobs.job import BoundJob, Pushed
+from .._jobs.stored_keys import stored_key
+from .._jobs.workflows import STANDALONE, Membership
+from .._unique.taking import KeyOwner, KeyPolicy, find_owner, is_taken, own_keys, policy_columns, policy_values, transfer_key
+from .rows import RowKind, insert_job, new_row, row_values
+
+__all__ = ["insert_unique_job", "key_for"]
+
+
+def insert_unique_job(
+    connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, key: str, *, membership: Membership = STANDALONE
+) -> Pushed:
+    """
+    Write a job and its unique key. If another job holds the key, write nothing, or replace that job if it still waits.
+
+    The key is written first. So the insert waits only for open transactions with the same key, its answer is newer than any
+    snapshot, and a duplicate uses no id.
+    """
+    policy = KeyPolicy.of(job.options)
+    if database_of(connection.dialect).writes_with_key:
+        kind, values = row_values(job, key, membership)
+        statement = _insert_keyed(tables, kind, wakes, policy.kept_for is not None)
+        id = connection.execute(statement, values | policy_values(policy)).scalar_one_or_none()
+        if id is not None:  # else the key is taken, perhaps by a job that is gone
+            return Pushed(id, created=True)
+    owner = find_owner(connection, tables, key, replacing=policy.replaces)
+    if owner.present and policy.replaces:
+        return _replace(connection, tables, job, wakes, owner)
+    if owner.alive:
+        return Pushed(owner.job_id or 0, created=False)
+    id = insert_job(connection, tables, job, wakes, key, membership=membership)
+    own_keys(connection, tables, [(key, id, policy)])
+    return Pushed(id, created=True)
+
+
+def key_for(connection: sa.Connection, tables: Tables, job: BoundJob) -> str:
+    """
+    The job's unique key. For `unique=True` that is the spelling of release 0.2 as long as a job holds it.
+    """
+    key = str(job.key)
+    former = stored_key(literal_arguments_key(job.payload), job.name) if job.options.unique is True else key
+    return former if former != key and is_taken(connection, tables, former) else key
+
+
+def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, owner: KeyOwner) -> Pushed:
+    """
+    Change the job that holds the key into this one. If it has started or is being claimed, write this one behind it.
+
+    The key is locked, so no other transaction settles the owner or gives its key to another job.
+    """
+    assert owner.job_id is not None
+    policy = KeyPolicy.of(job.options)
+    if owner.waiting and _lock_waiting(connection, tables, owner.job_id):
+        kind, values = row_values(job, owner.key, STANDALONE)
+        result = connection.execute(
+            _update_waiting(tables, kind, wakes, missing_job_columns(connection, tables)), values | {"waiting": owner.job_id}
+        )
+        if result.first() is not None if wakes else result.rowcount == 1:
+            if owner.mark != policy.mark:
+                transfer_key(connection, tables, owner, owner.job_id, policy)
+            return Pushed(owner.job_id, created=False)
+    id = insert_job(connection, tables, job, wakes, owner.key)
+    transfer_key(connection, tables, owner, id, policy)
+    return Pushed(id, created=True)
+
+
+def _lock_waiting(connection: sa.Connection, tables: Tables, id: int) -> bool:
+    """
+    Lock a job if it still waits. A job whose lease has ended does not wait: its worker may yet complete it.
+
+    An UPDATE would wait for a claim that is under way. Then it would change nothing and still keep the row of the running job locked,
+    and its lease could not be renewed before the caller commits. That is also why only jobs are locked that were seen waiting: with a
+    snapshot of the caller's that is older than the claim, InnoDB can still lock a running one.
+    """
+    database = database_of(connection.dialect)
+    return not database.locks_rows or connection.execute(_waiting(tables), {"waiting": id}).first() is not None
+
+
+@built_once
+def _insert_keyed(tables: Tables, kind: RowKind, wakes: bool, keeps: bool) -> Any:
+    row = new_row(tables, kind)
+    statement = insert_with_key(tables.jobs, row, tables.keys, row["unique_key"], policy_columns(tables, keeps))
+    return statement.returning(wake_row_of(tables)) if wakes else statement
+
+
+@built_once
+def _waiting(tables: Tables) -> Query:
+    return sa.select(tables.jobs.c.id).where(*_replaceable(tables)).with_for_update(skip_locked=True)
+
+
+def _replaceable(tables: Tables) -> Sequence[sa.ColumnElement[bool]]:
+    """
+    The job `waiting` still waits, and nothing else does for it: a chain would lose its rest, and a batch a member.
+    """
+    jobs = tables.jobs.c
+    return jobs.id == sa.bindparam("waiting"), jobs.reserved_until.is_(None), jobs.chain.is_(None), jobs.batch_id.is_(None)
+
+
+@built_once
+def _update_waiting(tables: Tables, kind: RowKind, wakes: bool, missing: tuple[str, ...]) -> Any:
+    """
+    Write all columns of a new row, except the token: it may prove that a release, whose answer was lost, was applied.
+    """
+    jobs = tables.jobs.c
+    erased = ("ordered_by", "reserved_by", "last_error", "progress", *JOB_COLUMNS_SINCE_V2)
+    row = {name: sa.null() for name in erased if name not in missing} | new_row(tables, kind)
+    statement = sa.update(tables.jobs).where(*_replaceable(tables)).values(row)
+    return statement.returning(jobs.id, wake_row_of(tables)) if wakes else statement

@@ -1,0 +1,120 @@
+"""
+The rows of a concurrency limit in the table of keys, and the statements about them.
+
+- `<key>/lock` exists while the limit is in use. `count` is its size, and `owner` says whether jobs wait.
+- `<key>/0`, `<key>/1`, … are its taken slots, each with the id and token of a lease.
+- `<key>/wait/<rank>` is a parked job.
+
+Release 0.2 uses the same slots and wakes the same waiters, so a limit holds during a rolling deploy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import Database, database_of, in_groups, now
+from .._database.schema import FAR, Query, Tables, built_once
+from .parking import is_parked
+
+__all__ = [
+    "HAS_WAITING",
+    "LOCK",
+    "SUFFIX_LENGTH",
+    "has_lease",
+    "has_lease_ended",
+    "limit_waited_for",
+    "limits_in_use",
+    "locking_limits",
+    "read_slots",
+    "read_waiters",
+    "waiter_key",
+]
+
+LOCK, HAS_WAITING = "/lock", "has-waiting"
+SUFFIX_LENGTH = 26  # the most characters that follow the key of a limit
+KINDS = ("limit:", "overlap:")
+
+
+def limit_waited_for(reserved_by: object, reserved_until: object) -> str | None:
+    """
+    The key of the limit for which a row is parked or was woken.
+    """
+    return reserved_by if reserved_until is None and isinstance(reserved_by, str) and reserved_by.startswith(KINDS) else None
+
+
+def waiter_key(limit: str, priority: object, id: int) -> str:
+    """
+    These sort by priority, then by id.
+    """
+    rank = min(max(100 - priority, 0), 200) if isinstance(priority, int) else 200
+    return f"{limit}/wait/{rank * 10**17 + id:020d}"
+
+
+def limits_in_use(tables: Tables) -> Query:
+    """
+    Their lock rows, found through the index: no other key expires as late.
+    """
+    keys = tables.keys.c
+    return sa.select(keys.key, keys["count"].label("size"), keys.owner).where(keys.expires_at > FAR, keys.key.like(f"%{LOCK}"))
+
+
+def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool) -> Iterator[sa.Row[Any]]:
+    """
+    The slots of these limits. `lease_runs` is None if the holder has been settled or claimed again.
+    """
+    for keys in in_groups([f"{limit}/{number}" for limit, size in sizes.items() for number in range(size)]):
+        yield from connection.execute(_slots(tables, database_of(connection.dialect), lock), {"ids": keys}).all()
+
+
+def has_lease(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
+    jobs = tables.jobs.c
+    is_ours = (jobs.id == id, jobs.reserved_token == token, jobs.reserved_until.is_not(None), jobs.available_at > now())
+    return connection.execute(sa.select(jobs.id).where(*is_ours)).first() is not None
+
+
+def has_lease_ended(connection: sa.Connection, tables: Tables, id: int) -> bool:
+    """
+    False also if the row is locked: a renewal is about to commit, or a transactional handler holds it.
+    """
+    jobs = tables.jobs.c
+    query = sa.select(jobs.id).where(jobs.id == id, jobs.available_at <= now())
+    return connection.execute(database_of(connection.dialect).lock(query)).first() is not None
+
+
+def read_waiters(connection: sa.Connection, tables: Tables, limit: str, count: int, after: str | None = None) -> Sequence[sa.Row[Any]]:
+    """
+    The first waiters of a limit. `waits_for` is the limit that the job is really parked for: it may have been replaced or deleted.
+    """
+    prefix = f"{limit}/wait/"
+    values = {"prefix": prefix, "after": after or prefix + "0" * 20, "last": prefix + "9" * 20, "count": count}
+    return connection.execute(_waiters(tables), values).all()
+
+
+@built_once
+def locking_limits(tables: Tables, database: Database) -> Query:
+    keys = tables.keys.c
+    return database.lock_by_key(sa.select(keys.key, keys["count"].label("size"), keys.owner, now().label("now")), tables.keys, wait=True)
+
+
+@built_once
+def _slots(tables: Tables, database: Database, lock: bool) -> Query:
+    jobs, keys = tables.jobs.c, tables.keys.c
+    is_holder = (jobs.id == keys.job_id, jobs.reserved_token == keys.owner, jobs.reserved_until.is_not(None))
+    lease_runs = sa.select(jobs.available_at > now()).where(*is_holder).scalar_subquery()
+    query = sa.select(keys.key, keys.job_id, keys.owner, (keys.expires_at <= now()).label("has_expired"), lease_runs.label("lease_runs"))
+    return database.lock_by_key(query, tables.keys, wait=True) if lock else query.where(database.among(keys.key))
+
+
+@built_once
+def _waiters(tables: Tables) -> Query:
+    jobs, keys = tables.jobs.c, tables.keys.c
+    prefix: sa.BindParameter[str] = sa.bindparam("prefix", type_=sa.String())
+    waits_for = sa.select(jobs.reserved_by).where(jobs.id == keys.job_id, is_parked(tables)).scalar_subquery()
+    in_range = (keys.key > sa.bindparam("after"), keys.key <= sa.bindparam("last"))
+    # Some collations sort other keys into the range, and so may a user's key that contains "/wait/".
+    is_waiter = (sa.func.substr(keys.key, 1, sa.func.length(prefix)) == prefix, sa.func.length(keys.key) == sa.func.length(prefix) + 20)
+    query = sa.select(keys.key, keys.job_id, waits_for.label("waits_for")).where(*in_range, *is_waiter)
+    return query.order_by(keys.key).limit(sa.bindparam("count", type_=sa.Integer()))

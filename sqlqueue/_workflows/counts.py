@@ -1,0 +1,151 @@
+"""
+The counts of a batch.
+
+Many workers end its members at the same time. So whoever changes a batch appends a row to `sqlqueue_batch_changes`, in the transaction of
+the change. `fold` adds the rows up while it locks the batch. It alone decides which callbacks are due, so each is pushed once.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+
+from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, now
+from .._database.schema import Tables
+from .._jobs.outcomes import Status
+from .._jobs.workflows import CALLBACK_HEADER, CALLBACKS, Workflow, unpack, with_headers
+
+__all__ = ["Change", "Folded", "append_changes", "count_endings", "fold", "missing_members", "unfolded_batches"]
+
+
+class Change(NamedTuple):
+    """
+    What a transaction adds to the counts of a batch.
+    """
+
+    total: int = 0
+    pending: int = 0
+    failed: int = 0
+    skipped: int = 0
+
+    def plus(self, other: Iterable[int], times: int = 1) -> Change:
+        return Change(*(own + times * more for own, more in zip(self, other, strict=True)))
+
+
+# How one member counts.
+PENDING, DONE, FAILED, SKIPPED = Change(pending=1), Change(), Change(failed=1), Change(skipped=1)
+ENDED = {Status.DONE: DONE, Status.DISCARDED: DONE, Status.FAILED: FAILED, Status.SKIPPED: SKIPPED}
+
+
+class Folded(NamedTuple):
+    """
+    What has to follow a fold.
+    """
+
+    following: Sequence[tuple[Workflow, int | None]] = ()
+    """Callbacks and links to write in the same transaction, each with the batch that it is a member of."""
+    parent: int | None = None
+    """The batch to fold next."""
+
+
+def append_changes(connection: sa.Connection, tables: Tables, changes: Mapping[int, Change]) -> None:
+    if rows := [{"batch_id": id, **change._asdict()} for id, change in changes.items() if any(change)]:
+        connection.execute(sa.insert(tables.batch_changes), rows)
+
+
+def count_endings(connection: sa.Connection, tables: Tables, ended: Mapping[tuple[int, Status], int]) -> None:
+    """
+    Note how many members of each batch have ended in which way.
+    """
+    changes: dict[int, Change] = {}
+    for (batch, status), number in ended.items():
+        changes[batch] = changes.get(batch, Change()).plus(ENDED[status], number).plus(PENDING, -number)
+    append_changes(connection, tables, changes)
+
+
+def unfolded_batches(connection: sa.Connection, tables: Tables) -> dict[int, int]:
+    """
+    The batches with changes, each with the id of its oldest.
+    """
+    changes = tables.batch_changes.c
+    return {row[0]: row[1] for row in connection.execute(sa.select(changes.batch_id, sa.func.min(changes.id)).group_by(changes.batch_id))}
+
+
+def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
+    """
+    Add up the changes of a batch, and note in its parent if it counts differently there now.
+    """
+    batches = tables.batches
+    locking = database_of(connection.dialect).lock(sa.select(batches).where(batches.c.id == id), wait=True)
+    batch = connection.execute(locking).one_or_none()
+    change = _take_changes(connection, tables, id)
+    if batch is None:
+        return Folded()  # it was forgotten
+    counts = Change(batch.total, batch.pending, batch.failed, batch.skipped).plus(change)
+    is_finished, may_succeed = not counts.pending, not (counts.skipped or batch.cancelled_at or batch.succeeded_at)
+    succeeds = is_finished and may_succeed and not counts.failed
+    due = [name for name, is_due in zip(CALLBACKS, (succeeds, counts.failed > 0, is_finished), strict=True) if is_due]
+
+    # What is pushed now, or never can be, is erased: it is pushed once, and its arguments may be sensitive.
+    erased = (*CALLBACKS, "chain") if is_finished and (succeeds or not may_succeed) else due
+    values: dict[str, Any] = counts._asdict() | dict.fromkeys(erased)
+    values["finished_at"] = sa.func.coalesce(batches.c.finished_at, now()) if is_finished else None
+    if succeeds:
+        values["succeeded_at"] = now()
+    if batch.stop_on_failure and change.failed > 0:
+        values["stopped_at"] = now()
+    connection.execute(sa.update(batches).where(batches.c.id == id).values(values))
+
+    following = [(with_headers(unpack(text), {CALLBACK_HEADER: str(id)}), None) for name in due if (text := getattr(batch, name))]
+    continues = succeeds and batch.chain is not None  # then the next link is still the same member of the parent
+    if continues:
+        following.append((unpack(batch.chain), batch.batch_id))
+    if batch.batch_id is None or batch.succeeded_at is not None:
+        return Folded(following)
+    before = _counted_as(batch)
+    after = PENDING if continues or not is_finished else DONE if succeeds else FAILED if counts.failed else SKIPPED
+    append_changes(connection, tables, {batch.batch_id: after.plus(before, -1)})
+    return Folded(following, batch.batch_id if continues or after != before else None)
+
+
+def _counted_as(batch: sa.Row[Any]) -> Change:
+    """
+    How a batch that has not succeeded counts in its parent.
+    """
+    if batch.finished_at is None:
+        return PENDING
+    return FAILED if batch.failed or batch.pending else SKIPPED  # pending: release 0.2 retried members without reopening the batch
+
+
+def missing_members(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> Counter[int]:
+    """
+    How many members of each batch count as pending and do not exist, because they were deleted by hand. Reads the whole jobs table.
+    """
+    jobs, batches, changes = tables.jobs.c, tables.batches.c, tables.batch_changes.c
+    missing = Counter[int]()
+    for group in in_groups(sorted(ids)):
+        is_open_child = batches.batch_id.in_(group), batches.finished_at.is_(None)
+        one_snapshot = sa.union_all(
+            sa.select(batches.id, batches.pending).where(batches.id.in_(group)),
+            sa.select(changes.batch_id, changes.pending).where(changes.batch_id.in_(group)),
+            sa.select(jobs.batch_id, -sa.func.count()).where(jobs.batch_id.in_(group)).group_by(jobs.batch_id),
+            sa.select(batches.batch_id, -sa.func.count()).where(*is_open_child).group_by(batches.batch_id),
+        )
+        for id, number in connection.execute(one_snapshot):
+            missing[id] += int(number)
+    return +missing
+
+
+def _take_changes(connection: sa.Connection, tables: Tables, id: int) -> Change:
+    """
+    Delete the changes of a batch, and return their sum.
+    """
+    changes, total = tables.batch_changes, Change()
+    query = sa.select(changes.c.id, *(changes.c[name] for name in Change._fields)).where(changes.c.batch_id == id)
+    while rows := connection.execute(query.limit(MAX_IDS_PER_STATEMENT)).all():
+        connection.execute(database_of(connection.dialect).delete_by_key(changes), {"ids": [row.id for row in rows]})
+        total = Change(*map(sum, zip(total, *(row[1:] for row in rows), strict=True)))
+    return total

@@ -1,0 +1,97 @@
+"""
+Batches within batches. An inner batch is written after its parent, so it has the higher id.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from enum import IntEnum
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import Database, database_of, in_groups
+from .._database.schema import Query, Tables, built_once
+from .._jobs.workflows import Workflow, depth_of
+from ..errors import OptionError
+
+__all__ = ["RETRIED", "Stop", "check_added_depth", "stopped_batches", "with_ancestors", "with_descendants"]
+
+MAX_ADDED_DEPTH = 1000
+LEVELS_PER_STATEMENT = 500  # MySQL and MariaDB end a recursion after 1,000
+RETRIED = "it failed, and was retried"
+"""The `last_error` of a retried job that `stop_on_failure` must not skip."""
+
+
+class Stop(IntEnum):
+    """
+    Why the members of a batch do not start.
+    """
+
+    NONE = 0
+    AFTER_FAILURE = 1
+    CANCELLED = 2
+
+    def skips(self, last_error: str | None) -> bool:
+        return self is Stop.CANCELLED or (self is Stop.AFTER_FAILURE and last_error != RETRIED)
+
+
+def with_ancestors(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> dict[int, sa.Row[Any]]:
+    """
+    These batches and all around them, from the outside in.
+    """
+    found: dict[int, sa.Row[Any]] = {}
+    asked, level = set[int](), set(ids)
+    while level:
+        query = _reading(tables, database_of(connection.dialect), recursive=bool(found))  # most batches have no parent
+        found |= {row.id: row for group in in_groups(sorted(level)) for row in connection.execute(query, {"ids": group})}
+        asked |= level
+        level = {row.batch_id for row in found.values() if row.batch_id is not None} - found.keys() - asked
+    return dict(sorted(found.items()))
+
+
+def with_descendants(connection: sa.Connection, tables: Tables, id: int) -> set[int]:
+    """
+    A batch and all inside it that have not succeeded.
+    """
+    batches = tables.batches.c
+    query = sa.select(batches.id).where(database_of(connection.dialect).among(batches.batch_id), batches.succeeded_at.is_(None))
+    found, level = {id}, {id}
+    while level := {inner for group in in_groups(sorted(level)) for inner in connection.scalars(query, {"ids": group})} - found:
+        found |= level
+    return found
+
+
+def stopped_batches(connection: sa.Connection, tables: Tables, ids: Collection[int]) -> dict[int | None, Stop]:
+    """
+    Those of the batches whose members must not start: they or a batch around them were cancelled, or have stopped.
+    """
+    stops: dict[int, int] = {}
+    for id, row in with_ancestors(connection, tables, ids).items():
+        stops[id] = max(row.stop, stops.get(row.batch_id, 0))
+    return {id: Stop(stops[id]) for id in ids if stops.get(id)}
+
+
+def check_added_depth(connection: sa.Connection, tables: Tables, id: int, members: Iterable[Workflow]) -> None:
+    """
+    Raises:
+        OptionError: these members would nest batches too deeply. Each claim of a member reads all batches around it.
+    """
+    added = max(map(depth_of, members), default=0)
+    if added and added + len(with_ancestors(connection, tables, [id])) > MAX_ADDED_DEPTH:
+        raise OptionError(f"batches.add can nest batches at most {MAX_ADDED_DEPTH:,} deep: add jobs or chains instead of another batch")
+
+
+@built_once
+def _reading(tables: Tables, database: Database, *, recursive: bool) -> Query:
+    batches = tables.batches.c
+    stop = sa.case(
+        (batches.cancelled_at.is_not(None), Stop.CANCELLED.value), (batches.stopped_at.is_not(None), Stop.AFTER_FAILURE.value), else_=0
+    )
+    columns = (batches.id, batches.batch_id, stop.label("stop"), batches.stop_on_failure)
+    query = sa.select(*columns).where(database.among(batches.id))
+    if not recursive:
+        return query
+    walk = query.add_columns(sa.literal_column("1", sa.Integer()).label("level")).cte("walk", recursive=True)
+    walk = walk.union(sa.select(*columns, walk.c.level + 1).where(batches.id == walk.c.batch_id, walk.c.level < LEVELS_PER_STATEMENT))
+    return sa.select(walk.c.id, walk.c.batch_id, walk.c.stop, walk.c.stop_on_failure)
