@@ -11,6 +11,11 @@ Everything that sqlqueue raises on purpose.
     ├── StaleDelivery                    the delivery belongs to another claim, or to none
     ├── LockTimeout (TimeoutError)       somebody else's open transaction holds what we need
     ├── UnusableDatabase                 unreachable, or its tables or privileges are missing
+    ├── NoResult                         a result was asked for, and there is none
+    │   ├── JobHasFailed                 the job is in the failed table
+    │   ├── JobNotFinished (TimeoutError)  it is still queued or running
+    │   ├── JobNotFound (LookupError)    no table has this id
+    │   └── ResultNotKept                it has finished without a result that can be returned
     └── JobTimeout (TimeoutError)        a handler ran longer than its timeout
 
 Errors of the database itself are never wrapped on the producer's side: a deadlock looks like a deadlock.
@@ -20,12 +25,17 @@ from __future__ import annotations
 
 __all__ = [
     "ArgumentError",
+    "JobHasFailed",
+    "JobNotFinished",
+    "JobNotFound",
     "JobTimeout",
     "LockTimeout",
+    "NoResult",
     "NotConfigured",
     "NotTransactional",
     "OptionError",
     "RegistrationError",
+    "ResultNotKept",
     "SqlQueueError",
     "StaleDelivery",
     "UnknownJob",
@@ -103,4 +113,34 @@ class UnusableDatabase(SqlQueueError):
 class JobTimeout(SqlQueueError, TimeoutError):
     """
     A handler ran longer than its ``timeout``.
+    """
+
+
+class NoResult(SqlQueueError):
+    """
+    A result was asked for, and there is none. The subclasses say why.
+    """
+
+
+class JobHasFailed(NoResult):
+    """
+    The job is in the failed table. `queue.failed.get` has its traceback.
+    """
+
+
+class JobNotFinished(NoResult, TimeoutError):
+    """
+    The job is still queued or running.
+    """
+
+
+class JobNotFound(NoResult, LookupError):
+    """
+    No job or batch has this id: it was not kept, its record has expired, or its push was not committed.
+    """
+
+
+class ResultNotKept(NoResult):
+    """
+    The job has finished without a result: it was discarded or skipped, or its return value could not be stored or restored.
     """

@@ -21,6 +21,7 @@ Events, which `queue.on` passes to listeners. No event carries values of argumen
     └── WorkerEvent                  worker, queues
         ├── WorkerStarting           is about to take its first job
         ├── WorkerLooping            looks for jobs
+        ├── SettlementFailed         could not write how jobs have ended
         ├── WorkerStopping           takes no more jobs
         └── WorkerInterrupted        hands back what runs, and ends at once
 """
@@ -50,6 +51,7 @@ __all__ = [
     "JobRetrying",
     "JobSettlementLost",
     "JobTimedOut",
+    "SettlementFailed",
     "WorkerEvent",
     "WorkerInterrupted",
     "WorkerLooping",
@@ -256,6 +258,16 @@ class WorkerLooping(WorkerEvent):
 
     free: int
     """How many it could start at once."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SettlementFailed(WorkerEvent):
+    """
+    The database raised an error while a worker was writing how jobs have ended. Each job still gets its final event later.
+    """
+
+    jobs: int
+    """How many outcomes were not written."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

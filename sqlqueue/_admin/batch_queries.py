@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from .._database.schema import Tables
 from .._workflows.counts import Change
 
-__all__ = ["BatchInfo", "list_batches"]
+__all__ = ["BatchInfo", "get_batch", "list_batches"]
 
 
 MOST_FAILED_IDS = 1000
@@ -38,7 +38,7 @@ class BatchInfo:
     """The ids of the first 1,000 jobs in the failed table."""
     created_at: datetime
     finished_at: datetime | None
-    """When no member was left to run, for the first time."""
+    """When no member was left to run. None again while a retried member is pending."""
     cancelled: bool
     succeeded: bool
     """All members are done."""
@@ -58,20 +58,33 @@ class BatchInfo:
         return 100 * (self.total - self.pending) // self.total if self.total else 100
 
 
+def get_batch(connection: sa.Connection, tables: Tables, id: int) -> BatchInfo | None:
+    """
+    One batch, or None.
+    """
+    found = list_batches(connection, tables, tables.batches.c.id == id, limit=1) if 0 < id < 2**63 else []
+    return found[0] if found else None
+
+
 def list_batches(connection: sa.Connection, tables: Tables, *where: sa.ColumnElement[bool], limit: int) -> list[BatchInfo]:
     """
     The newest first.
     """
     batches, changes, failed = tables.batches.c, tables.batch_changes.c, tables.failed.c
+    # In the same statement as the batch: a fold between two statements would make the changes vanish from the counts.
+    unfolded = (
+        sa.select(sa.func.coalesce(sa.func.sum(changes[name]), 0)).where(changes.batch_id == batches.id).label(f"more_{name}")
+        for name in Change._fields
+    )
+    own = batches[("id", "name", "created_at", "finished_at", "cancelled_at", "succeeded_at", *Change._fields)]
     found = []
-    for row in connection.execute(sa.select(tables.batches).where(*where).order_by(batches.id.desc()).limit(limit)).all():
-        sums = (sa.func.coalesce(sa.func.sum(changes[name]), 0) for name in Change._fields)
-        unfolded = connection.execute(sa.select(*sums).where(changes.batch_id == row.id)).one()
-        counts = {name: getattr(row, name) + int(more) for name, more in zip(Change._fields, unfolded, strict=True)}
+    for row in connection.execute(sa.select(*own, *unfolded).where(*where).order_by(batches.id.desc()).limit(limit)).all():
+        counts = {name: getattr(row, name) + int(getattr(row, f"more_{name}")) for name in Change._fields}
         query = sa.select(failed.id).where(failed.batch_id == row.id).order_by(failed.id).limit(MOST_FAILED_IDS)
         ids = connection.scalars(query).all() if counts["failed"] else ()
         flags = {"cancelled": row.cancelled_at is not None, "succeeded": row.succeeded_at is not None}
+        finished_at = None if counts["pending"] else row.finished_at
         found.append(
-            BatchInfo(row.id, row.name, failed_ids=tuple(ids), created_at=row.created_at, finished_at=row.finished_at, **counts, **flags)
+            BatchInfo(row.id, row.name, failed_ids=tuple(ids), created_at=row.created_at, finished_at=finished_at, **counts, **flags)
         )
     return found

@@ -5,8 +5,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator, Iterable, Iterator
+from typing import TYPE_CHECKING, Any
 
 from .._database.queue_database import QueueDatabase
 from .._jobs.context import current_job
@@ -16,7 +16,8 @@ from .._jobs.workflows import Workflow, batch
 from .._lifecycle.batches import cancel_batch, forget_batch
 from .._producer.pusher import Pusher
 from ..errors import OptionError
-from .batch_queries import BatchInfo, list_batches
+from .batch_queries import BatchInfo, get_batch, list_batches
+from .results import Results
 
 if TYPE_CHECKING:
     from .._jobs.session_types import AnyAsyncSession
@@ -29,17 +30,17 @@ class Batches:
     Read, extend, cancel and forget batches. An `id` is the one that the push of the batch returned.
     """
 
-    def __init__(self, database: QueueDatabase, pusher: Pusher) -> None:
+    def __init__(self, database: QueueDatabase, pusher: Pusher, results: Results) -> None:
         self._database = database
         self._pusher = pusher
+        self._results = results
 
     def get(self, id: int) -> BatchInfo | None:
         """
         One batch, or None. A batch is kept for 30 days after it has finished.
         """
-        tables = self._database.tables
-        where = tables.batches.c.id == check_id(id)
-        return next(iter(self._database.read(lambda connection: list_batches(connection, tables, where, limit=1))), None)
+        check_id(id)
+        return self._database.read(lambda connection: get_batch(connection, self._database.tables, id))
 
     async def get_async(self, id: int) -> BatchInfo | None:
         """
@@ -56,8 +57,32 @@ class Batches:
         """
         check_integer(limit, "limit")
         tables = self._database.tables
-        where = (tables.batches.c.finished_at.is_(None),) if unfinished else ()
+        where = (tables.batches.c.finished_at.is_(None) | (tables.batches.c.pending > 0),) if unfinished else ()
         return self._database.read(lambda connection: list_batches(connection, tables, *where, limit=limit))
+
+    def results(self, id: int | None, /, *, name: str | None = None) -> Iterator[Any]:
+        """
+        Stream what the jobs of a batch have returned so far: its own in the order of their ids, then those of the batches in it.
+
+        The jobs need `keep`. Every link of a chained member counts. Failed, discarded and skipped jobs have no result and are left out.
+
+        Args:
+            name: only the results of jobs with this name, for example the last link of each chain.
+
+        Raises:
+            JobNotFound: there is no such batch.
+            ResultNotKept: a member is done, and its result is missing.
+
+        Example:
+            `total = sum(queue.batches.results(context.callback_of))`
+        """
+        return self._results.of_batch(id, name)
+
+    def results_async(self, id: int | None, /, *, name: str | None = None) -> AsyncIterator[Any]:
+        """
+        `results` for `async for`.
+        """
+        return self._results.of_batch_async(id, name)
 
     def add(self, session: AnySession, id: int | None, jobs: Iterable[Workflow], /) -> int:
         """

@@ -6,18 +6,22 @@ from __future__ import annotations
 
 import builtins
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypedDict
 
+from .._database import in_groups
 from .._database.queue_database import QueueDatabase
+from .._database.reporting import reporting
 from .._jobs.failure import Reason
-from .._jobs.options import check_integer, check_job_name, check_queue_name
+from .._jobs.logs import log
+from .._jobs.options import check_integer
 from .._lifecycle.retries import forget_failed, retry_failed
 from ..errors import OptionError
 from . import failed_queries as driver
 from .failed_queries import FailedGroup, FailedJob
+from .search import JobFilter
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -65,7 +69,7 @@ class FailedJobs:
         """
         where = self._matching(filters)
         check_integer(limit, "limit")
-        return self._database.read(lambda connection: driver.list_failed(connection, self._tables, where, limit=limit))
+        return reporting(self._database.read)(lambda connection: driver.list_failed(connection, self._tables, where, limit=limit))
 
     def groups(self, *, limit: int = 50, **filters: Unpack[FailedFilters]) -> builtins.list[FailedGroup]:
         """
@@ -73,7 +77,7 @@ class FailedJobs:
         """
         where = self._matching(filters)
         check_integer(limit, "limit")
-        return self._database.read(lambda connection: driver.group_failed(connection, self._tables, where, limit=limit))
+        return reporting(self._database.read)(lambda connection: driver.group_failed(connection, self._tables, where, limit=limit))
 
     def get(self, id: int) -> FailedJob | None:
         """
@@ -88,7 +92,7 @@ class FailedJobs:
         How many there are, counted no further than to `limit`.
         """
         where = self._matching({"queue": queue, **filters} if queue is not None else filters)
-        return self._database.read(lambda connection: driver.count_failed(connection, self._tables, where, limit=limit))
+        return reporting(self._database.read)(lambda connection: driver.count_failed(connection, self._tables, where, limit=limit))
 
     def retry(self, *, id: Ids | None = None, all: bool = False, rate: float | None = None, **filters: Unpack[FailedFilters]) -> int:
         """
@@ -110,7 +114,10 @@ class FailedJobs:
             for ids in [group] if rate is None else [[number] for number in group]:
                 if rate is not None and retried:
                     time.sleep(1 / rate)
-                retried += self._database.write(partial(retry_failed, tables=self._tables, ids=ids))
+                if count := self._database.write(partial(retry_failed, tables=self._tables, ids=ids)):
+                    some = "" if count == len(ids) else f"{count} of "
+                    log.info("manual retry of failed jobs: %s%s", some, ", ".join(map(str, ids)))
+                    retried += count
         return retried
 
     def forget(self, *, id: Ids | None = None, all: bool = False, **filters: Unpack[FailedFilters]) -> int:
@@ -128,12 +135,10 @@ class FailedJobs:
         return forgotten
 
     def _matching(self, filters: FailedFilters) -> driver.Conditions:
-        checks: dict[str, Callable[[Any], Any]] = {"queue": check_queue_name, "name": check_job_name, "reason": _reason}
-        checks |= {"since": lambda moment: _aware("since", moment), "before": lambda moment: _aware("before", moment)}
-        checks |= {"error": str, "error_class": str}
-        if unknown := filters.keys() - checks:
-            raise OptionError(f"failed jobs have no filter {min(unknown)}; there are: {', '.join(checks)}")
-        return driver.matching(self._tables, **{name: checks[name](value) for name, value in filters.items() if value is not None})
+        known = FailedFilters.__annotations__
+        if unknown := filters.keys() - known:
+            raise OptionError(f"failed jobs have no filter {min(unknown)}; there are: {', '.join(known)}")
+        return JobFilter(**filters).conditions(self._tables, self._tables.failed)
 
     def _selected(self, id: Ids | None, all: bool, filters: FailedFilters) -> Iterator[Sequence[int]]:
         """
@@ -142,7 +147,7 @@ class FailedJobs:
         where = self._matching(filters)
         if [id is not None, bool(where), all].count(True) != 1:
             raise OptionError("give exactly one of: id; filters such as queue, name and before; all=True")
-        return driver.groups(_existing(id)) if id is not None else self._by_filter(where)
+        return in_groups(_existing(id)) if id is not None else self._by_filter(where)
 
     def _by_filter(self, where: driver.Conditions) -> Iterator[Sequence[int]]:
         above = 0
@@ -151,20 +156,6 @@ class FailedJobs:
         ):
             yield group
             above = group[-1]
-
-
-def _reason(reason: str) -> str:
-    if reason not in tuple(Reason):
-        raise OptionError(f"reason must be one of {', '.join(Reason)}, got {reason!r}")
-    return reason
-
-
-def _aware(name: str, moment: object) -> datetime:
-    if not isinstance(moment, datetime):
-        raise OptionError(f"{name} must be a datetime with a time zone, got {type(moment).__name__}")
-    if moment.utcoffset() is None:
-        raise OptionError(f"{name} must have a time zone")
-    return moment
 
 
 def _existing(id: Any) -> Sequence[int]:

@@ -1,10 +1,10 @@
 """
-The failed table: reading it, putting jobs back, forgetting them.
+Reading the failed table.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, TypeAlias
@@ -21,13 +21,10 @@ __all__ = [
     "get_failed",
     "group_failed",
     "list_failed",
-    "matching",
-    "newest_since",
     "select_failed",
 ]
 
 GROUP = 500
-LOOKED_AT = 10_000
 
 Conditions: TypeAlias = Sequence[sa.ColumnElement[bool]]
 
@@ -75,43 +72,6 @@ class FailedGroup:
 _SUMMARY = tuple(FailedJob.__dataclass_fields__)
 
 
-def matching(
-    tables: Tables,
-    *,
-    queue: str | None = None,
-    name: str | None = None,
-    reason: str | None = None,
-    since: datetime | None = None,
-    before: datetime | None = None,
-    error: str | None = None,
-    error_class: str | None = None,
-) -> Conditions:
-    """
-    The conditions of the jobs for which all of these are true, as far as they are given.
-
-    Args:
-        error: a part of the error's class or message.
-        error_class: exactly this class, or an empty text for jobs without one.
-    """
-    failed = tables.failed.c
-    where: list[sa.ColumnElement[bool]] = []
-    if queue is not None:
-        where.append(failed.queue == queue)
-    if name is not None:
-        where.append(failed.name == name)
-    if reason is not None:
-        where.append(failed.reason == reason)
-    if since is not None:
-        where.append(failed.failed_at >= since)
-    if before is not None:
-        where.append(failed.failed_at < before)
-    if error is not None:
-        where.append(sa.or_(failed.error_class.icontains(error, autoescape=True), failed.error_message.icontains(error, autoescape=True)))
-    if error_class is not None:
-        where.append(failed.error_class == error_class if error_class else failed.error_class.is_(None))
-    return where
-
-
 def list_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, limit: int) -> list[FailedJob]:
     """
     The newest first.
@@ -137,32 +97,15 @@ def count_failed(connection: sa.Connection, tables: Tables, where: Conditions, *
     return connection.execute(sa.select(sa.func.count()).select_from(query.subquery())).scalar_one()
 
 
-def newest_since(connection: sa.Connection, tables: Tables) -> datetime | None:
-    """
-    Since when the newest 10,000 have failed. None if there are fewer.
-    """
-    failed = tables.failed.c
-    query = sa.select(failed.failed_at).order_by(failed.failed_at.desc()).offset(LOOKED_AT - 1).limit(1)
-    moment: datetime | None = connection.scalar(query)
-    return moment
-
-
 def group_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, limit: int) -> list[FailedGroup]:
     """
-    Count the newest 10,000 by job, reason and error, the most frequent first.
+    Count by job, reason and error, the most frequent first.
     """
     failed = tables.failed.c
     count = sa.func.count().label("count")
     same = (failed.name, failed.reason, failed.error_class)
     last = sa.func.max(failed.failed_at, type_=failed.failed_at.type).label("last_failed_at")
-    newest = sa.select(failed.id).where(*where).order_by(failed.failed_at.desc()).limit(LOOKED_AT).subquery()
-    query = (
-        sa.select(*same, count, last)
-        .join(newest, newest.c.id == failed.id)
-        .group_by(*same)
-        .order_by(count.desc(), failed.name)
-        .limit(limit)
-    )
+    query = sa.select(*same, count, last).where(*where).group_by(*same).order_by(count.desc(), *same).limit(limit)
     return [FailedGroup(**row) for row in connection.execute(query).mappings()]
 
 
@@ -172,14 +115,6 @@ def select_failed(connection: sa.Connection, tables: Tables, where: Conditions, 
     """
     failed = tables.failed.c
     return list(connection.scalars(sa.select(failed.id).where(failed.id > above, *where).order_by(failed.id).limit(GROUP)))
-
-
-def groups(ids: Sequence[int]) -> Iterator[Sequence[int]]:
-    """
-    The ids in the portions that one statement may carry.
-    """
-    for start in range(0, len(ids), GROUP):
-        yield ids[start : start + GROUP]
 
 
 @built_once

@@ -4,8 +4,7 @@ What is on the queues.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -13,32 +12,26 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._consumer.leases import Lane, find_lanes, in_lane
-from .._database import by_ready_index, now
+from .._database import by_primary_key, by_ready_index, now
 from .._database.schema import FAR, Tables
 from .._jobs.context import Progress
-from .._jobs.serialization import from_json
-from .._jobs.workflows import jobs_in, unpack
-from ..errors import ArgumentError
+from .records import JobRecord
+from .states import in_state
 
 __all__ = [
     "GROUP",
-    "STATES",
     "JobInfo",
     "QueueStats",
+    "by_state",
     "count_pending",
     "count_size",
-    "find_jobs",
-    "get_jobs",
-    "get_payload",
     "has_jobs",
+    "info_of",
     "limited_stats",
     "queue_stats",
-    "read_headers",
 ]
 
 GROUP = 500
-LOOKED_AT = 10_000
-STATES = ("waiting", "running", "abandoned")
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,12 +44,16 @@ class QueueStats:
     pending: int
     """Due, and not held under a lease that is running."""
     delayed: int
-    """Not due yet."""
+    """Neither due nor held. Includes `retrying` and `blocked`."""
     reserved: int
     """Held under a lease that is running."""
     total: int
     oldest_due: datetime | None
-    """Since when the job that has waited longest has been due."""
+    """Since when the job that has waited longest has been due. Blocked jobs count too."""
+    retrying: int = 0
+    """Those of the delayed jobs that wait for their next attempt."""
+    blocked: int = 0
+    """Those of the delayed jobs that wait for another job, because of `ordered_by` or a limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +73,7 @@ class JobInfo:
     max_attempts: int
     created_at: datetime
     available_at: datetime | None
-    """When it is due, or when its lease ends. None while it waits for another job with the same `ordered_by`."""
+    """When it is due, or when its lease ends. None while it waits for another job."""
     deadline: datetime | None
     ordered_by: str | None
     batch: int | None
@@ -91,86 +88,20 @@ class JobInfo:
     """The names of the jobs that follow in its chain."""
 
 
-def get_jobs(connection: sa.Connection, tables: Tables, where: Sequence[sa.ColumnElement[bool]], limit: int) -> list[JobInfo]:
+def info_of(row: sa.RowMapping, record: JobRecord) -> JobInfo:
     """
-    The newest jobs first.
+    Describe a queued job with the three states that `Queue.get` and `Queue.find` have always had.
     """
-    jobs = tables.jobs.c
-    same = ("id", "name", "queue", "priority", "attempts", "max_attempts", "created_at", "deadline", "ordered_by", "last_error")
-    others = (_state(tables).label("state"), jobs.available_at, jobs.batch_id, jobs.reserved_by, jobs.progress, jobs.headers, jobs.chain)
-    query = sa.select(*(jobs[name] for name in same), *others).where(*where).order_by(jobs.id.desc()).limit(limit)
-    return [
-        JobInfo(
-            **{name: getattr(row, name) for name in same},
-            state=row.state,
-            available_at=None if row.available_at > FAR else row.available_at,
-            batch=row.batch_id,
-            worker=row.reserved_by,
-            progress=_progress(row.progress),
-            headers=read_headers(row.headers),
-            followed_by=_following(row.chain),
-        )
-        for row in connection.execute(query)
-    ]
+    state = "waiting" if row["reserved_until"] is None else "running" if record.state == "running" else "abandoned"
+    return JobInfo(state=state, **{name: getattr(record, name) for name in JobInfo.__dataclass_fields__ if name != "state"})
 
 
-def read_headers(text: str | None) -> dict[str, str]:
+def by_state(stats: QueueStats) -> dict[str, int]:
     """
-    The headers of a job, or none if they cannot be read.
+    The counts under the names of the states, each job counted once.
     """
-    with suppress(ArgumentError):
-        return {name: str(value) for name, value in from_json(text or "{}").items()}
-    return {}
-
-
-def _progress(text: str | None) -> Progress | None:
-    try:
-        return None if text is None else Progress(**from_json(text))  # type: ignore[arg-type]  # as it was written
-    except (ArgumentError, TypeError):  # a damaged row must still be listed
-        return None
-
-
-def _following(chain: str | None) -> tuple[str, ...]:
-    with suppress(ArgumentError):
-        return () if chain is None else tuple(job.name for job in jobs_in(unpack(chain)))
-    return ()
-
-
-def _state(tables: Tables) -> sa.ColumnElement[str]:
-    jobs = tables.jobs.c
-    return sa.case((jobs.reserved_until.is_(None), "waiting"), (jobs.available_at > now(), "running"), else_="abandoned")
-
-
-def find_jobs(
-    connection: sa.Connection, tables: Tables, *, queue: str | None, name: str | None, state: str | None, key: str | None, limit: int
-) -> list[JobInfo]:
-    """
-    The newest jobs first. Among so many that this is quick, however many there are.
-    """
-    jobs = tables.jobs.c
-    where: list[sa.ColumnElement[bool]]
-    if key is not None:
-        where = [jobs.id.in_(sa.select(tables.keys.c.job_id).where(tables.keys.c.key == key))]
-    elif queue is not None:
-        some = by_ready_index(sa.select(jobs.id).where(jobs.queue == queue).limit(LOOKED_AT), tables).subquery()
-        where = [jobs.id.in_(sa.select(some.c.id))]
-    else:
-        oldest = connection.scalar(sa.select(jobs.id).order_by(jobs.id.desc()).offset(LOOKED_AT - 1).limit(1))
-        where = [] if oldest is None else [jobs.id >= oldest]
-    where += [column == value for column, value in ((jobs.queue, queue), (jobs.name, name)) if value is not None]
-    if state is not None:
-        where.append(_state(tables) == state)
-    return get_jobs(connection, tables, where, limit)
-
-
-def get_payload(connection: sa.Connection, tables: Tables, id: int) -> tuple[str, str] | None:
-    """
-    The name and the payload of a job that waits, runs or has failed.
-    """
-    for table in (tables.jobs, tables.failed):
-        if row := connection.execute(sa.select(table.c.name, table.c.payload).where(table.c.id == id)).first():
-            return row.name, row.payload
-    return None
+    delayed = max(stats.delayed - stats.retrying - stats.blocked, 0)
+    return {"pending": stats.pending, "running": stats.reserved, "delayed": delayed, "retrying": stats.retrying, "blocked": stats.blocked}
 
 
 def queue_stats(connection: sa.Connection, tables: Tables) -> list[QueueStats]:
@@ -178,15 +109,15 @@ def queue_stats(connection: sa.Connection, tables: Tables) -> list[QueueStats]:
     Count exactly, queue by queue.
     """
     jobs = tables.jobs.c
-    due, waiting = _due(tables), jobs.reserved_until.is_(None)
-
-    def count(condition: sa.ColumnElement[bool]) -> sa.ColumnElement[int]:
-        return sa.func.count(sa.case((condition, 1)))
-
-    pending, delayed, reserved = count(due), count(sa.and_(sa.not_(due), waiting)), count(sa.and_(sa.not_(due), sa.not_(waiting)))
-    oldest = sa.func.min(sa.case((due, jobs.available_at)), type_=jobs.available_at.type)
-    query = sa.select(jobs.queue, pending, delayed, reserved, sa.func.count(), oldest).group_by(jobs.queue).order_by(jobs.queue)
-    return [QueueStats(*row) for row in connection.execute(query)]
+    counts = (sa.func.count(sa.case((in_state(tables, state), 1))) for state in ("pending", "running", "retrying", "blocked"))
+    due_since = sa.case((_due(tables), jobs.available_at), (in_state(tables, "blocked") & (jobs.due_at <= now()), jobs.due_at))
+    oldest = sa.func.min(due_since, type_=jobs.available_at.type)
+    # Through the claim index, InnoDB would look up every row separately.
+    query = by_primary_key(sa.select(jobs.queue, sa.func.count(), oldest, *counts).group_by(jobs.queue).order_by(jobs.queue), tables.jobs)
+    return [
+        QueueStats(queue, pending, total - pending - running, running, total, since, retrying, blocked)
+        for queue, total, since, pending, running, retrying, blocked in connection.execute(query)
+    ]
 
 
 def limited_stats(connection: sa.Connection, tables: Tables, limit: int) -> list[QueueStats]:
@@ -230,25 +161,27 @@ def _due(tables: Tables) -> sa.ColumnElement[bool]:
 
 
 def _limited(queue: str, lanes: list[sa.Row[Any]], limit: int) -> QueueStats:
-    pending = min(sum(lane.due for lane in lanes), limit)
-    reserved = min(sum(lane.held for lane in lanes), limit)
-    delayed = min(sum(lane.later - lane.held for lane in lanes), limit)
-    oldest = min((lane.oldest for lane in lanes if lane.oldest is not None), default=None)
-    return QueueStats(queue, pending, delayed, reserved, min(pending + reserved + delayed, limit), oldest)
+    due, later, held, retrying, blocked = (
+        sum(getattr(lane, name) for lane in lanes) for name in ("due", "later", "held", "again", "blocked")
+    )
+    counts = {"pending": due, "delayed": later - held + blocked, "reserved": held, "total": due + later + blocked}
+    counts |= {"retrying": retrying, "blocked": blocked}
+    oldest = min((since for lane in lanes for since in (lane.oldest, lane.oldest_blocked) if since is not None), default=None)
+    return QueueStats(queue, oldest_due=oldest, **{name: min(count, limit) for name, count in counts.items()})
 
 
 def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: int) -> sa.Row[Any]:
-    jobs = tables.jobs.c
+    jobs, count, instant = tables.jobs.c, sa.func.count, tables.jobs.c.available_at.type
 
-    def up_to(condition: sa.ColumnElement[bool], name: str) -> sa.Subquery:
-        query = sa.select(jobs.available_at, jobs.reserved_until).where(*in_lane(tables, lane), condition)
-        return by_ready_index(query.order_by(jobs.available_at).limit(limit), tables).subquery(name)
+    def up_to(condition: sa.ColumnElement[bool], *columns: sa.Column[Any]) -> sa.Subquery:
+        query = sa.select(*columns).where(*in_lane(tables, lane), condition)
+        return by_ready_index(query.order_by(jobs.available_at).limit(limit), tables).subquery()
 
-    due, later = up_to(jobs.available_at <= now(), "due"), up_to(jobs.available_at > now(), "later")
-    counts = sa.select(
-        sa.select(sa.func.count()).select_from(due).scalar_subquery().label("due"),
-        sa.select(sa.func.min(due.c.available_at, type_=jobs.available_at.type)).scalar_subquery().label("oldest"),
-        sa.select(sa.func.count()).select_from(later).scalar_subquery().label("later"),
-        sa.select(sa.func.count(later.c.reserved_until)).scalar_subquery().label("held"),
-    )
-    return connection.execute(counts).one()  # type: ignore[return-value]
+    due, parked = up_to(_due(tables), jobs.available_at), up_to(jobs.available_at > FAR, jobs.due_at)
+    later = up_to(~_due(tables) & (jobs.available_at <= FAR), jobs.reserved_until, jobs.attempts)
+    again = sa.case((later.c.reserved_until.is_(None) & (later.c.attempts > 0), 1))
+    blocked_since = sa.case((parked.c.due_at <= now(), parked.c.due_at))
+    first = sa.select(count().label("due"), sa.func.min(due.c.available_at, type_=instant).label("oldest")).subquery()
+    second = sa.select(count().label("later"), count(later.c.reserved_until).label("held"), count(again).label("again")).subquery()
+    third = sa.select(count().label("blocked"), sa.func.min(blocked_since, type_=instant).label("oldest_blocked")).subquery()
+    return connection.execute(sa.select(first.join(second, sa.true()).join(third, sa.true()))).one()

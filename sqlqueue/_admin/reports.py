@@ -1,29 +1,34 @@
 """
-How full the queues are.
+Counting jobs and looking them up.
 """
 
 from __future__ import annotations
 
+import json
 import time
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
+
+import sqlalchemy as sa
 
 from .._database.queue_database import QueueDatabase
+from .._database.reporting import reporting
+from .._finished.statistics import JobStats, read_job_stats
 from .._jobs.backoff import seconds
 from .._jobs.json_codecs import JSON
-from .._jobs.options import Key, check_id, check_integer, check_job_name, check_queue_name
+from .._jobs.options import Key, check_id, check_integer, check_queue_name
 from .._jobs.registry import Registry
 from .._jobs.serialization import from_json
-from .._jobs.stored_keys import stored_key
-from ..errors import OptionError
 from . import job_queries as reports
-from .history import Period, read_history
-from .job_queries import STATES, JobInfo, QueueStats
+from .job_queries import JobInfo, QueueStats, info_of
+from .records import JobRecord, read_job, record_of, visible_arguments
+from .search import JobFilter, Search
+from .states import QUEUED, QUEUED_FILTERS, check_state
+from .why_waiting import explain
 from .workers import WorkerInfo, list_workers
 
 __all__ = ["Reports"]
 
 EMPTY_PAUSE = 0.05
-HIDDEN = "(sensitive)"
 
 
 class Reports:
@@ -40,7 +45,7 @@ class Reports:
         Counts a queue, by name. Queues without jobs are not listed.
         """
         if limit is None:
-            return self._database.read(lambda connection: reports.queue_stats(connection, self._database.tables))
+            return reporting(self._database.read)(lambda connection: reports.queue_stats(connection, self._database.tables))
         check_integer(limit, "limit")
         return self._database.read(lambda connection: reports.limited_stats(connection, self._database.tables, limit))
 
@@ -48,44 +53,65 @@ class Reports:
         """
         One job that has not ended, or None.
         """
-        check_id(id)
-        tables = self._database.tables
-        found = self._database.read(lambda connection: reports.get_jobs(connection, tables, [tables.jobs.c.id == id], 1))
-        return found[0] if found else None
+        row = self._row(id)
+        return info_of(row, record_of(row, self._registry)) if row is not None and row["state"] in QUEUED else None
+
+    def lookup(self, id: int) -> JobRecord | None:
+        """
+        A job in any table, or None.
+        """
+        if (row := self._row(id)) is None:
+            return None
+        self._registry.import_all()
+        job = record_of(row, self._registry)
+        return self._database.read(lambda connection: explain(connection, self._database.tables, row, job))
+
+    def stored_result(self, id: int) -> tuple[JSON, str | None]:
+        """
+        A job's result as JSON for display, and why it was not kept.
+        """
+        if (row := self._row(id)) is None:
+            return None, None
+        try:
+            return json.loads(row.get("result") or "null"), row.get("result_error")
+        except (ValueError, RecursionError):
+            return None, "what is stored is not JSON"
 
     def arguments(self, id: int) -> dict[str, JSON] | None:
         """
         The arguments of a job, without sensitive ones.
         """
-        found = self._database.read(lambda connection: reports.get_payload(connection, self._database.tables, id))
-        if found is None:
+        if (row := self._row(id)) is None:
             return None
-        name, payload = found
-        signature = self._registry.find(name).signature
-        shown = signature.names - signature.sensitive  # one that the function does not take any more may have been sensitive
-        return {argument: value if argument in shown else HIDDEN for argument, value in from_json(payload).items()}
+        if (arguments := visible_arguments(row, self._registry)) is None:  # one of these raises the reason
+            self._registry.find(row["name"])
+            from_json(row["payload"])
+        return arguments
+
+    def _row(self, id: int) -> sa.RowMapping | None:
+        check_id(id)
+        return self._database.read(lambda connection: read_job(connection, self._database.tables, id))
+
+    def search(self) -> Search:
+        """
+        A search without a time limit.
+        """
+        return Search(reporting(self._database.read), self._database.tables, self._registry)
 
     def find(self, *, queue: str | None, name: str | None, state: str | None, key: str | Key | None, limit: int) -> list[JobInfo]:
         """
         Jobs that have not ended, the newest first.
         """
-        if state not in (None, *STATES):
-            raise OptionError(f"state must be one of {', '.join(STATES)}, got {state!r}")
-        check_integer(limit, "limit")
-        filters = {
-            "queue": None if queue is None else check_queue_name(queue),
-            "name": None if name is None else check_job_name(name),
-            "key": None if key is None else _stored(key, name),
-        }
-        return self._database.read(
-            lambda connection: reports.find_jobs(connection, self._database.tables, state=state, limit=limit, **filters)
-        )
+        wanted = JobFilter(state="queued" if state is None else check_state(state, QUEUED_FILTERS), queue=queue, name=name, key=key)
+        return [info_of(row, record_of(row, self._registry)) for row in self.search().newest_rows(wanted, limit)]
 
-    def history(self, hours: float) -> list[Period]:
+    def job_stats(self, since: datetime | None, queue: str | None) -> list[JobStats]:
         """
-        How many runs have ended in the last hours, the newest first.
+        Runs by job name, the slowest first.
         """
-        return self._database.read(lambda connection: read_history(connection, self._database.tables, hours))
+        wanted = JobFilter(since=since, queue=queue)
+        start = (wanted.since or self._database.now() - timedelta(hours=1)).astimezone(UTC)
+        return self._database.read(lambda connection: read_job_stats(connection, self._database.tables, start, wanted.queue))
 
     def workers(self) -> list[WorkerInfo]:
         """
@@ -118,9 +144,3 @@ class Reports:
                 return False
             time.sleep(EMPTY_PAUSE)
         return True
-
-
-def _stored(key: str | Key, name: str | None) -> str:
-    if isinstance(key, str) and name is None:
-        raise OptionError("key: a text is a key of one job, so give its name as well; or Key(…) for a key that jobs share")
-    return stored_key(key, name or "")

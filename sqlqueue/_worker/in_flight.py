@@ -5,10 +5,11 @@ The jobs that a worker holds, from their claim until their outcome is written.
 from __future__ import annotations
 
 import threading
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
 
-from .._admin.history import Ended
 from .._consumer.judging import Quarantine, quarantine_of
+from .._finished.statistics import Tally
 from .._jobs.context import RunningJob
 from .._jobs.outcomes import Outcome, Status
 
@@ -25,8 +26,8 @@ class InFlight:
         self._held: dict[int, RunningJob] = {}
         self.counts: Counter[str] = Counter()
         """How the jobs that are not held any more have ended."""
-        self._recent: Counter[tuple[str, str]] = Counter()
-        """By queue and status, since the last call of `take_recent`."""
+        self._recent: defaultdict[tuple[str, str], Tally] = defaultdict(Tally)
+        """By queue and name, since the last call of `take_recent`."""
 
     def __len__(self) -> int:
         return len(self._held)
@@ -55,22 +56,41 @@ class InFlight:
         """
         Forget a job that is settled, and count how it has ended.
         """
+        delivery = held.delivery
         with self._guard:
             self.counts[status] += 1
-            self._recent[held.delivery.queue, status] += 1
+            if held.started is not None:
+                waited = delivery.waited + held.started - delivery.claimed_at
+                self._recent[delivery.queue, delivery.name].add_run(status, held.took, waited)
+            elif status == Status.FAILED:
+                self._recent[delivery.queue, delivery.name].counts[status] += 1
             if self._held.get(held.delivery.id) is held:  # else it was claimed again meanwhile
                 del self._held[held.delivery.id]
 
-    def take_recent(self) -> list[Ended]:
+    def take_recent(self) -> dict[tuple[str, str], Tally]:
         """
-        How many runs have ended since the last call, for each queue.
+        The runs that have ended since the last call, by queue and name.
         """
         with self._guard:
-            recent, self._recent = self._recent, Counter()
-        return [
-            Ended(queue, recent[queue, Status.DONE], recent[queue, Status.FAILED], recent[queue, Status.RETRYING])
-            for queue in sorted({queue for queue, _ in recent})
-        ]
+            recent, self._recent = self._recent, defaultdict(Tally)
+        return {key: tally for key, tally in recent.items() if any(tally.counts.values())}
+
+    def return_recent(self, recent: Mapping[tuple[str, str], Tally]) -> None:
+        """
+        Take back what could not be written.
+        """
+        with self._guard:
+            for key, tally in recent.items():
+                self._recent[key].merge(tally)
+
+    def count_failed(self, jobs: Iterable[tuple[str, str]]) -> None:
+        """
+        Count jobs that failed at their claim, each given by its queue and name.
+        """
+        with self._guard:
+            for key in jobs:
+                self.counts[Status.FAILED] += 1
+                self._recent[key].counts[Status.FAILED] += 1
 
     def count(self, status: str, number: int = 1) -> None:
         """

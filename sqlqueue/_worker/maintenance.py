@@ -11,11 +11,12 @@ from collections.abc import Callable
 
 import sqlalchemy as sa
 
-from .._admin.history import delete_old_history, write_history
+from .._admin.pruning import prune_failed, prune_finished, prune_statistics
 from .._admin.workers import delete_dead_workers, deregister_worker, register_worker, write_heartbeat
 from .._consumer.consumer import Consumer
 from .._database.controls import delete_old_controls
 from .._database.queue_database import QueueDatabase
+from .._finished.statistics import write_tallies
 from .._jobs.logs import log
 from .._schedules.scheduler import Scheduler
 from .._schedules.statements import delete_old_schedules
@@ -33,10 +34,12 @@ __all__ = ["Maintenance"]
 
 STEERING, SCHEDULES, HEARTBEAT, CLEANING = 1.0, 1.0, 10.0, 60.0  # seconds between two runs of a task
 REPAIR = 1.0
+STATISTICS, PRUNING = 10.0, 10.0
+STEP_PAUSE = 0.02  # between two steps of a task, so that others get at SQLite's write lock
 MOST_LISTED = 100
 
-Task = tuple[str, float, Callable[[], None]]
-"""Its name in the log, the seconds between two runs, and the function."""
+Task = tuple[str, float, Callable[[], bool | None]]
+"""Its name in the log, the seconds between two runs, and the function. It returns True if it has more to do at once."""
 
 
 class Maintenance:
@@ -54,6 +57,7 @@ class Maintenance:
         in_flight: InFlight,
         listener: ChangeListener,
         steering: Steering,
+        keep_failed: float | None,
     ) -> None:
         self._settings = settings
         self._database = database
@@ -71,12 +75,15 @@ class Maintenance:
             ("dead workers", CLEANING, lambda: self._write(delete_dead_workers)),
             ("repair", REPAIR, Repairer(consumer, listener.wakeup.set).run),
             ("leases of cancelled jobs", CLEANING, lambda: self._write(delete_ended_leases)),
-            ("history", CLEANING, self._write_history),
-            ("old history", CLEANING, lambda: self._write(delete_old_history)),
+            ("history", STATISTICS, self._write_history),
+            ("old history", CLEANING, lambda: prune_statistics(database)),
+            ("old finished jobs", PRUNING, lambda: prune_finished(database)),
             ("old batches", CLEANING, lambda: self._write(delete_old_batches)),
             ("old controls", CLEANING, lambda: self._write(delete_old_controls)),
             ("old schedules", CLEANING, lambda: self._write(delete_old_schedules)),
         ]
+        if keep_failed is not None:
+            self._tasks.append(("old failed jobs", PRUNING, lambda: prune_failed(database, keep_failed)))
 
     def run(self, stop: threading.Event) -> None:
         """
@@ -96,8 +103,8 @@ class Maintenance:
         while not stop.wait(max(min(due) - time.monotonic(), 0.0)):
             number = due.index(min(due))
             name, every, task = tasks[number]
-            self._attempt(name, task)
-            due[number] = time.monotonic() + every * (0.75 + random.random() / 2)
+            has_more = self._attempt(name, task)
+            due[number] = time.monotonic() + (STEP_PAUSE if has_more else every * (0.75 + random.random() / 2))
 
     def register(self) -> None:
         """
@@ -122,7 +129,11 @@ class Maintenance:
 
     def _write_history(self) -> None:
         if recent := self._in_flight.take_recent():
-            self._write(write_history, recent)
+            try:
+                self._write(write_tallies, recent)
+            except Exception:
+                self._in_flight.return_recent(recent)
+                raise
 
     def _delete_expired_keys(self) -> None:
         self._expired_since = self._consumer.sweep_keys(self._expired_since)
@@ -131,13 +142,14 @@ class Maintenance:
         database = self._database
         database.write(lambda connection: operation(connection, database.tables, *arguments))
 
-    def _attempt(self, name: str, task: Callable[[], None]) -> None:
+    def _attempt(self, name: str, task: Callable[[], bool | None]) -> bool:
         """
         Run a task that can wait when it fails. The claimer and the settler log errors that matter.
         """
         try:
-            task()
+            return task() is True
         except Exception as error:
             if time.monotonic() - self._logged.get(name, -REMINDER) >= REMINDER:  # some tasks run every second
                 self._logged[name] = time.monotonic()
                 log.info("maintenance: %s: %s", name, first_line(error))
+            return False

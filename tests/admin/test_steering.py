@@ -131,7 +131,7 @@ def test_a_waiting_job_is_cancelled_hurried_and_found(queue: Queue, database: Da
     assert [one.queue for one in queue.find(key=Key("y"))] == ["mail"]
     assert len(queue.find(name="a", state="waiting")) == 3
     assert queue.find(state="running") == queue.find(name="b") == []
-    with pytest.raises(OptionError, match="state must be one of waiting, running, abandoned, got 'done'"):
+    with pytest.raises(OptionError, match=r"state must be one of pending, running, .*, got 'done'"):
         queue.find(state="done")
     assert len(done("jobs", "list", "--queue", "mail", *url).splitlines()) == 2
     assert done("jobs", "list", "--state", "running", *url) == "no jobs\n"

@@ -1,0 +1,98 @@
+"""
+Wording that the command line and the dashboard share.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+
+from .._jobs.json_codecs import JSON
+from .records import JobRecord
+
+__all__ = ["Step", "format_arguments", "format_duration", "format_share", "timeline", "timestamp_of"]
+
+MAX_ARGUMENTS_LENGTH = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """
+    One entry in the timeline of a job.
+    """
+
+    at: datetime | None
+    title: str
+    state: str = ""
+    worker: str | None = None
+    error: str | None = None
+
+
+def timeline(job: JobRecord) -> Iterator[Step]:
+    """
+    What has happened to a job, oldest first.
+    """
+    yield Step(job.created_at, "pushed")
+    previous = 0
+    for one in job.errors:
+        if one.attempt <= previous:
+            yield Step(None, "retried from the failed jobs")
+        yield from _unrecorded(previous + 1, one.attempt - 1)
+        yield Step(one.failed_at, f"attempt {one.attempt} failed", "retrying", one.worker, one.error)
+        previous = one.attempt
+    is_last_recorded = bool(job.errors) and previous == job.attempts
+    if job.finished_at is None and job.state != "running":
+        if job.last_error and not is_last_recorded and job.attempts:
+            yield Step(None, "an earlier attempt failed", "retrying", error=str(job.last_error))
+        return
+    if isinstance(job.attempts, int):  # damaged rows hold anything
+        yield from _unrecorded(previous + 1, job.attempts - 1)
+    if job.state == "running":
+        yield Step(None, f"attempt {job.attempts} is running", job.state, job.worker)
+    elif job.state == "failed":
+        is_told = is_last_recorded and job.errors[-1].error == job.last_error
+        yield Step(job.finished_at, f"failed for good ({job.reason})", job.state, error=None if is_told else job.last_error)
+    else:
+        took = "" if job.seconds is None else f" in {format_duration(job.seconds)}"
+        yield Step(job.finished_at, f"attempt {job.attempts} done{took}" if job.state == "done" else job.state, job.state, job.worker)
+
+
+def _unrecorded(first: int, last: int) -> Iterator[Step]:
+    if first <= last:
+        yield Step(None, f"no record of attempt {first}" if first == last else f"no record of attempts {first} to {last}")
+
+
+def timestamp_of(job: JobRecord) -> datetime:
+    """
+    The one time that lists show: when a job ended, or else when it is or was due.
+    """
+    return job.finished_at or (job.available_at if job.state != "running" else None) or job.due_at
+
+
+def format_arguments(arguments: Mapping[str, JSON] | None) -> str:
+    """
+    One short line, in the form that a search accepts: order_id=7 city="Oslo".
+    """
+    text = " ".join(f"{name}={json.dumps(value, ensure_ascii=False, separators=(',', ':'))}" for name, value in (arguments or {}).items())
+    return text if len(text) <= MAX_ARGUMENTS_LENGTH else f"{text[:MAX_ARGUMENTS_LENGTH]}…"
+
+
+def format_duration(seconds: float | None) -> str:
+    """
+    To about two digits: 40 ms, 1.5 s, 12 min.
+    """
+    if seconds is None:
+        return "-"
+    for size, unit in ((86_400, "d"), (3600, "h"), (60, "min"), (1, "s"), (0.001, "ms")):
+        if (count := seconds / size) >= 1:
+            return f"{count:.{int(count < 9.95)}f} {unit}"
+    return "<1 ms"
+
+
+def format_share(share: float) -> str:
+    """
+    A percentage that never rounds a few failures down to none.
+    """
+    return "<0.1 %" if 0 < share < 0.001 else f"{100 * share:.1f}".removesuffix(".0") + " %"

@@ -1,0 +1,73 @@
+"""
+Deleting what has outlived its retention. Each call is one short step, and returns whether more may be left.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import after, database_of, in_groups
+from .._database.expressions import microseconds
+from .._database.queue_database import QueueDatabase
+from .._database.versions import has_v2
+from .._finished.statistics import KEPT_SECONDS
+from .._lifecycle.retries import forget_failed
+
+__all__ = ["prune_failed", "prune_finished", "prune_statistics"]
+
+ROWS_PER_STEP = 4000  # eight groups of settlements, so that pruning outruns a drain
+
+
+def prune_finished(database: QueueDatabase) -> bool:
+    """
+    Finished jobs whose `keep` has passed.
+    """
+    return _is_migrated(database) and _prune(database, database.tables.finished.c.expires_at, 0)
+
+
+def prune_failed(database: QueueDatabase, seconds: float) -> bool:
+    """
+    Jobs that failed more than `seconds` ago.
+    """
+    tables = database.tables
+    return _prune(database, tables.failed.c.failed_at, seconds, lambda connection, ids: forget_failed(connection, tables, ids))
+
+
+def prune_statistics(database: QueueDatabase) -> bool:
+    """
+    The numbers behind the charts and the table by job name.
+    """
+    has_more = _prune(database, database.tables.history.c.ended_at, KEPT_SECONDS)
+    return (_is_migrated(database) and _prune(database, database.tables.job_stats.c.ended_at, KEPT_SECONDS)) or has_more
+
+
+def _is_migrated(database: QueueDatabase) -> bool:
+    return database.read(partial(has_v2, tables=database.tables))
+
+
+def _prune(
+    database: QueueDatabase, column: sa.Column[Any], seconds: float, delete: Callable[[sa.Connection, Sequence[int]], object] | None = None
+) -> bool:
+    table, is_old = column.table, column <= after(-microseconds(seconds))
+    # Read without locks first: usually there is nothing, and on SQLite a write transaction stops everybody.
+    oldest = sa.select(table.c.id).where(is_old).order_by(column).limit(ROWS_PER_STEP)
+    ids = sorted(database.read(lambda connection: connection.scalars(oldest).all()))
+
+    def step(connection: sa.Connection) -> bool:
+        kind, has_deleted = database_of(connection.dialect), False
+        # The age is checked again, as a job may have been retried and failed anew. In WHERE it could lure the planner to its index.
+        lock = kind.lock_by_key(sa.select(table.c.id, is_old), table)
+        for group in in_groups(ids):
+            if locked := [id for id, is_still_old in connection.execute(lock, {"ids": group}) if is_still_old]:
+                has_deleted = True
+                if delete is None:
+                    connection.execute(kind.delete_by_key(table), {"ids": locked})
+                else:
+                    delete(connection, locked)
+        return has_deleted
+
+    return bool(ids) and database.write(step) and len(ids) == ROWS_PER_STEP

@@ -1,0 +1,188 @@
+"""
+One description of a job, whichever table it is in.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database.schema import FAR, Query, Tables
+from .._database.versions import has_v2, missing_job_columns
+from .._finished.attempts import AttemptError, read_errors
+from .._finished.recording import HIDDEN
+from .._jobs.context import Progress
+from .._jobs.json_codecs import JSON
+from .._jobs.registry import Registry
+from .._jobs.serialization import from_json
+from .._jobs.workflows import jobs_in, unpack
+from .._workflows.nesting import RETRIED
+from ..errors import ArgumentError, SqlQueueError
+from .states import FINISHED, is_kept, state_of
+
+__all__ = ["JobRecord", "job_tables", "read_job", "record_of", "select_records", "visible_arguments"]
+
+WAIT_MARKS = ("limit:", "overlap:", "wait:")
+"""While a job waits, `reserved_by` may say what for instead of naming a worker."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JobRecord:
+    """
+    A job that is queued, has failed, or has finished and was kept.
+    """
+
+    id: int
+    name: str
+    queue: str
+    state: str
+    """`pending`, `running`, `delayed`, `retrying`, `blocked`, `failed`, `done`, `discarded` or `skipped`."""
+    arguments: Mapping[str, JSON] | None = field(repr=False)
+    """JSON values, with `"(sensitive)"` for sensitive ones. None if they are damaged, or only the job's missing code could tell which."""
+    priority: int
+    attempts: int
+    """How often it has been started."""
+    max_attempts: int
+    created_at: datetime
+    due_at: datetime
+    available_at: datetime | None
+    """When it can next be claimed. None if it is blocked or has ended."""
+    started_at: datetime | None
+    """When the last attempt of a finished job began."""
+    finished_at: datetime | None
+    """When it finished or failed."""
+    expires_at: datetime | None
+    """Until when a finished job is kept."""
+    deadline: datetime | None
+    ordered_by: str | None
+    batch: int | None
+    worker: str | None
+    """The worker that has it, or had it last."""
+    progress: Progress | None
+    errors: tuple[AttemptError, ...]
+    """The failed attempts, oldest first."""
+    last_error: str | None
+    reason: str | None
+    """Why it failed: the value of a `Reason`."""
+    headers: Mapping[str, str] = field(repr=False)
+    followed_by: tuple[str, ...]
+    """The names of the jobs that follow in its chain."""
+    why_waiting: tuple[str, ...] = ()
+    """Everything that keeps it from running, in words for people. Only `Queue.lookup` fills this in."""
+    blocked_by: int | None = None
+    """The job that has the turn of its `ordered_by` key. Only `Queue.lookup` fills this in."""
+
+    @property
+    def seconds(self) -> float | None:
+        """
+        The time from the start of a finished job's last attempt to its end.
+        """
+        return max((self.finished_at - self.started_at).total_seconds(), 0.0) if self.started_at and self.finished_at else None
+
+
+def job_tables(connection: sa.Connection, tables: Tables) -> tuple[sa.Table, ...]:
+    """
+    The tables that a job can be in, in the order in which it moves through them.
+    """
+    return (tables.jobs, tables.failed, tables.finished) if has_v2(connection, tables) else (tables.jobs, tables.failed)
+
+
+def select_records(connection: sa.Connection, tables: Tables, table: sa.Table) -> Query:
+    """
+    Select what `record_of` needs.
+    """
+    left_out = {"state", "result", "traceback", "checkpoint", *missing_job_columns(connection, tables)}
+    return sa.select(*(column for column in table.c if column.name not in left_out), state_of(tables, table).label("state"))
+
+
+def read_job(connection: sa.Connection, tables: Tables, id: int) -> sa.RowMapping | None:
+    """
+    The row of a job in any table, with its result if it has finished.
+    """
+    if not 0 < id < 2**63:  # drivers raise for larger ones
+        return None
+    candidates = job_tables(connection, tables)
+    # One statement has one snapshot, so a job that is moving between two tables is seen in one of them.
+    locate = sa.union_all(
+        *(
+            sa.select(sa.literal(number)).where(table.c.id == id, is_kept(tables) if table is tables.finished else sa.true())
+            for number, table in enumerate(candidates)
+        )
+    )
+    while found := connection.scalars(locate).all():
+        table = candidates[min(found)]
+        query = select_records(connection, tables, table).where(table.c.id == id)
+        if row := connection.execute(query.add_columns(table.c.result) if table is tables.finished else query).mappings().first():
+            return row
+    return None
+
+
+def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
+    """
+    Describe a row of `select_records`. Damaged rows are described as far as they can be read.
+    """
+    same: dict[str, Any] = {
+        name: row.get(name)
+        for name in (
+            *("id", "state", "priority", "attempts", "max_attempts", "created_at", "due_at", "started_at", "expires_at", "deadline"),
+            *("ordered_by", "reason"),
+        )
+    }
+    errors, available_at = read_errors(row.get("errors")), row.get("available_at")
+    final_error = ": ".join(str(part) for part in (row.get("error_class"), row.get("error_message")) if part)
+    last_error = None if row.get("last_error") == RETRIED else row.get("last_error")
+    is_marked = row.get("reserved_until") is None and str(row.get("reserved_by")).startswith(WAIT_MARKS)
+    worker = None if is_marked or str(row.get("worker")).startswith(WAIT_MARKS) else row.get("worker", row.get("reserved_by"))
+    return JobRecord(
+        **same,
+        name=str(row["name"]),
+        queue=str(row["queue"]),
+        arguments=visible_arguments(row, registry),
+        available_at=None if available_at is None or available_at > FAR else available_at,
+        finished_at=row.get("finished_at") or row.get("failed_at"),
+        batch=row["batch_id"],
+        worker=worker,
+        progress=_progress(row.get("progress")),
+        errors=errors,
+        last_error=final_error or last_error or (errors[-1].error if errors else None),
+        headers=_headers(row["headers"]),
+        followed_by=_following(row.get("chain")),
+    )
+
+
+def visible_arguments(row: sa.RowMapping, registry: Registry) -> dict[str, JSON] | None:
+    """
+    The arguments that may be shown. Those of finished jobs were redacted when they were written, so they need no code.
+    """
+    try:
+        arguments = from_json(row["payload"])
+        if row["state"] in FINISHED and not registry.knows(row["name"]):
+            return arguments
+        signature = registry.find(row["name"]).signature
+        shown = signature.names - signature.sensitive  # one that the function does not take any more may have been sensitive
+    except SqlQueueError:
+        return None
+    return {name: value if name in shown else HIDDEN for name, value in arguments.items()}
+
+
+def _headers(text: str | None) -> dict[str, str]:
+    with suppress(ArgumentError):
+        return {name: str(value) for name, value in from_json(text or "{}").items()}
+    return {}
+
+
+def _progress(text: str | None) -> Progress | None:
+    with suppress(ArgumentError, TypeError):
+        return None if text is None else Progress(**from_json(text))  # type: ignore[arg-type]  # as it was written
+    return None
+
+
+def _following(chain: str | None) -> tuple[str, ...]:
+    with suppress(ArgumentError):
+        return () if chain is None else tuple(job.name for job in jobs_in(unpack(chain)))
+    return ()

@@ -1,0 +1,177 @@
+"""
+What jobs have returned.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import suppress
+from datetime import timedelta
+from functools import partial
+from typing import Any, TypeVar
+
+import sqlalchemy as sa
+
+from .._database.queue_database import QueueDatabase
+from .._database.versions import require_v2
+from .._jobs.annotations import UnsupportedAnnotation
+from .._jobs.backoff import seconds
+from .._jobs.context import RunningJob, current_job, running_job
+from .._jobs.options import check_id, check_job_name
+from .._jobs.registry import Registry
+from ..errors import JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
+from .batch_queries import get_batch
+from .records import read_job, record_of
+from .states import QUEUED, is_kept
+
+__all__ = ["Results"]
+
+T = TypeVar("T")
+FIRST_POLL, LONGEST_POLL = 0.01, 0.25
+RESULTS_PER_READ = 100
+
+
+class Results:
+    """
+    Reads results and restores them from the return annotations.
+    """
+
+    def __init__(self, database: QueueDatabase, registry: Registry) -> None:
+        self._database = database
+        self._tables = database.tables
+        self._registry = registry
+
+    def get(self, id: int, wait: float | timedelta) -> Any:
+        """
+        See `Queue.result`.
+        """
+        for pause in _pauses(wait):
+            with suppress(JobNotFinished):
+                return self._get_now(id)
+            time.sleep(pause)
+        return self._get_now(id)
+
+    async def get_async(self, id: int, wait: float | timedelta) -> Any:
+        """
+        Holds no thread between polls, and can be cancelled.
+        """
+        for pause in _pauses(wait):
+            with suppress(JobNotFinished):
+                return await _off_loop(partial(self._get_now, id))
+            await asyncio.sleep(pause)
+        return await _off_loop(partial(self._get_now, id))
+
+    def _get_now(self, id: int) -> Any:
+        def read(connection: sa.Connection) -> sa.RowMapping | None:
+            require_v2(connection, self._tables, "keeping results")
+            return read_job(connection, self._tables, id)
+
+        check_id(id)
+        if (row := self._read(read)) is None:
+            raise JobNotFound(f"there is no job {id}: it finished without keep=…, its record has expired, or its push was not committed")
+        if row["state"] in QUEUED:
+            raise JobNotFinished(f"job {id} has not finished: it is {row['state']}")
+        if row["state"] == "failed":
+            raise JobHasFailed(f"job {id} has failed ({row['reason']}): {record_of(row, self._registry).last_error}")
+        if row["state"] != "done":
+            raise ResultNotKept(f"job {id} has no result: it was {row['state']}")
+        return self._restore(row)
+
+    def of_batch(self, id: int | None, name: str | None) -> Iterator[Any]:
+        """
+        See `Batches.results`.
+        """
+        return (value for page in self._pages(check_id(id), name and check_job_name(name)) for value in page)
+
+    async def of_batch_async(self, id: int | None, name: str | None) -> AsyncIterator[Any]:
+        pages = self._pages(check_id(id), name and check_job_name(name))
+        while (page := await _off_loop(lambda: next(pages, None))) is not None:
+            for value in page:
+                yield value
+
+    def _pages(self, id: int, name: str | None) -> Iterator[list[Any]]:
+        stack = [id]
+        while stack:
+            batch = stack.pop()
+            inner, expected = self._read(partial(self._inspect, batch, name))
+            stack += reversed(inner)
+            after = 0
+            while rows := self._read(partial(self._read_page, batch, name, after)):
+                yield [self._restore(row) for row in rows]
+                after, expected = rows[-1]["id"], expected - len(rows)
+            if expected > 0:
+                raise ResultNotKept(f"{expected} results of batch {batch} expired while they were read: give its jobs a longer keep=…")
+
+    def _inspect(self, id: int, name: str | None, connection: sa.Connection) -> tuple[list[int], int]:
+        """
+        The batches inside a batch, and how many results it has itself. A sum over some of the results would be silently wrong.
+        """
+        tables, finished, batches = self._tables, self._tables.finished.c, self._tables.batches.c
+        require_v2(connection, tables, "keeping results")
+        if (batch := get_batch(connection, tables, id)) is None:
+            raise JobNotFound(f"there is no batch {id}")
+        inner = list(connection.scalars(sa.select(batches.id).where(batches.batch_id == id).order_by(batches.id)))
+        counts = sa.select(sa.func.count(), sa.func.count(sa.case((self._has_result(name), 1))))
+        kept, results = connection.execute(counts.where(finished.batch_id == id, finished.state != "skipped", is_kept(tables))).one()
+        missing = batch.total - batch.pending - batch.failed - batch.skipped - kept - len(inner)
+        if missing > 0 and (name is None or not (results or inner)):  # with a name, the other members need not be kept
+            raise ResultNotKept(f"{missing} of the finished members of batch {id} are not kept: give its jobs keep=…, or a longer one")
+        return inner, results
+
+    def _read_page(self, batch: int, name: str | None, after: int, connection: sa.Connection) -> list[sa.RowMapping]:
+        finished = self._tables.finished.c
+        query = sa.select(finished.id, finished.name, finished.result, finished.result_error).order_by(finished.id)
+        query = query.where(finished.batch_id == batch, finished.id > after, self._has_result(name), is_kept(self._tables))
+        return list(connection.execute(query.limit(RESULTS_PER_READ)).mappings())
+
+    def _has_result(self, name: str | None) -> sa.ColumnElement[bool]:
+        finished = self._tables.finished.c
+        return (finished.state == "done") & (sa.true() if name is None else finished.name == name)
+
+    def _read(self, operation: Callable[[sa.Connection], T]) -> T:
+        """
+        Read where the current job runs: under `drain(session)` only the test's transaction sees the members of a callback's batch.
+        """
+        job = _current()
+        if job is not None and job.store is not None and job.store is not self._database.store:
+            answers: list[T] = job.store.read(lambda connection, tables: [operation(connection)] if tables is self._tables else [])
+            if answers:  # else the job is another queue's
+                return answers[0]
+        return self._database.read(operation)
+
+    def _restore(self, row: sa.RowMapping) -> Any:
+        if row["result_error"] is not None:
+            raise ResultNotKept(f"job {row['id']} is done, but its result was not kept: {row['result_error']}")
+        if row["result"] is None:
+            return None
+        self._registry.import_all()
+        try:
+            value = json.loads(row["result"])
+            if not self._registry.knows(row["name"]):
+                return value
+            return self._registry.find(row["name"]).signature.result_serializer().decode(value)
+        except (SqlQueueError, UnsupportedAnnotation, NameError) as error:
+            problem = f"does not fit the return annotation of {row['name']}: {error}"
+        except (ValueError, RecursionError):  # not chained: a JSONDecodeError holds the whole text
+            problem = "is not JSON"
+        raise ResultNotKept(f"job {row['id']} is done, but its stored result {problem}")
+
+
+def _current() -> RunningJob | None:
+    return None if (context := current_job()) is None else running_job(context)
+
+
+async def _off_loop(call: Callable[[], T]) -> T:
+    job = _current()
+    value: T = await (job.in_thread(call) if job is not None and job.in_thread is not None else asyncio.to_thread(call))
+    return value
+
+
+def _pauses(wait: float | timedelta) -> Iterator[float]:
+    deadline, pause = time.monotonic() + seconds(wait, "wait"), FIRST_POLL
+    while (left := deadline - time.monotonic()) > 0:
+        yield min(pause, left)
+        pause = min(pause * 1.5, LONGEST_POLL)

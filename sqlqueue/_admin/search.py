@@ -1,0 +1,240 @@
+"""
+Finding and counting jobs in all three tables. Answers are exact, and long lists are paged by key.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import datetime
+from functools import partial
+from itertools import islice
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._consumer.leases import find_lanes, in_lane
+from .._database import by_primary_key, by_ready_index
+from .._database.schema import Query, Tables
+from .._database.transactions import Run
+from .._database.versions import require_v2
+from .._jobs.failure import Reason
+from .._jobs.options import Key, check_integer, check_job_name, check_queue_name
+from .._jobs.registry import Registry
+from .._jobs.serialization import from_json
+from .._jobs.stored_keys import stored_key
+from ..errors import ArgumentError, OptionError
+from .records import JobRecord, job_tables, record_of, select_records, visible_arguments
+from .search_terms import Term, check_search_text, name_contains
+from .states import FINISHED, QUEUED_FILTERS, check_state, in_state, is_kept, state_of
+
+__all__ = ["MAX_ID", "JobFilter", "Search"]
+
+MAX_ID = 2**63 - 1
+MAX_ROWS_PER_READ = 500
+MAX_PROBED_LANES = 100
+MAX_PROBED_JOBS = 900  # from 1,000 values on, MariaDB turns IN into a table scan
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JobFilter:
+    """
+    Jobs for which everything given is true. Creating one checks the values.
+    """
+
+    state: str = "all"
+    queue: str | None = None
+    name: str | None = None
+    name_part: str | None = None
+    terms: tuple[Term, ...] = ()
+    batch: int | None = None
+    key: str | Key | None = None
+    since: datetime | None = None
+    """Compared with when a job ended, or with when it was pushed if it has not. So is `before`."""
+    before: datetime | None = None
+    after_id: int | None = None
+    before_id: int | None = None
+    reason: str | None = None
+    """Only failed jobs match this, `error` and `error_class`."""
+    error: str | None = None
+    error_class: str | None = None
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "state", check_state(self.state))
+        checks: dict[str, Any] = {"queue": check_queue_name, "name": check_job_name, "reason": _check_reason}
+        checks |= dict.fromkeys(("name_part", "error", "error_class"), check_search_text)
+        checks |= dict.fromkeys(("since", "before"), _check_timestamp)
+        checks |= dict.fromkeys(("batch", "after_id", "before_id"), partial(check_integer, least=0, most=MAX_ID))
+        for name, check in checks.items():
+            if (value := getattr(self, name)) is not None:
+                check(value, name)
+        if isinstance(self.key, str) and self.name is None:
+            raise OptionError("key: a text is a key of one job, so give its name as well; or Key(…) for a key that jobs share")
+
+    def covers(self, tables: Tables, table: sa.Table) -> bool:
+        """
+        Whether this table can have matches.
+        """
+        if table is tables.failed:
+            return self.state in ("all", "failed")
+        states = QUEUED_FILTERS if table is tables.jobs else ("finished", *FINISHED)
+        return self.state in ("all", *states) and (self.reason, self.error, self.error_class) == (None, None, None)
+
+    def conditions(self, tables: Tables, table: sa.Table) -> list[sa.ColumnElement[bool]]:
+        """
+        The WHERE clause for a table that it covers. Rows still have to be confirmed against `terms`.
+        """
+        row = table.c
+        timestamp = next(row[name] for name in ("failed_at", "finished_at", "created_at") if name in row)
+        equal = {"queue": self.queue, "name": self.name, "batch_id": self.batch, "reason": self.reason}
+        where = [row[name] == value for name, value in equal.items() if value is not None]
+        where += [column < value for column, value in ((timestamp, self.before), (row.id, self.before_id)) if value is not None]
+        if self.since is not None:
+            where.append(timestamp >= self.since)
+        if self.after_id is not None:
+            where.append(row.id > self.after_id)
+        if self.name_part is not None:
+            where.append(name_contains(table, self.name_part))
+        if self.key is not None:
+            where.append(row.id.in_(sa.select(tables.keys.c.job_id).where(tables.keys.c.key == stored_key(self.key, self.name or ""))))
+        if self.error is not None:
+            where.append(row.error_class.icontains(self.error, autoescape=True) | row.error_message.icontains(self.error, autoescape=True))
+        if self.error_class is not None:
+            where.append(row.error_class == (self.error_class or None))
+        if self.state in QUEUED_FILTERS:
+            where.append(in_state(tables, self.state))
+        if self.state in FINISHED:
+            where.append(row.state == self.state)
+        where += [term.condition(table) for term in self.terms]
+        return [*where, is_kept(tables)] if table is tables.finished else where
+
+
+@dataclass(frozen=True, slots=True)
+class Search:
+    """
+    Runs filters against the tables.
+    """
+
+    read: Run
+    tables: Tables
+    registry: Registry
+    visible_only: bool = False
+    """Never match an argument that is not shown. Otherwise users of the dashboard could test guesses at it."""
+
+    def sources(self, wanted: JobFilter) -> list[sa.Table]:
+        """
+        The tables to search.
+        """
+        if wanted.state in ("finished", *FINISHED):
+            self.read(lambda connection: require_v2(connection, self.tables, "keeping finished jobs"))
+        return [table for table in self.read(partial(job_tables, tables=self.tables)) if wanted.covers(self.tables, table)]
+
+    def records(self, wanted: JobFilter, limit: int) -> list[JobRecord]:
+        """
+        The matches with the highest ids.
+        """
+        return [record_of(row, self.registry) for row in self.newest_rows(wanted, limit)]
+
+    def newest_rows(self, wanted: JobFilter, limit: int) -> list[sa.RowMapping]:
+        """
+        The same as rows of `select_records`.
+        """
+        limit = min(check_integer(limit, "limit"), MAX_ID)
+        rows: list[sa.RowMapping] = []
+        for table in self.sources(wanted):
+            rows = self.merge(rows, table, wanted, limit)
+        return rows
+
+    def merge(self, rows: list[sa.RowMapping], table: sa.Table, wanted: JobFilter, limit: int) -> list[sa.RowMapping]:
+        """
+        Add the matches of another table to the newest rows so far. A job that has moved meanwhile is listed once.
+        """
+        if len(rows) == limit:  # older rows cannot make the list
+            wanted = replace(wanted, after_id=max(rows[-1]["id"] - 1, 0))
+        query = self.read(lambda connection: select_records(connection, self.tables, table))
+        by_id = {row["id"]: row for row in (*rows, *islice(self._scan(query, table, wanted, limit, ascending=False), limit))}
+        return [by_id[id] for id in sorted(by_id, reverse=True)[:limit]]
+
+    def ids(self, table: sa.Table, wanted: JobFilter) -> Iterator[int]:
+        """
+        The ids of all matches in one table, in ascending order.
+        """
+        return (row["id"] for row in self._summaries(table, wanted))
+
+    def count(self, wanted: JobFilter) -> Counter[str]:
+        """
+        The number of matches by state.
+        """
+        counts = Counter[str]()
+        for table in self.sources(wanted):
+            if wanted.terms:
+                counts.update(row["state"] for row in self._summaries(table, wanted))
+            else:
+                counts.update(self.read(partial(self._count, table, wanted)))
+        return counts
+
+    def _count(self, table: sa.Table, wanted: JobFilter, connection: sa.Connection) -> dict[str, int]:
+        state = state_of(self.tables, table).label("state")
+        matches = sa.select(state).select_from(table).where(*wanted.conditions(self.tables, table)).subquery()
+        return {row[0]: row[1] for row in connection.execute(sa.select(matches.c.state, sa.func.count()).group_by(matches.c.state))}
+
+    def _summaries(self, table: sa.Table, wanted: JobFilter) -> Iterator[sa.RowMapping]:
+        query = sa.select(table.c.id, state_of(self.tables, table).label("state"), *table.c["name", "payload"] if wanted.terms else ())
+        return self._scan(query, table, wanted, MAX_ROWS_PER_READ, ascending=True)
+
+    def _scan(self, query: Query, table: sa.Table, wanted: JobFilter, size: int, *, ascending: bool) -> Iterator[sa.RowMapping]:
+        id, size = table.c.id, min(size, MAX_ROWS_PER_READ)
+        query = query.where(*wanted.conditions(self.tables, table)).order_by(id if ascending else id.desc())
+        if table is self.tables.jobs and wanted.key is None:
+            candidates = self.read(partial(self._probe, wanted))
+            query = by_primary_key(query if candidates is None else query.where(id.in_(candidates)), table)
+        page = query
+        while True:
+            rows = self.read(partial(_fetch, page.limit(size)))
+            yield from (row for row in rows if not wanted.terms or self._confirms(row, wanted.terms))
+            if len(rows) < size:
+                return
+            page, size = query.where(id > rows[-1]["id"] if ascending else id < rows[-1]["id"]), MAX_ROWS_PER_READ
+
+    def _probe(self, wanted: JobFilter, connection: sa.Connection) -> list[int] | None:
+        """
+        The ids in the wanted queue and state if they are few, from the claim index. By id, one running job is behind the whole backlog.
+        """
+        tables, state = self.tables, "queued" if wanted.state == "all" else wanted.state
+        if wanted.queue is None and state in ("queued", "waiting", "abandoned"):
+            return None
+        lanes = find_lanes(connection, tables, () if wanted.queue is None else (wanted.queue,))
+        if len(lanes) > MAX_PROBED_LANES:
+            return None
+        ids: list[int] = []
+        for lane in lanes:
+            query = sa.select(tables.jobs.c.id).where(*in_lane(tables, lane), in_state(tables, state)).order_by(tables.jobs.c.available_at)
+            ids += connection.scalars(by_ready_index(query.limit(MAX_PROBED_JOBS + 1), tables))
+            if len(ids) > MAX_PROBED_JOBS:
+                return None
+        return ids
+
+    def _confirms(self, row: sa.RowMapping, terms: Iterable[Term]) -> bool:
+        arguments = visible_arguments(row, self.registry)
+        if arguments is None and not self.visible_only:
+            with suppress(ArgumentError):
+                arguments = from_json(row["payload"])
+        return all(term.matches(row["id"], str(row["name"]), arguments) for term in terms)
+
+
+def _fetch(query: Query, connection: sa.Connection) -> list[sa.RowMapping]:
+    return list(connection.execute(query).mappings())
+
+
+def _check_reason(reason: str, name: str) -> None:
+    if reason not in tuple(Reason):
+        raise OptionError(f"{name} must be one of {', '.join(Reason)}, got {reason!r:.50}")
+
+
+def _check_timestamp(moment: object, name: str) -> None:
+    if not isinstance(moment, datetime):
+        raise OptionError(f"{name} must be a datetime with a time zone, got {type(moment).__name__}")
+    if moment.utcoffset() is None:
+        raise OptionError(f"{name} must have a time zone")

@@ -1,0 +1,138 @@
+"""
+Searching by argument. LIKE finds candidates and Python confirms them: JSON functions would parse every row, and fail on a damaged one.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+import sqlalchemy as sa
+
+from .._jobs.annotations import UnsupportedAnnotation
+from .._jobs.json_codecs import JSON
+from .._jobs.options import JOB_NAME
+from .._jobs.serialization import Serializer, from_json
+from ..errors import ArgumentError, OptionError
+
+__all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "parse_search"]
+
+MAX_LENGTH = 500
+MAX_TERMS = 10
+MAX_PATTERN = 1000  # SQLite refuses long LIKE patterns
+TOKEN = re.compile(r"""(?:([\w.-]+)\s*=\s*)?(?:"([^"]*)"|'([^']*)'(?!\S)|(\S+))""")
+
+
+@dataclass(frozen=True, slots=True)
+class Term:
+    """
+    One of `values` occurs in a job's arguments at any depth, under `key` if there is one. Or `word` is its id or a part of its name.
+    """
+
+    key: str | None
+    values: tuple[JSON, ...]
+    word: str | None = None
+
+    def condition(self, table: sa.Table) -> sa.ColumnElement[bool]:
+        """
+        True for all rows that match, and for few others.
+        """
+        options = [self._in_payload(table.c.payload)]
+        if self.word is not None:
+            options.append(name_contains(table, self.word))
+            if re.fullmatch(r"[0-9]{1,18}", self.word):
+                options.append(table.c.id == int(self.word))
+        return sa.or_(*options)
+
+    def _in_payload(self, payload: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
+        def has(text: str) -> sa.ColumnElement[bool]:
+            return payload.like("%" + re.sub(r"[%_/]", r"/\g<0>", text[:MAX_PATTERN]) + "%", escape="/")
+
+        key = [] if self.key is None else [has(json.dumps(self.key))]
+        if any(isinstance(value, dict | list) for value in self.values):  # the order of keys is unknown
+            return sa.and_(sa.true(), *key)
+        texts = [json.dumps(value).removesuffix(".0") for value in self.values]
+        # The first test rules out most rows. The others keep 1 from making a candidate of 21 and 100.
+        whole = [has(text) for text in texts if text.startswith('"')]
+        whole += [
+            sa.or_(*(has(start + text) for start in ":[, ")) & sa.or_(*(has(text + end) for end in ",}]. \n"))
+            for text in texts
+            if not text.startswith('"')
+        ]
+        shortest = min(texts, key=len)
+        quick = [has(shortest)] if all(shortest in text for text in texts) else []
+        return sa.and_(*quick, *key, sa.or_(*whole))
+
+    def matches(self, id: int, name: str, arguments: dict[str, JSON] | None) -> bool:
+        if self.word is not None and (self.word.lower() in name.lower() or self.word == str(id)):
+            return True
+        return any(
+            value == wanted and isinstance(value, bool) == isinstance(wanted, bool)
+            for key, value in _entries(arguments or {})
+            if self.key in (None, key)
+            for wanted in self.values
+        )
+
+
+def name_contains(table: sa.Table, part: str) -> sa.ColumnElement[bool]:
+    """
+    In any letter case. MySQL refuses to compare the ASCII column with other characters.
+    """
+    return table.c.name.icontains(part, autoescape=True) if JOB_NAME.fullmatch(part) else sa.false()
+
+
+def parse_search(text: str) -> tuple[Term, ...]:
+    """
+    Read what somebody has typed: `receipt order_id=4711 city="New York"`.
+    """
+    terms = []
+    for key, double_quoted, single_quoted, bare in TOKEN.findall(check_search_text(text, "search")):
+        word = bare or double_quoted or single_quoted
+        values: tuple[JSON, ...] = (word,)
+        with suppress(ArgumentError):  # 4711 finds both the number and the string
+            values += (from_json(f'{{"value":{bare}}}')["value"],)
+        terms.append(Term(key or None, values, None if key else word or None))
+    if len(terms) > MAX_TERMS:
+        raise OptionError(f"search must have at most {MAX_TERMS} words")
+    return tuple(terms)
+
+
+def argument_terms(arguments: object) -> tuple[Term, ...]:
+    """
+    Terms for values by name, which are encoded as a push would encode them.
+    """
+    if not isinstance(arguments, Mapping) or len(arguments) > MAX_TERMS or not all(isinstance(name, str) for name in arguments):
+        raise OptionError(f'arguments must be a dict of at most {MAX_TERMS} values by name, as in {{"order_id": 7}}')
+    return tuple(Term(name, (_encoded(name, value),)) for name, value in arguments.items())
+
+
+def check_search_text(text: object, name: str) -> str:
+    """
+    Raises:
+        OptionError: not a string that every database can compare.
+    """
+    if not isinstance(text, str) or len(text) > MAX_LENGTH or re.search("[\0\ud800-\udfff]", text):
+        raise OptionError(f"{name} must be a string of at most {MAX_LENGTH} valid characters, without NUL")
+    return text
+
+
+def _encoded(name: str, value: object) -> JSON:
+    try:
+        encoded: JSON = None if value is None else Serializer(f"arguments: {name}", type(value)).encode(value)
+    except UnsupportedAnnotation:
+        raise ArgumentError(f"arguments: {name} is a {type(value).__name__}, which JSON cannot carry") from None
+    return encoded
+
+
+def _entries(arguments: dict[str, JSON]) -> Iterator[tuple[str, JSON]]:
+    stack = list(arguments.items())
+    while stack:
+        key, value = stack.pop()
+        yield key, value
+        if isinstance(value, dict):
+            stack += value.items()
+        elif isinstance(value, list):
+            stack += ((key, item) for item in value)

@@ -1,0 +1,74 @@
+"""
+The words for the states of a job, and the SQL behind each.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import sqlalchemy as sa
+
+from .._database import now
+from .._database.schema import FAR, Tables, built_once
+from ..errors import OptionError
+
+__all__ = ["FINISHED", "QUEUED", "QUEUED_FILTERS", "STATES", "STATE_FILTERS", "check_state", "in_state", "is_kept", "state_of"]
+
+QUEUED = ("pending", "running", "delayed", "retrying", "blocked")
+FINISHED = ("done", "discarded", "skipped")
+STATES = (*QUEUED, "failed", *FINISHED)
+"""A job is in exactly one of these."""
+QUEUED_FILTERS = (*QUEUED, "queued", "waiting", "abandoned", "reserved", "due")
+STATE_FILTERS = (*STATES, "finished", "all", *QUEUED_FILTERS[len(QUEUED) :])
+"""What a search accepts: states, groups of states, and the words of earlier releases."""
+
+
+def check_state(state: object, allowed: Collection[str] = STATE_FILTERS) -> str:
+    """
+    The state in lower case.
+
+    Raises:
+        OptionError: it is none of these.
+    """
+    if not isinstance(state, str) or state.lower() not in allowed:
+        raise OptionError(f"state must be one of {', '.join(allowed)}, got {state!r:.50}")
+    return state.lower()
+
+
+@built_once
+def in_state(tables: Tables, state: str) -> sa.ColumnElement[bool]:
+    """
+    The condition on the jobs table for one of `QUEUED_FILTERS`.
+    """
+    jobs = tables.jobs.c
+    is_due, is_held = jobs.available_at <= now(), jobs.reserved_until.is_not(None)
+    is_later = ~is_held & ~is_due & (jobs.available_at <= FAR)
+    conditions: dict[str, sa.ColumnElement[bool]] = {
+        "pending": is_due,
+        "running": is_held & ~is_due,
+        "delayed": is_later & (jobs.attempts <= 0),
+        "retrying": is_later & (jobs.attempts > 0),
+        "blocked": ~is_held & (jobs.available_at > FAR),
+        "queued": sa.true(),
+        "waiting": ~is_held,
+        "abandoned": is_held & is_due,
+    }
+    return conditions[{"reserved": "running", "due": "pending"}.get(state, state)]
+
+
+@built_once
+def state_of(tables: Tables, table: sa.Table) -> sa.ColumnElement[str]:
+    """
+    The state of a row in one of the three tables of jobs.
+    """
+    if table is tables.jobs:
+        return sa.case(*((in_state(tables, state), state) for state in QUEUED))
+    return sa.literal("failed") if table is tables.failed else table.c.state
+
+
+def is_kept(tables: Tables) -> sa.ColumnElement[bool]:
+    """
+    Whether a finished job has not expired. Answers must not depend on when a worker last pruned.
+    """
+    # COALESCE keeps planners away from the index on expires_at: nearly all rows match.
+    return sa.func.coalesce(tables.finished.c.expires_at, now()) > now()

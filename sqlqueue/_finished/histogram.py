@@ -1,0 +1,53 @@
+"""
+Durations in logarithmic buckets. Unlike percentiles, they can be added up across workers and periods.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections import Counter
+from contextlib import suppress
+
+__all__ = ["Histogram"]
+
+# Both are part of the stored format.
+BUCKETS_PER_DOUBLING = 8  # a bucket's middle is within 4.5 % of its values
+SHORTEST = 0.0001
+LAST_BUCKET = 400
+
+
+class Histogram:
+    """
+    How many durations have fallen into each bucket.
+    """
+
+    __slots__ = ("counts",)
+
+    def __init__(self) -> None:
+        self.counts: Counter[int] = Counter()
+
+    def add(self, seconds: float, weight: int = 1) -> None:
+        self.counts[round(math.log2(seconds / SHORTEST) * BUCKETS_PER_DOUBLING) if seconds > SHORTEST else 0] += weight
+
+    def add_stored(self, text: str) -> None:
+        """
+        Add the result of `to_text`. Damaged text is ignored: statistics must not stop a worker.
+        """
+        with suppress(ValueError, TypeError, OverflowError):
+            for bucket, count in json.loads(text):
+                self.counts[min(int(bucket), LAST_BUCKET)] += int(count)
+
+    def to_text(self) -> str:
+        return json.dumps(sorted(self.counts.items()), separators=(",", ":"))
+
+    def percentile(self, percent: int) -> float | None:
+        """
+        In seconds. None if nothing was measured.
+        """
+        left = self.counts.total() * percent / 100
+        for bucket in sorted(self.counts):
+            left -= self.counts[bucket]
+            if left <= 0:
+                return SHORTEST * math.exp2(bucket / BUCKETS_PER_DOUBLING)
+        return None

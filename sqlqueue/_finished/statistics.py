@@ -1,0 +1,193 @@
+"""
+How many runs have ended, by minute and queue, and how long they took, by job name. Independent of `keep`.
+
+A worker merges what it has counted into the rows of the current period, so the tables do not grow with the number of workers.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import database_of, in_groups, now
+from .._database.schema import NAME_LENGTH, QUEUE_LENGTH, Tables
+from .._database.versions import has_v2, require_v2
+from .._jobs.outcomes import Status
+from .histogram import Histogram
+
+__all__ = ["KEPT_SECONDS", "JobStats", "Period", "Tally", "done_by_queue", "period_of", "read_history", "read_job_stats", "write_tallies"]
+
+KEPT_SECONDS = 2 * 86_400
+PERIOD_MINUTES = 5
+FULLY_SAMPLED_RUNS = 512
+COLUMNS: Mapping[str, str] = {Status.DONE: "done", Status.FAILED: "failed", Status.RETRYING: "retried"}
+
+
+@dataclass(slots=True)
+class Tally:
+    """
+    Runs of one job name. Counts are exact. Durations are sampled, ever more sparsely, once there are many.
+    """
+
+    counts: dict[str, int] = field(default_factory=lambda: dict.fromkeys(COLUMNS, 0))
+    """By status."""
+    run_times: Histogram = field(default_factory=Histogram)
+    wait_times: Histogram = field(default_factory=Histogram)
+    _stride: int = 1
+    _unsampled: int = 0
+
+    def add_run(self, status: str, took: float, waited: float) -> None:
+        if status in self.counts:
+            self.counts[status] += 1
+            self._unsampled += 1
+            if self._unsampled >= self._stride:
+                self.run_times.add(took, self._unsampled)
+                self.wait_times.add(waited, self._unsampled)
+                self._unsampled, self._stride = 0, 1 + sum(self.counts.values()) // FULLY_SAMPLED_RUNS
+
+    def merge(self, other: Tally) -> None:
+        for status, count in other.counts.items():
+            self.counts[status] += count
+        self.run_times.counts.update(other.run_times.counts)
+        self.wait_times.counts.update(other.wait_times.counts)
+
+    def merge_row(self, row: sa.RowMapping) -> None:
+        for status, column in COLUMNS.items():
+            self.counts[status] += row[column]
+        self.run_times.add_stored(row.get("run_times", "[]"))
+        self.wait_times.add_stored(row.get("wait_times", "[]"))
+
+
+@dataclass(frozen=True, slots=True)
+class JobStats:
+    """
+    The recent runs of the jobs with one name. Durations are estimates in seconds, and None if no handler has run.
+    """
+
+    name: str
+    done: int
+    failed: int
+    """Jobs that failed for good, including those that failed at their claim."""
+    retried: int
+    """Failed attempts after which the job was tried again."""
+    run_median: float | None
+    run_p95: float | None
+    wait_median: float | None
+    """From when a job was due until its handler started."""
+    wait_p95: float | None
+
+    @property
+    def runs(self) -> int:
+        """
+        Done, failed and retried ones together.
+        """
+        return self.done + self.failed + self.retried
+
+    @property
+    def failure_rate(self) -> float:
+        """
+        The share of the runs that failed or were retried, from 0 to 1.
+        """
+        return (self.failed + self.retried) / self.runs if self.runs else 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """
+    How many runs ended in one minute.
+    """
+
+    at: datetime
+    done: int
+    failed: int
+    retried: int
+
+
+def period_of(moment: datetime) -> datetime:
+    """
+    The start of the period under which statistics by name are stored.
+    """
+    return moment.replace(minute=moment.minute - moment.minute % PERIOD_MINUTES, second=0, microsecond=0)
+
+
+def write_tallies(connection: sa.Connection, tables: Tables, tallies: Mapping[tuple[str, str], Tally]) -> None:
+    """
+    Add what a worker has counted, by queue and name.
+    """
+    moment: datetime = connection.execute(sa.select(now())).scalar_one()
+    _merge_into(connection, tables.history, moment.replace(second=0, microsecond=0), ("queue",), tallies)
+    if has_v2(connection, tables):
+        _merge_into(connection, tables.job_stats, period_of(moment), ("queue", "name"), tallies)
+
+
+def _merge_into(
+    connection: sa.Connection, table: sa.Table, period: datetime, keys: Sequence[str], tallies: Mapping[tuple[str, str], Tally]
+) -> None:
+    merged = defaultdict[tuple[str, ...], Tally](Tally)
+    for (queue, name), tally in tallies.items():
+        merged[(str(queue)[:QUEUE_LENGTH], str(name)[:NAME_LENGTH])[: len(keys)]].merge(tally)  # damaged rows hold anything
+    database = database_of(connection.dialect)
+    present = connection.execute(sa.select(table.c.id, *(table.c[key] for key in keys)).where(table.c.ended_at == period))
+    ids = [id for id, *key in present if tuple(key) in merged]
+    for group in in_groups(ids):
+        # A row that another worker is merging is skipped. Then there are two for a while, and readers add them up.
+        locked = connection.execute(database.lock_by_key(sa.select(table), table), {"ids": group})
+        if rows := locked.mappings().all():
+            connection.execute(database.delete_by_key(table), {"ids": [row["id"] for row in rows]})
+        for row in rows:
+            merged[tuple(row[key] for key in keys)].merge_row(row)
+    values = [{"ended_at": period, **dict(zip(keys, key, strict=True)), **_columns(table, tally)} for key, tally in merged.items()]
+    connection.execute(sa.insert(table), values)
+
+
+def _columns(table: sa.Table, tally: Tally) -> dict[str, Any]:
+    times = {"run_times": tally.run_times.to_text(), "wait_times": tally.wait_times.to_text()} if "run_times" in table.c else {}
+    return {**times, **{column: tally.counts[status] for status, column in COLUMNS.items()}}
+
+
+def read_history(connection: sa.Connection, tables: Tables, since: datetime) -> list[Period]:
+    """
+    The minutes in which runs have ended, over all queues.
+    """
+    history = tables.history.c
+    sums = (sa.func.sum(history[column]) for column in COLUMNS.values())
+    query = sa.select(history.ended_at, *sums).where(history.ended_at >= since).group_by(history.ended_at)
+    return [Period(at, *map(int, counts)) for at, *counts in connection.execute(query)]
+
+
+def done_by_queue(connection: sa.Connection, tables: Tables, since: datetime) -> dict[str, int]:
+    """
+    How many jobs were done, for each queue in which any run has ended.
+    """
+    history = tables.history.c
+    query = sa.select(history.queue, sa.func.sum(history.done)).where(history.ended_at >= since).group_by(history.queue)
+    return {queue: int(done) for queue, done in connection.execute(query)}
+
+
+def read_job_stats(connection: sa.Connection, tables: Tables, since: datetime, queue: str | None = None) -> list[JobStats]:
+    """
+    The slowest first, from the start of the period that contains `since`.
+    """
+    require_v2(connection, tables, "counting runs by job name")
+    stats, by_name = tables.job_stats.c, defaultdict[str, Tally](Tally)
+    query = sa.select(stats.name, stats.done, stats.failed, stats.retried, stats.run_times, stats.wait_times)
+    query = query.where(stats.ended_at >= period_of(since), sa.true() if queue is None else stats.queue == queue)
+    for row in connection.execute(query).mappings():
+        by_name[row["name"]].merge_row(row)
+    found = [
+        JobStats(
+            name,
+            **{column: tally.counts[status] for status, column in COLUMNS.items()},
+            run_median=tally.run_times.percentile(50),
+            run_p95=tally.run_times.percentile(95),
+            wait_median=tally.wait_times.percentile(50),
+            wait_p95=tally.wait_times.percentile(95),
+        )
+        for name, tally in by_name.items()
+    ]
+    return sorted(found, key=lambda one: (-(one.run_p95 or 0), one.name))
