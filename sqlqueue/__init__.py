@@ -13,7 +13,10 @@ if TYPE_CHECKING:
     from ._admin.batch_queries import BatchInfo
     from ._admin.failed_queries import FailedGroup, FailedJob
     from ._admin.job_queries import JobInfo, QueueStats
+    from ._admin.records import JobRecord
     from ._admin.workers import WorkerInfo
+    from ._finished.attempts import AttemptError
+    from ._finished.statistics import JobStats
     from ._jobs.backoff import Exponential, Fixed, Steps
     from ._jobs.context import JobContext, Progress, current_job
     from ._jobs.delivery import Delivery
@@ -28,12 +31,17 @@ if TYPE_CHECKING:
     from ._worker import Worker
     from .errors import (
         ArgumentError,
+        JobHasFailed,
+        JobNotFinished,
+        JobNotFound,
         JobTimeout,
         LockTimeout,
+        NoResult,
         NotConfigured,
         NotTransactional,
         OptionError,
         RegistrationError,
+        ResultNotKept,
         SqlQueueError,
         StaleDelivery,
         UnknownJob,
@@ -42,6 +50,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "ArgumentError",
+    "AttemptError",
     "Batch",
     "BatchInfo",
     "BoundJob",
@@ -55,10 +64,16 @@ __all__ = [
     "Fixed",
     "Job",
     "JobContext",
+    "JobHasFailed",
     "JobInfo",
+    "JobNotFinished",
+    "JobNotFound",
+    "JobRecord",
+    "JobStats",
     "JobTimeout",
     "Key",
     "LockTimeout",
+    "NoResult",
     "NotConfigured",
     "NotTransactional",
     "OptionError",
@@ -69,6 +84,7 @@ __all__ = [
     "Reason",
     "RegistrationError",
     "Release",
+    "ResultNotKept",
     "ScheduleInfo",
     "Sensitive",
     "SqlQueueError",
@@ -90,7 +106,10 @@ _HOMES = {
     "._admin.batch_queries": ("BatchInfo",),
     "._admin.failed_queries": ("FailedGroup", "FailedJob"),
     "._admin.job_queries": ("JobInfo", "QueueStats"),
+    "._admin.records": ("JobRecord",),
     "._admin.workers": ("WorkerInfo",),
+    "._finished.attempts": ("AttemptError",),
+    "._finished.statistics": ("JobStats",),
     "._jobs.backoff": ("Exponential", "Fixed", "Steps"),
     "._jobs.context": ("JobContext", "Progress", "current_job"),
     "._jobs.delivery": ("Delivery",),
@@ -105,6 +124,11 @@ _HOMES = {
     "._worker": ("Worker",),
     ".errors": (
         "ArgumentError",
+        "JobHasFailed",
+        "JobNotFinished",
+        "JobNotFound",
+        "NoResult",
+        "ResultNotKept",
         "JobTimeout",
         "LockTimeout",
         "NotConfigured",

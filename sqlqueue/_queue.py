@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
@@ -19,8 +19,11 @@ from sqlalchemy.orm import Session
 from ._admin.batches import Batches
 from ._admin.controls import Controls
 from ._admin.failed_jobs import FailedJobs
+from ._admin.finished_jobs import FinishedJobs
 from ._admin.job_queries import JobInfo, QueueStats
+from ._admin.records import JobRecord
 from ._admin.reports import Reports
+from ._admin.results import Results
 from ._admin.workers import WorkerInfo
 from ._consumer.consumer import Consumer
 from ._consumer.deliveries import Deliveries
@@ -28,7 +31,8 @@ from ._database.queue_database import QueueDatabase, SessionFactory
 from ._database.schema import build_tables
 from ._database.sessions import session_first
 from ._deprecated import QueueNames
-from ._jobs.backoff import Backoff
+from ._finished.statistics import JobStats
+from ._jobs.backoff import Backoff, seconds
 from ._jobs.context import JobContext, Middleware
 from ._jobs.decorators import JobDecorator, Plain, S, SubscriberDecorator, TakesContextAndValue, TakesValue, Unclear, V_contra
 from ._jobs.delivery import Delivery
@@ -92,6 +96,7 @@ class QueueParts:
     consumer: Consumer
     reports: Reports
     schedules: DeclaredSchedules
+    keep_failed: float | None
 
 
 class Queue(QueueNames):
@@ -112,6 +117,7 @@ class Queue(QueueNames):
         backoff: the pause after a failed attempt if the job's route and decorator do not set one.
         keep: for how long finished jobs and their results are kept, in seconds or as a timedelta. Without it they are deleted at once.
         max_payload: how many bytes the arguments of one job may have as JSON.
+        keep_failed: workers delete failed jobs after this time, in seconds or as a timedelta. Without it they stay.
         session_factory: makes the sessions of `begin()` and of transactional handlers. An `async_sessionmaker` makes those of
             `begin_async()` and of async handlers. Sessions of the other kind are opened on the queue's database.
         middleware: runs around every handler, outside of the job's own middleware. See `sqlqueue.middleware`.
@@ -146,6 +152,7 @@ class Queue(QueueNames):
         backoff: Backoff = DEFAULT_BACKOFF,
         keep: float | timedelta | None = None,
         max_payload: int = MAX_PAYLOAD,
+        keep_failed: float | timedelta | None = None,
         session_factory: SessionFactory | None = None,
         middleware: Sequence[Middleware] = (),
         queue_middleware: Mapping[str, Sequence[Middleware]] | None = None,
@@ -174,11 +181,20 @@ class Queue(QueueNames):
         self._reports = Reports(self._database, self._registry)
         self._controls = Controls(self._database, self._registry, self._consumer.follow_up)
         self.failed: FailedJobs = FailedJobs(self._database)
-        self.batches: Batches = Batches(self._database, self._pusher)
+        self.finished: FinishedJobs = FinishedJobs(self._reports)
+        self._results = Results(self._database, self._registry)
+        self.batches: Batches = Batches(self._database, self._pusher, self._results)
         self.schedules: Schedules = Schedules(self._database, self._registry, self._pusher, self._declared)
         self.headers: Headers = self._pusher.headers
         self._parts = QueueParts(
-            self._database, self._registry, self._listeners, self._pusher, self._consumer, self._reports, self._declared
+            self._database,
+            self._registry,
+            self._listeners,
+            self._pusher,
+            self._consumer,
+            self._reports,
+            self._declared,
+            keep_failed=None if keep_failed is None else seconds(keep_failed, "keep_failed", minimum=1),
         )
         if engine is not None:
             self.configure(engine)
@@ -712,9 +728,54 @@ class Queue(QueueNames):
         """
         return await asyncio.to_thread(self.get, id)
 
+    def lookup(self, id: int) -> JobRecord | None:
+        """
+        What has become of a job: its state, its times, the errors of its attempts, and why it is waiting.
+
+        None if it finished without `keep`, its record has expired, or its push is not committed.
+        """
+        return self._reports.lookup(id)
+
+    async def lookup_async(self, id: int) -> JobRecord | None:
+        """
+        `lookup` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.lookup, id)
+
+    def result(self, id: int, *, wait: float | timedelta = 0) -> Any:
+        """
+        What a job with `keep` has returned, restored from its return annotation. Plain JSON values if this process lacks its code.
+
+        Args:
+            wait: how long to wait for the job to finish. Commit its push first.
+
+        Raises:
+            JobNotFinished: it is still queued or running after that time.
+            JobHasFailed: it is in the failed table.
+            JobNotFound: it finished without `keep`, its record has expired, or its push is not committed.
+            ResultNotKept: it was discarded or skipped, or its return value could not be stored or restored.
+        """
+        return self._results.get(id, wait)
+
+    async def result_async(self, id: int, *, wait: float | timedelta = 0) -> Any:
+        """
+        `result` without blocking the event loop.
+        """
+        return await self._results.get_async(id, wait)
+
+    def job_stats(self, *, since: datetime | None = None, queue: str | None = None) -> list[JobStats]:
+        """
+        Runs, failures, run times and wait times by job name, the slowest first. Workers report them every ten seconds, without `keep`.
+
+        Args:
+            since: rounded down to five minutes. The default is an hour ago. Two days are kept.
+            queue: only jobs of this queue.
+        """
+        return self._reports.job_stats(since, queue)
+
     def arguments(self, id: int) -> dict[str, JSON] | None:
         """
-        The arguments of a job that waits, runs or has failed, as JSON values. None if there is no such job. In the place of a `Sensitive`
+        The arguments of a job that is queued, failed or kept, as JSON values. None if there is no such job. In the place of a `Sensitive`
         one stands `"(sensitive)"`.
 
         Raises:
@@ -727,12 +788,13 @@ class Queue(QueueNames):
         self, *, queue: str | None = None, name: str | None = None, state: str | None = None, key: str | Key | None = None, limit: int = 50
     ) -> list[JobInfo]:
         """
-        Jobs that wait or run, the newest first. On long queues it looks at 10,000 jobs at most.
+        Jobs that wait or run, the newest first.
 
         Args:
             queue: only jobs of this queue.
             name: only jobs with this name.
-            state: `"waiting"`, `"running"`, or `"abandoned"` if their worker has died.
+            state: `"pending"`, `"running"`, `"delayed"`, `"retrying"` or `"blocked"`; `"waiting"` for all that no worker has, or
+                `"abandoned"` if their worker has died.
             key: only the job that holds this unique key.
             limit: how many to return.
         """

@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextvars import ContextVar
 from typing import TypeVar
 
 from .._deprecated import HeadersNames
@@ -12,10 +13,13 @@ from .context import Layer
 from .event_bus import complain, plain_function
 from .options import PushOptions
 
-__all__ = ["Headers"]
+__all__ = ["Headers", "destination"]
 
 Fill = Callable[[str], Mapping[str, str] | None]
 F = TypeVar("F", bound=Fill)
+
+destination: ContextVar[str] = ContextVar("sqlqueue_destination", default="")
+"""The queue of the push whose headers are being filled. For tracing: the functions are given only the name."""
 
 
 class Headers(HeadersNames):
@@ -53,10 +57,11 @@ class Headers(HeadersNames):
         self.functions = (*self.functions, plain_function(function, "headers.fill"))
         return function
 
-    def filled(self, name: str, given: Mapping[str, str] | None) -> Mapping[str, str]:
+    def filled(self, name: str, given: Mapping[str, str] | None, queue: str = "") -> Mapping[str, str]:
         """
         The headers of a push to which these were given.
         """
+        destination.set(queue)
         own = given or {}
         headers = own
         for fill in self.functions:

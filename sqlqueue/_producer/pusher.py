@@ -271,7 +271,7 @@ class Pusher:
             return job
         place = job.name, id(job.options)
         if place not in filled:
-            filled[place] = replace(job.options, headers=self.headers.filled(job.name, job.options.headers))
+            filled[place] = replace(job.options, headers=self.headers.filled(job.name, job.options.headers, str(job.options.queue)))
         return replace(job, options=filled[place])
 
     def _after_writing(

@@ -223,7 +223,7 @@ class Claimer:
             settings.lease,
             settings.name,
             never_rerun=self._registry.not_repeated(),
-            count_failed=lambda failed: self._in_flight.count(Status.FAILED, len(failed)),
+            count_failed=self._in_flight.count_failed,
             find_limits=partial(find_limits, self._registry),
             held=self._in_flight,
             **options,

@@ -21,9 +21,11 @@ from .._database import MAX_IDS_PER_STATEMENT, ErrorKind
 from .._jobs.context import CANCELLED, RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
+from .._jobs.failure import one_line
 from .._jobs.logs import job_log, log, log_ended
 from .._jobs.outcomes import Outcome, Status
 from .._lifecycle.transition import FollowUp
+from ..events import SettlementFailed
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor, error_kind, first_line
 from .settings import Settings
@@ -166,6 +168,7 @@ class Settler:
             with self._outages.asking():
                 results = self._write(settlements, is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
+            self._listeners.emit(SettlementFailed, worker=self._settings.name, queues=tuple(self._settings.queues), jobs=len(settlements))
             if error_kind(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
                 self._outages.failed(error)
                 return group
@@ -218,7 +221,11 @@ class Settler:
         if problem is not None and held.lost_because == CANCELLED:
             problem = f"is not written: {CANCELLED}"
         if problem is not None:
-            log.warning("the outcome of job %d (%s, attempt %d) %s", *held.label, delivery.attempt, problem)
+            if outcome.failure is not None:  # it is recorded nowhere else
+                problem += f"; the attempt had failed with {one_line(outcome.failure.last_error)}"
+            log.log(
+                logging.WARNING, "the outcome of job %d (%s, attempt %d) %s", *held.label, delivery.attempt, problem, exc_info=outcome.error
+            )
         elif job_log.speaks(level := LEVELS.get(outcome.status, logging.INFO)):
             attempt = f", attempt {delivery.attempt} of {delivery.max_attempts}" if delivery.max_attempts > 1 else ""
             took = "" if held.started is None else f" in {held.took:.3f} s"

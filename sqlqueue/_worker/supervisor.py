@@ -98,6 +98,7 @@ class Supervisor:
             in_flight=self.in_flight,
             listener=self._listener,
             steering=self._steering,
+            keep_failed=parts.keep_failed,
         )
         self._renewer = LeaseRenewer(settings, consumer=consumer, in_flight=self.in_flight, outages=self.outages)
         self._settler = Settler(

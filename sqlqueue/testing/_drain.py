@@ -47,7 +47,7 @@ from .._queue import Queue, parts_of
 from ..errors import LockTimeout, OptionError
 from ..events import JobProcessing
 from ._joined_sessions import joined_to
-from ._records import Arguments, JobRun, Recorded, arguments_of
+from ._records import Arguments, JobRun, Recorded, arguments_of, result_of
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
@@ -210,7 +210,8 @@ class _Worker:
 
         def run(status: str, note: str, error: BaseException | None = None) -> JobRun:
             arguments = arguments_of(self._registry, delivery.name, delivery.payload)
-            return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error)
+            result = result_of(parts_of(self._queue).registry, delivery, status)
+            return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error, result=result)
 
         if _dies(self._queue, "before_run", delivery):
             return run(DIED, "before its handler was called")

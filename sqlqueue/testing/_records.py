@@ -4,18 +4,21 @@ Records for tests: a job that was pushed, and a job that has run.
 
 from __future__ import annotations
 
+import json
 import reprlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, ClassVar, TypeVar, overload
 
+from .._jobs.delivery import Delivery
 from .._jobs.failure import Reason
 from .._jobs.options import Key
+from .._jobs.outcomes import Status
 from .._jobs.registry import Registry
 from ..errors import SqlQueueError
 
-__all__ = ["Arguments", "JobRun", "PushedJob", "Recorded", "arguments_of"]
+__all__ = ["Arguments", "JobRun", "PushedJob", "Recorded", "arguments_of", "result_of"]
 
 T = TypeVar("T")
 
@@ -77,6 +80,15 @@ def arguments_of(registry: Registry, name: str, payload: Mapping[str, Any], opti
         return Arguments(payload, payload, options)
 
 
+def result_of(registry: Registry, delivery: Delivery, status: str) -> Any:
+    """
+    The return value of a run, after its way through JSON.
+    """
+    if status != Status.DONE or delivery.result is None:
+        return None
+    return registry.find(delivery.name).signature.result_serializer().decode(json.loads(delivery.result))
+
+
 @dataclass(frozen=True, slots=True)
 class PushedJob:
     """
@@ -122,6 +134,8 @@ class JobRun:
     """What the handler raised, if the run failed."""
     reason: Reason | str | None = None
     """Why the job failed without being run."""
+    result: Any = field(default=None, repr=False, hash=False)
+    """What `Queue.result` would return. None unless the job is done and its result is kept."""
 
     def __str__(self) -> str:
         return f"{self.name}({self.arguments!r}), attempt {self.attempt}: {self.status}{f' ({self.note})' if self.note else ''}"

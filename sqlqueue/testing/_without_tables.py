@@ -27,7 +27,7 @@ from ..errors import NotConfigured
 from ..events import JobProcessing
 from ._commits import Commits
 from ._fake import IDS
-from ._records import JobRun, arguments_of
+from ._records import JobRun, arguments_of, result_of
 
 __all__ = ["WithoutTables"]
 
@@ -83,7 +83,8 @@ class WithoutTables:
         emit_attempted(listeners, delivery, worker, outcome, time.monotonic() - began)
         error = raised[-1] if raised and outcome.status in (Status.FAILED, Status.RETRYING) else None
         arguments = arguments_of(parts_of(self._queue).registry, job.name, from_json(job.payload))
-        self._record(JobRun(id, job.name, delivery.queue, 1, arguments, str(outcome.status), outcome.note, error))
+        result = result_of(parts_of(self._queue).registry, delivery, outcome.status)
+        self._record(JobRun(id, job.name, delivery.queue, 1, arguments, str(outcome.status), outcome.note, error, result=result))
         listeners.emit_outcome(delivery, worker, outcome, lost=False)
         self._free(key, id)
 
