@@ -6,14 +6,17 @@ It needs the extra `opentelemetry`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 from opentelemetry import propagate, trace
+from opentelemetry.context import attach, detach
 from opentelemetry.trace import SpanKind, StatusCode
 
 from ._jobs.context import JobContext
 from ._jobs.failure import shortened
+from ._jobs.headers import destination
 from ._jobs.middleware import Around
 from ._jobs.outcomes import Discard, Release
 from ._queue import Queue, parts_of
@@ -26,34 +29,31 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
     """
     Trace pushes and runs of a queue. Call it once, beside the queue, so that programs that push and workers both do it.
 
-    The trace travels in the headers of the job. Arguments are not recorded, nor the messages of errors if an argument is `Sensitive`.
+    The trace and its baggage travel in the headers of the job.
+    Arguments are not recorded, nor the messages of errors if an argument is `Sensitive`.
 
     Example:
         `instrument(queue)`
     """
     tracer = trace.get_tracer("sqlqueue", __version__, tracer_provider)
 
-    def attributes(name: str, operation: str) -> dict[str, Any]:
-        return {"messaging.system": "sqlqueue", "messaging.operation.type": operation, "messaging.destination.name": name}
-
     @queue.headers.fill
     def add_trace(name: str) -> dict[str, str]:
         carrier: dict[str, str] = {}
-        with tracer.start_as_current_span(f"push {name}", kind=SpanKind.PRODUCER, attributes=attributes(name, "send")):
+        about = _attributes(name, destination.get(), "push", "send")
+        with tracer.start_as_current_span(f"push {name}", kind=SpanKind.PRODUCER, attributes=about):
             propagate.inject(carrier)
         return carrier
 
     def run(context: JobContext) -> Iterator[None]:
-        about = attributes(context.name, "process")
+        about = _attributes(context.name, context.queue, "run", "process")
         about |= {"messaging.message.id": str(context.id), "sqlqueue.attempt": context.attempt}
-        with tracer.start_as_current_span(
-            f"run {context.name}",
-            context=propagate.extract(context.headers),
-            kind=SpanKind.CONSUMER,
-            attributes=about,
-            record_exception=False,
-            set_status_on_exception=False,
-        ) as span:
+        with (
+            _context_of_push(context.headers),
+            tracer.start_as_current_span(
+                f"run {context.name}", kind=SpanKind.CONSUMER, attributes=about, record_exception=False, set_status_on_exception=False
+            ) as span,
+        ):
             try:
                 yield
             except (Release, Discard):
@@ -61,7 +61,31 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
             except BaseException as error:
                 if not parts_of(queue).registry.find(context.name).signature.sensitive:
                     span.record_exception(shortened(error))
-                span.set_status(StatusCode.ERROR, type(error).__name__)
+                kind = type(error)
+                span.set_attribute("error.type", f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins."))
+                span.set_status(StatusCode.ERROR, kind.__name__)
                 raise
 
     parts_of(queue).registry.middleware = (Around(run), *parts_of(queue).registry.middleware)
+
+
+def _attributes(job: str, queue: str, operation: str, kind: str) -> dict[str, Any]:
+    return {
+        "messaging.system": "sqlqueue",
+        "messaging.operation.name": operation,
+        "messaging.operation.type": kind,
+        "messaging.destination.name": queue,
+        "sqlqueue.job.name": job,
+    }
+
+
+@contextmanager
+def _context_of_push(headers: Mapping[str, str]) -> Iterator[None]:
+    """
+    Make it current. Passing it to the span would only set the parent, and drop the baggage.
+    """
+    token = attach(propagate.extract(headers))
+    try:
+        yield
+    finally:
+        detach(token)

@@ -13,18 +13,22 @@ import urllib.request
 from pathlib import Path
 from typing import Annotated, Any
 
+import pytest
+from opentelemetry import baggage, context
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 from sqlalchemy import Engine
 
 from sqlqueue import Fixed, Queue, Sensitive
 from sqlqueue.opentelemetry import instrument
 from sqlqueue.prometheus import Metrics
+from sqlqueue.testing import Clock
 from tests.cli.test_cli_work import environment, program
 from tests.support.servers import Database
-from tests.support.workers import eventually, push
+from tests.support.workers import eventually, push, work_off, working
 
 APP = """
 from sqlqueue import Fixed, Queue
@@ -143,4 +147,84 @@ def test_pushes_and_runs_are_spans_of_one_trace(engine: Engine, queue: Queue) ->
     assert spans["inside"].parent is not None
     assert spans["inside"].parent.span_id == spans["run async"].context.span_id
     assert (spans["run plain"].status.is_ok, spans["run async"].status.is_ok) == (False, True)
+    assert (spans["run plain"].attributes or {})["error.type"] == "ValueError"
     assert "secret-1" not in "".join(span.to_json() for span in spans.values())
+
+
+def scraped(metrics: Metrics) -> dict[tuple[str, ...], float]:
+    return samples(generate_latest(metrics.registry).decode())
+
+
+@pytest.mark.databases("sqlite")
+def test_series_begin_at_zero_and_stay_when_a_queue_is_empty(queue: Queue) -> None:
+    metrics = Metrics(queue)
+    queue.job(name="a", queue="mail")(lambda: None)
+    push(queue, "a", queue="tenant-7")
+    first = scraped(metrics)
+    assert first["sqlqueue_jobs", "mail", "pending"] == first["sqlqueue_oldest_due_seconds", "mail"] == 0
+    assert first["sqlqueue_runs_total", "a", "failed"] == first["sqlqueue_run_seconds_count", "a"] == 0
+    queue.drain()
+    assert scraped(metrics)["sqlqueue_jobs", "tenant-7", "pending"] == 0
+
+
+def test_jobs_behind_a_hung_ordered_job_have_an_age(queue: Queue) -> None:
+    queue.job(name="a")(lambda: None)
+    push(queue, "a", 5, ordered_by="customer")
+    assert len(queue.claim(limit=5, lease=3600)) == 1
+    Clock(queue).advance(minutes=10)
+    found = scraped(Metrics(queue))
+    assert found["sqlqueue_blocked_jobs", "default"] == 4
+    assert found["sqlqueue_oldest_due_seconds", "default"] >= 599
+    assert queue.stats() == queue.stats(limit=100)
+
+
+@pytest.mark.databases("sqlite")
+def test_settlements_that_the_database_refuses_are_counted(queue: Queue, observer: Engine) -> None:
+    metrics = Metrics(queue)
+    queue.job(name="a")(lambda: None)
+    push(queue, "a")
+    with observer.connect() as connection:
+        connection.exec_driver_sql("CREATE TRIGGER refuse BEFORE DELETE ON sqlqueue_jobs BEGIN SELECT RAISE(ABORT, 'no'); END")
+    assert scraped(metrics)["sqlqueue_settlement_errors_total",] == 0
+    with working(queue):
+        eventually(lambda: scraped(metrics)["sqlqueue_settlement_errors_total",])
+
+
+@pytest.mark.databases("sqlite")
+def test_a_lost_settlement_logs_the_error_and_a_manual_retry_is_logged(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
+    @queue.job(name="a")
+    def cancelled_meanwhile() -> None:
+        queue.cancel(id)
+        raise ValueError("the real cause")
+
+    (id,) = push(queue, "a")
+    work_off(queue)
+    assert "ValueError: the real cause" in next(line for line in caplog.messages if line.startswith(f"the outcome of job {id}"))
+    caplog.set_level("INFO", "sqlqueue")
+    queue.failed.retry(id=id)
+    assert f"manual retry of failed jobs: {id}" in caplog.text
+
+
+@pytest.mark.databases("sqlite")
+def test_baggage_reaches_handlers_and_spans_name_their_queue(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
+    exported, provider, seen = InMemorySpanExporter(), TracerProvider(), []
+    provider.add_span_processor(SimpleSpanProcessor(exported))
+    instrument(queue, tracer_provider=provider)
+    queue.job(name="plain")(lambda: seen.append(baggage.get_baggage("tenant")))
+
+    @queue.job(name="async")
+    async def awaited() -> None:
+        seen.append(baggage.get_baggage("tenant"))
+
+    token = context.attach(baggage.set_baggage("tenant", "north"))
+    push(queue, "plain", queue="mail")
+    push(queue, "async", queue="mail")
+    context.detach(token)
+    push(queue, "plain", queue="mail")
+    work_off(queue, concurrency=1)
+    assert sorted(seen, key=str) == [None, "north", "north"]
+    assert "Failed to detach" not in caplog.text
+    assert len(exported.get_finished_spans()) == 6
+    for span in exported.get_finished_spans():
+        names = ("messaging.operation.name", "sqlqueue.job.name", "messaging.destination.name")
+        assert [(span.attributes or {})[name] for name in names] == [*span.name.split(), "mail"]
