@@ -12,6 +12,7 @@ import click
 from .._admin.batch_queries import BatchInfo
 from .._queue import Queue
 from .app import Failure, main, open_queue, takes_database
+from .job_options import LIMIT
 from .output import cut, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
 
 __all__ = ["batches"]
@@ -29,20 +30,23 @@ def batches() -> None:
 
 @batches.command("list")
 @click.option("--unfinished", is_flag=True, help="Only batches with members that have not ended.")
-@click.option("--limit", type=click.IntRange(min=1), default=50, show_default=True, help="Show at most this many.")
+@click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @takes_database
 def list_batches(unfinished: bool, limit: int, as_json: bool) -> None:
     """
     List batches, the newest first.
     """
-    found, width = open_queue().batches.list(unfinished=unfinished, limit=limit), terminal_width()
+    found, width = open_queue().batches.list(unfinished=unfinished, limit=limit + 1), terminal_width()
+    found, has_more = found[:limit], len(found) > limit
     if as_json:
         print_json([asdict(batch) | {"progress": batch.progress} for batch in found])
         return
     rows = [(one.id, printable(one.name) or "-", _state(one), f"{one.progress} %", one.total, one.failed, one.skipped) for one in found]
     head = ("id", "name", "state", "ended", "members", "failed", "skipped")
     print_lines(cut(line, width) for line in (table(head, rows, numbers=(0, 3, 4, 5, 6)) if rows else ["no batches"]))
+    if has_more:
+        click.echo("there are more: --limit shows them")
 
 
 @batches.command()
@@ -74,6 +78,7 @@ def show(id: int, watch: bool) -> None:
             "skipped": batch.skipped,
             "pushed at": format_time(batch.created_at),
             "finished at": format_time(batch.finished_at),
+            "members": f"sqlqueue jobs list --batch {batch.id}",
         }
     )
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
@@ -18,8 +17,9 @@ from .._jobs.failure import Reason
 from .._jobs.serialization import from_json
 from ..errors import ArgumentError
 from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, with_options
-from .job_options import JOB_ID, arguments_of, change_each, takes_arguments, takes_json
+from .job_options import JOB_ID, LIMIT, arguments_of, change_each, takes_arguments, takes_json
 from .output import cut, first_line_of, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
+from .types import TIMESTAMP, choice
 
 
 @main.group()
@@ -29,20 +29,7 @@ def failed() -> None:
     """
 
 
-def _parse_moment(context: click.Context, option: click.Parameter, value: str | None) -> datetime | None:
-    if value is None:
-        return None
-    try:
-        moment = datetime.fromisoformat(value)
-    except ValueError:
-        raise WrongUsage(
-            f"--{option.name} must be a day as in 2026-01-31 or a time as in 2026-01-31T12:00:00+01:00, got {value!r}"
-        ) from None
-    return moment if moment.utcoffset() is not None else moment.replace(tzinfo=UTC)
-
-
-# Strings, because newer versions of click match an enum by its members' names.
-REASONS = click.Choice([reason.value for reason in Reason], case_sensitive=False)
+REASONS = choice(Reason)
 takes_ids: Decorator = with_options(
     click.argument("ids", type=JOB_ID, nargs=-1, metavar="[ID]…"),
     click.option("--id", "more_ids", type=JOB_ID, multiple=True, metavar="ID", help="The job with this id. Repeatable."),
@@ -52,8 +39,8 @@ takes_filters: Decorator = with_options(
     click.option("--name", metavar="NAME", help="Only jobs with this name."),
     click.option("--reason", type=REASONS, metavar="REASON", help=f"Only jobs with this reason: {', '.join(Reason)}."),
     click.option("--error", metavar="TEXT", help="Only jobs with this text in the error's class or message."),
-    click.option("--since", metavar="DATE", callback=_parse_moment, help="Only jobs that failed since this day (2026-01-31) or UTC time."),
-    click.option("--before", metavar="DATE", callback=_parse_moment, help="Only jobs that failed before it."),
+    click.option("--since", type=TIMESTAMP, help="Only jobs that failed since then: 1h (ago), 2026-01-31, or a time in UTC."),
+    click.option("--before", type=TIMESTAMP, help="Only jobs that failed before it."),
 )
 takes_dry_run: Decorator = click.option("--dry-run", is_flag=True, help="Only say how many jobs that would be.")
 
@@ -61,7 +48,7 @@ takes_dry_run: Decorator = click.option("--dry-run", is_flag=True, help="Only sa
 @failed.command("list")
 @takes_filters
 @click.option("--group", is_flag=True, help="Count them by job and error instead.")
-@click.option("--limit", type=click.IntRange(min=1), default=50, show_default=True, help="Show at most this many.")
+@click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
 @takes_json
 @takes_database
 def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:
@@ -71,7 +58,8 @@ def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:
     if group:
         _list_groups(limit, as_json, filters)
         return
-    jobs, width = open_queue().failed.list(**filters, limit=limit), terminal_width()
+    failures = open_queue().failed
+    jobs, width = failures.list(**filters, limit=limit), terminal_width()
     if as_json:
         # Neither the payload, which holds argument values, nor the traceback, which `show` prints.
         names = ("id", "queue", "name", "priority", "attempts", "max_attempts", "reason", "error_class", "error_message", "worker")
@@ -88,16 +76,22 @@ def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:
         click.echo(cut(line, width))
         if error := ": ".join(filter(None, (printable(job.error_class or ""), first_line_of(job.error_message or "")))):
             click.echo(cut(f"    {error}", width))
+    if len(jobs) == limit and (count := failures.count(**filters)) > limit:
+        click.echo(f"the newest {limit} of {count}: --limit shows more, --group counts them by error")
+    click.echo(cut(f"to retry: sqlqueue failed retry {jobs[0].id} (or --name NAME, or --all)", width))
 
 
 def _list_groups(limit: int, as_json: bool, filters: dict[str, Any]) -> None:
-    groups, width = open_queue().failed.groups(**filters, limit=limit), terminal_width()
+    found, width = open_queue().failed.groups(**filters, limit=limit + 1), terminal_width()
+    groups = found[:limit]
     if as_json:
         print_json([asdict(group) for group in groups])
         return
     rows = [(one.count, one.name, one.reason, printable(one.error_class or "-"), format_time(one.last_failed_at)) for one in groups]
     head = ("jobs", "name", "reason", "error", "last")
     print_lines(cut(line, width) for line in (table(head, rows, numbers=[0]) if rows else ["no failed jobs"]))
+    if len(found) > limit:
+        click.echo("there are more groups: --limit shows them")
 
 
 @failed.command()
@@ -202,9 +196,9 @@ def _change(change: Callable[..., int], done: str, ids: Sequence[int], filters: 
         count = change(**filters, all=everything)
         click.echo(f"{plural(count, 'job')} {done}")
         if not count and filters["name"]:
-            names = sorted({group.name for group in open_queue().failed.groups()})
+            names = sorted({str(group.name) for group in open_queue().failed.groups()})
             if names and filters["name"] not in names:
-                click.echo(f"the failed jobs are named: {', '.join(names)}")
+                print_lines([f"the failed jobs are named: {', '.join(names)}"])
 
 
 def _describe_arguments(payload: str) -> str:

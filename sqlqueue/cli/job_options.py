@@ -13,10 +13,11 @@ from ..errors import LockTimeout
 from .app import Decorator, Failure, open_queue
 from .output import plural
 
-__all__ = ["JOB_ID", "arguments_of", "change_each", "takes_arguments", "takes_json"]
+__all__ = ["JOB_ID", "LIMIT", "arguments_of", "change_each", "takes_arguments", "takes_json"]
 
 
 JOB_ID = click.IntRange(1, 2**63 - 1)
+LIMIT = click.IntRange(1, 10**9)
 takes_json: Decorator = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 takes_arguments: Decorator = click.option(
     "--arguments", "with_arguments", is_flag=True, help="Print the arguments, except sensitive ones. Needs --app."

@@ -7,16 +7,22 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import asdict
+from datetime import datetime
 from typing import Any
 
 import click
 
-from .._admin.job_queries import STATES
+from .._admin.display import format_arguments, format_duration, format_share, timeline, timestamp_of
+from .._admin.job_queries import info_of
+from .._admin.records import JobRecord, record_of
+from .._admin.search import JobFilter
+from .._admin.search_terms import parse_search
+from .._admin.states import QUEUED, STATE_FILTERS, STATES
 from .._jobs.serialization import from_json
-from .._queue import parts_of
+from .._queue import Queue, parts_of
 from ..errors import ArgumentError, UnknownJob
 from .app import Failure, WrongUsage, main, open_queue, takes_database, user_code
-from .job_options import JOB_ID, arguments_of, change_each, takes_arguments, takes_json
+from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
 from .output import (
     cut,
     describe_progress,
@@ -27,17 +33,16 @@ from .output import (
     table,
     terminal_width,
 )
+from .types import DURATION, TIMESTAMP, choice
 
-__all__ = ["MOST_BATCHES", "MOST_RUNNING", "jobs", "push"]
-
-MOST_BATCHES, MOST_RUNNING = 10, 20
+__all__ = ["jobs", "push"]
 
 
 @main.command()
 @click.argument("name")
 @click.argument("arguments", default="{}", metavar="[JSON]")
 @click.option("--queue", metavar="QUEUE", help="Push to this queue instead of the job's own.")
-@click.option("--delay", type=float, metavar="SECONDS", help="Run the job after this time, not earlier.")
+@click.option("--delay", type=DURATION, help="Run the job after this time, as in 90 or 5m.")
 @click.option("--unique", metavar="KEY", help="Push nothing while another job of this name has the same key.")
 @takes_database
 def push(name: str, arguments: str, **options: Any) -> None:
@@ -67,33 +72,101 @@ def push(name: str, arguments: str, **options: Any) -> None:
 @main.group()
 def jobs() -> None:
     """
-    List, show, cancel and hurry jobs that wait or run.
+    Find jobs, see what happened to them, cancel them or run them now.
     """
 
 
 @jobs.command("list")
+@click.argument("search", nargs=-1, metavar="[SEARCH]…")
 @click.option("--queue", metavar="QUEUE", help="Only jobs of this queue.")
-@click.option("--name", metavar="NAME", help="Only jobs with this name.")
-@click.option("--state", type=click.Choice(STATES), help="Only jobs in this state.")
+@click.option("--name", metavar="NAME", help="Only jobs with exactly this name.")
+@click.option("--state", type=choice(STATE_FILTERS), metavar="STATE", help=f"One of {', '.join(STATES)}; or queued, finished or all.")
 @click.option("--key", metavar="KEY", help="Only the job that holds this unique key. Needs --name.")
-@click.option("--limit", type=click.IntRange(min=1), default=50, show_default=True, help="Show at most this many.")
+@click.option("--batch", type=JOB_ID, metavar="ID", help="Only members of this batch.")
+@click.option("--since", type=TIMESTAMP, help="Only jobs that ended, or else were pushed, since then: 1h (ago), 2026-01-31.")
+@click.option("--before", type=TIMESTAMP, help="Only jobs that did so earlier.")
+@click.option("--before-id", type=JOB_ID, metavar="ID", help="Only lower ids: the next page.")
+@click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
+@takes_arguments
 @takes_json
 @takes_database
-def list_jobs(as_json: bool, **filters: Any) -> None:
+def list_jobs(search: Sequence[str], state: str | None, limit: int, with_arguments: bool, as_json: bool, **filters: Any) -> None:
     """
-    List jobs that wait or run, the newest first.
+    List jobs, the newest first.
 
-    On long queues this looks at 10,000 jobs at most.
+    SEARCH is an argument as in order_id=4711, a value alone, an id, or a part of a name. With SEARCH or --batch, failed and finished
+    jobs are listed too. Otherwise they need --state.
     """
-    found, width = open_queue().find(**filters), terminal_width()
+    state = state or ("all" if search or filters["batch"] else "queued")
+    wanted = JobFilter(state=state, terms=parse_search(" ".join(map(_quoted, search))), **filters)
+    parts = parts_of(_open_with_jobs(needs_app=with_arguments))
+    rows = parts.reports.search().newest_rows(wanted, limit + 1)
+    found = [record_of(row, parts.registry) for row in rows[:limit]]
     if as_json:
-        print_json([asdict(job) for job in found])
+        states = (info_of(row, job).state if job.state in QUEUED else job.state for row, job in zip(rows, found, strict=False))
+        print_json([_as_json(job, state, with_arguments=with_arguments) for job, state in zip(found, states, strict=True)])
         return
-    rows = [
-        (job.id, job.queue, job.name, job.state, f"{job.attempts} of {job.max_attempts}", format_time(job.available_at)) for job in found
+    head = ("id", "queue", "name", "state", "attempts", "due or ended", "arguments" if with_arguments else "")
+    cells = [
+        (
+            *(job.id, job.queue, job.name, job.state, f"{job.attempts} of {job.max_attempts}", format_time(timestamp_of(job))),
+            format_arguments(job.arguments) if with_arguments else "",
+        )
+        for job in found
     ]
-    head = ("id", "queue", "name", "state", "attempts", "next at")
-    print_lines(cut(line, width) for line in (table(head, rows, numbers=[0]) if rows else ["no jobs"]))
+    width = terminal_width()
+    print_lines(cut(line, width) for line in (table(head, cells, numbers=[0]) if cells else ["no jobs"]))
+    if len(rows) > limit:
+        click.echo(f"there are more: add --before-id {found[-1].id}")
+
+
+def _quoted(word: str) -> str:
+    """
+    Restore the quotes that the shell has taken from city="New York".
+    """
+    key, equals, value = word.rpartition("=")
+    return f'{key}{equals}"{value}"' if " " in value and '"' not in value else word
+
+
+def _open_with_jobs(*, needs_app: bool) -> Queue:
+    queue = open_queue(needs_app=needs_app)
+    with user_code("imports"):
+        parts_of(queue).registry.import_all()
+    return queue
+
+
+def _as_json(job: JobRecord, former_state: str, *, with_arguments: bool) -> dict[str, Any]:
+    """
+    Scripts compare `state` with waiting, running and abandoned, so today's word is under `status`.
+    """
+    fields = asdict(job) | {"state": former_state, "status": job.state}
+    return {name: value for name, value in fields.items() if with_arguments or name != "arguments"}
+
+
+@jobs.command("stats")
+@click.option("--since", type=TIMESTAMP, help="As in 6h (ago) or today. The default is 1h. Two days are kept.")
+@click.option("--queue", metavar="QUEUE", help="Only jobs of this queue.")
+@takes_json
+@takes_database
+def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None:
+    """
+    Show runs, failures, run time and wait time by job name, the slowest first.
+    """
+    found = open_queue().job_stats(since=since, queue=queue)
+    if as_json:
+        print_json([asdict(one) | {"runs": one.runs, "failure_rate": one.failure_rate} for one in found])
+        return
+    head = ("name", "runs", "failure rate", "run median", "run p95", "wait median", "wait p95")
+    rows = [
+        (
+            one.name,
+            one.runs,
+            format_share(one.failure_rate),
+            *map(format_duration, (one.run_median, one.run_p95, one.wait_median, one.wait_p95)),
+        )
+        for one in found
+    ]
+    print_lines(table(head, rows, numbers=range(1, 7)) if rows else ["no runs in this time"])
 
 
 @jobs.command("cancel")
@@ -125,34 +198,41 @@ def run_jobs(ids: Sequence[int]) -> None:
 @takes_database
 def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
     """
-    Show one job: where it is, and how far.
+    Show what happened to a job: its attempts, its result, or why it is waiting.
     """
-    job = open_queue().get(id)
-    if job is None:
-        raise Failure(f"no job {id} waits or runs: it is done, it has failed (sqlqueue failed show {id}), or its push was not committed")
-    arguments = {"arguments": arguments_of(id)} if with_arguments else {}
+    queue = _open_with_jobs(needs_app=with_arguments)
+    if (job := queue.lookup(id)) is None:
+        raise Failure(f"there is no job {id}: it finished without keep=…, its record has expired, or its push was not committed")
+    arguments = {"arguments": queue.arguments(id)} if with_arguments else {}
+    result, result_error = parts_of(queue).reports.stored_result(id)
     if as_json:
-        print_json(asdict(job) | arguments)
+        fields = _as_json(job, (queue.get(id) or job).state, with_arguments=with_arguments)
+        print_json(fields | {"result": result, "result_error": result_error})
         return
-    progress = job.progress
-    print_fields(
-        {
-            "id": job.id,
-            "name": job.name,
-            "queue": job.queue,
-            "state": job.state,
-            "progress": None if progress is None else describe_progress(progress),
-            "attempts": f"{job.attempts} of {job.max_attempts}",
-            "priority": job.priority,
-            "pushed at": format_time(job.created_at),
-            "lease ends" if job.state == "running" else "due at": (
-                "after another job with the same key" if job.available_at is None else format_time(job.available_at)
-            ),
-            "deadline": format_time(job.deadline),
-            "ordered by": job.ordered_by,
-            "batch": job.batch,
-            "worker": job.worker,
-            "last error": job.last_error,
-            **{name: json.dumps(value, ensure_ascii=False) for name, value in arguments.items()},
-        }
-    )
+    shown_result = f"not kept: {result_error}" if result_error else json.dumps(result, ensure_ascii=False)
+    fields = {
+        "id": job.id,
+        "name": job.name,
+        "queue": job.queue,
+        "state": job.state,
+        "waiting": "; ".join(job.why_waiting) or None,
+        "progress": job.progress and describe_progress(job.progress),
+        "attempts": f"{job.attempts} of {job.max_attempts}",
+        "priority": job.priority,
+        "pushed at": format_time(job.created_at),
+        "lease ends" if job.state == "running" else "due at": job.available_at and format_time(job.available_at),
+        "deadline": job.deadline and format_time(job.deadline),
+        "kept until": job.expires_at and format_time(job.expires_at),
+        "ordered by": job.ordered_by,
+        "batch": job.batch,
+        "worker": job.worker,
+        "last error": job.last_error,
+        "traceback": f"sqlqueue failed show {id}" if job.state == "failed" else None,
+        "result": shown_result if job.state == "done" else None,
+        **{name: json.dumps(value, ensure_ascii=False) for name, value in arguments.items()},
+    }
+    print_fields({name: value for name, value in fields.items() if value is not None})
+    click.echo()
+    for step in timeline(job):
+        print_lines([f"{format_time(step.at):<22}{step.title}{f' on {step.worker}' if step.worker else ''}"])
+        print_lines(f"{'':<24}{line}" for line in (step.error or "").splitlines())

@@ -37,6 +37,8 @@ def printable(text: str, *, keep_newlines: bool = False) -> str:
     """
     Escape the characters that could move the cursor, change colours or reorder text.
     """
+    if text.isprintable():
+        return text
     kept = "\n\t" if keep_newlines else ""
     return "".join(
         character
@@ -71,7 +73,7 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]], *, numbers: Ite
     """
     Align the columns of a table. The columns in `numbers` are aligned to the right.
     """
-    lines = [tuple(head), *(tuple(str(cell) for cell in row) for row in rows)]
+    lines = [tuple(head), *(tuple(printable(str(cell)) for cell in row) for row in rows)]
     widths = [max(len(line[column]) for line in lines) for column in range(len(head))]
     right = set(numbers)
     for line in lines:
@@ -127,12 +129,12 @@ def print_json(value: object) -> None:
     """
     Print JSON. It has no datetime, so times are text in ISO format.
     """
-    click.echo(json.dumps(value, indent=2, default=lambda moment: moment.isoformat()))
+    click.echo(json.dumps(value, indent=2, default=lambda one: one.isoformat() if isinstance(one, datetime) else str(one)))
 
 
 def print_lines(lines: Iterable[str]) -> None:
     """
-    Print each line.
+    Print each line, escaped.
     """
     for line in lines:
-        click.echo(line)
+        click.echo(printable(line))

@@ -11,61 +11,60 @@ from dataclasses import asdict
 
 import click
 
-from .._admin.job_queries import QueueStats
+from .._admin.job_queries import QueueStats, by_state
+from .._admin.states import QUEUED
 from .._consumer.consumer import host_name
 from .._queue import Queue, parts_of
 from .app import Failure, main, open_queue, takes_database
 from .job_options import takes_json
-from .jobs import MOST_BATCHES, MOST_RUNNING
 from .output import cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
 
-COUNTED_TO = 10_000
+MOST_BATCHES, MOST_RUNNING = 10, 20
 WATCH_PAUSE = 2.0
 
 
 @main.command()
-@click.option("--exact", is_flag=True, help=f"Count all jobs. Without it, counting stops at {COUNTED_TO:,}.")
+@click.option("--exact", is_flag=True, hidden=True, expose_value=False, help="Counts are always exact.")
 @click.option("--watch", is_flag=True, help="Refresh it until Ctrl-C, with the running jobs and how many end in a second.")
 @takes_json
 @takes_database
-def status(exact: bool, watch: bool, as_json: bool) -> None:
+def status(watch: bool, as_json: bool) -> None:
     """
     Count the jobs of each queue, and the failed jobs.
     """
-    queue, limit = open_queue(), None if exact else COUNTED_TO
+    queue = open_queue()
     if as_json:
-        stats, workers = queue.stats(limit), queue.workers()
+        stats, workers = queue.stats(), queue.workers()
         queues = [asdict(row) | {"oldest_due_seconds": age} for row, age in zip(stats, _ages(queue, stats), strict=True)]
         batches = queue.batches.list(unfinished=True, limit=MOST_BATCHES)
         unfinished = [{"id": batch.id, "name": batch.name, "progress": batch.progress} for batch in batches]
-        report = {"queues": queues, "failed": queue.failed.count(limit=limit), "unfinished_batches": unfinished, "counted_to": limit}
+        report = {"queues": queues, "failed": queue.failed.count(), "unfinished_batches": unfinished, "counted_to": None}
+        report["total"] = sum(row.total for row in stats)
         print_json(report | {"workers": sum(worker.alive for worker in workers), "paused": queue.paused()})
         return
-    lines = _status(queue, limit)
+    lines = _status(queue)
     print_lines(lines)
     if watch:
-        _watch(queue, limit, len(lines))
+        _watch(queue, len(lines))
 
 
-def _status(queue: Queue, limit: int | None) -> list[str]:
-    def number(count: int) -> str:
-        return str(count) if limit is None or count < limit else f"{limit:,}+"
-
-    stats, failures = queue.stats(limit), queue.failed.count(limit=limit)
-    rows = [
-        (row.queue, *map(number, (row.pending, row.delayed, row.reserved, row.total)), "-" if age is None else format_age(age))
-        for row, age in zip(stats, _ages(queue, stats), strict=True)
-    ]
-    head = ("queue", "pending", "delayed", "reserved", "total", "oldest due")
-    lines = [*table(head, rows, numbers=range(1, 6))] if rows else ["no jobs"]
-    lines.append(f"{number(failures)} failed{': sqlqueue failed list' if failures else ''}")
+def _status(queue: Queue) -> list[str]:
+    stats, failures = queue.stats(), queue.failed.count()
+    counts = [(*by_state(row).values(), row.total) for row in stats]
+    ages = ["-" if age is None else format_age(age) for age in _ages(queue, stats)]
+    rows = [(row.queue, *numbers, age) for row, numbers, age in zip(stats, counts, ages, strict=True)]
+    if len(rows) > 1:
+        rows.append(("(total)", *map(sum, zip(*counts, strict=True)), ""))
+    lines = [*table(("queue", *QUEUED, "total", "oldest due"), rows, numbers=range(1, 8))] if rows else ["no jobs"]
+    lines.append(f"{failures} failed{': sqlqueue failed list' if failures else ''}")
     lines += [f"{name} is paused: sqlqueue resume {name}" for name in queue.paused()]
     live = [worker for worker in queue.workers() if worker.alive]
     running = sum(len(worker.running) for worker in live)
     lines.append(f"{plural(len(live), 'worker')} with {plural(running, 'running job')}" if live else "no workers")
-    for batch in queue.batches.list(unfinished=True, limit=MOST_BATCHES):
+    batches = queue.batches.list(unfinished=True, limit=MOST_BATCHES + 1)
+    for batch in batches[:MOST_BATCHES]:
         lines.append(f"batch {batch.id} {printable(batch.name)}".rstrip() + f": {batch.progress} % of {plural(batch.total, 'member')}")
-    return lines
+    return [*lines, "and more: sqlqueue batches list --unfinished"] if len(batches) > MOST_BATCHES else lines
 
 
 def _ages(queue: Queue, stats: Sequence[QueueStats]) -> list[float | None]:
@@ -76,14 +75,16 @@ def _ages(queue: Queue, stats: Sequence[QueueStats]) -> list[float | None]:
     return [None if row.oldest_due is None else max((moment - row.oldest_due).total_seconds(), 0.0) for row in stats]
 
 
-def _watch(queue: Queue, limit: int | None, height: int) -> None:
+def _watch(queue: Queue, height: int) -> None:
     """
     Write the status again and again in the same place.
     """
     seen, rates = {worker.name: worker for worker in queue.workers()}, dict[str, float]()
+    took = 0.0
     with suppress(KeyboardInterrupt):
         while True:
-            time.sleep(WATCH_PAUSE)
+            time.sleep(max(WATCH_PAUSE, 5 * took))  # counting a long backlog must not keep the database busy
+            began = time.monotonic()
             found = {worker.name: worker for worker in queue.workers() if worker.alive}
             for name, worker in found.items():
                 before = seen.get(name, worker)
@@ -91,12 +92,12 @@ def _watch(queue: Queue, limit: int | None, height: int) -> None:
                     rates[name] = (worker.ended - before.ended) / (worker.heartbeat - before.heartbeat).total_seconds()
             seen = found
             running = [f"  {id} {name}" for worker in found.values() for id, name in worker.running.items()]
-            lines = [*_status(queue, limit), f"{sum(rates[name] for name in rates.keys() & found.keys()):.1f} runs end in a second"]
+            lines = [*_status(queue), f"{sum(rates[name] for name in rates.keys() & found.keys()):.1f} runs end in a second"]
             lines += [*running[:MOST_RUNNING], f"  and {len(running) - MOST_RUNNING} more"] if len(running) > MOST_RUNNING else running
             # Up to the first line of last time, and delete from there.
             click.echo(f"\x1b[{height}F\x1b[J", nl=False, color=True)
             print_lines(cut(line, terminal_width()) for line in lines)
-            height = len(lines)
+            height, took = len(lines), time.monotonic() - began
 
 
 @main.command()

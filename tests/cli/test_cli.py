@@ -24,7 +24,7 @@ from sqlalchemy import Engine, create_engine, make_url
 
 import sqlqueue
 from sqlqueue import Queue
-from sqlqueue.cli import jobs, main
+from sqlqueue.cli import main
 from sqlqueue.cli.app import WrongUsage
 from sqlqueue.cli.output import cut, first_line_of, format_age, printable, table
 from sqlqueue.install import render_sql
@@ -349,33 +349,16 @@ def test_status_counts_what_each_queue_holds(directory: Path, database: Database
         queue.push_named(connection, "send", {}, queue="default", available_at=long_ago)
     queue.claim("high", limit=2)
     lines = done("status", "--url", database.url).splitlines()
-    assert lines[0].split() == ["queue", "pending", "delayed", "reserved", "total", "oldest", "due"]
-    assert re.fullmatch(r"default +1 +1 +0 +2 +3 d 0 h", lines[1])
-    assert re.fullmatch(r"high +1 +0 +2 +3 +\d s", lines[2])
-    assert lines[3:] == ["1 failed: sqlqueue failed list", "no workers"]
+    assert lines[0].split() == ["queue", "pending", "running", "delayed", "retrying", "blocked", "total", "oldest", "due"]
+    assert re.fullmatch(r"default +1 +0 +1 +0 +0 +2 +3 d 0 h", lines[1])
+    assert re.fullmatch(r"high +1 +2 +0 +0 +0 +3 +\d+ s", lines[2])
+    assert lines[3].split() == ["(total)", "2", "2", "1", "0", "0", "5"]
+    assert lines[4:] == ["1 failed: sqlqueue failed list", "no workers"]
     report = json.loads(done("status", "--url", database.url, "--json"))
     assert report["failed"] == 1
     assert [row["queue"] for row in report["queues"]] == ["default", "high"]
     assert report["queues"][0]["oldest_due_seconds"] == pytest.approx(3 * 86_400, abs=60)
     assert datetime.fromisoformat(report["queues"][0]["oldest_due"]) == pytest.approx(long_ago, abs=timedelta(seconds=60))
-
-
-def test_status_stops_counting_unless_it_is_to_be_exact(
-    directory: Path, database: Database, engine: Engine, queue: Queue, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    fail_jobs(queue, engine, "one", "two")
-    with engine.begin() as connection:
-        for _ in range(3):
-            queue.push_named(connection, "send", {}, queue="default")
-    monkeypatch.setattr(jobs, "COUNTED_TO", 2)
-    lines = done("status", "--url", database.url).splitlines()
-    assert re.fullmatch(r"default +2\+ +0 +0 +2\+ +\d s", lines[1])
-    assert lines[2] == "2+ failed: sqlqueue failed list"
-    assert json.loads(done("status", "--url", database.url, "--json"))["counted_to"] == 2
-    exact = done("status", "--url", database.url, "--exact").splitlines()
-    assert re.fullmatch(r"default +3 +0 +0 +3 +\d s", exact[1])
-    assert exact[2] == "2 failed: sqlqueue failed list"
-    assert json.loads(done("status", "--url", database.url, "--exact", "--json"))["counted_to"] is None
 
 
 def test_workers_shows_who_is_running_and_what(directory: Path, database: Database, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -417,11 +400,12 @@ def test_failed_jobs_are_listed_the_newest_first(directory: Path, database: Data
     (third,) = fail_jobs(queue, engine, "three", name="other", queue_name="slow", secret="s3cret-value")
     output = done("failed", "list", "--url", database.url)
     lines = output.splitlines()
-    assert [int(line.split()[0]) for line in lines[1::2]] == [third, second, first]
+    assert [int(line.split()[0]) for line in lines[1:-1:2]] == [third, second, first]
     assert re.fullmatch(rf" *{third}  20\d\d-\d\d-\d\d \d\d:\d\d:\d\dZ  slow +other +1 of 5 +failed_by_job", lines[1])
     assert [line.strip() for line in lines[2::2]] == ["three", r"two\x1b[31m red", "one"]
     assert "s3cret" not in output
-    assert len(done("failed", "list", "--url", database.url, "--limit", "2").splitlines()) == 5
+    assert lines[-1].startswith(f"to retry: sqlqueue failed retry {third} ")
+    assert done("failed", "list", "--url", database.url, "--limit", "2").splitlines()[5].startswith("the newest 2 of 3")
     assert "other" in done("failed", "list", "--url", database.url, "--queue", "slow")
     assert "other" not in done("failed", "list", "--url", database.url, "--name", "send")
     assert refused(2, "failed", "list", "--url", database.url, "--queue", "a b").startswith("queue must be ")
@@ -532,7 +516,7 @@ def test_forget_deletes_and_asks_before_it_deletes_all(directory: Path, database
         ("failed", "retry", "1", "--queue", "slow"),
         ("failed", "forget", "--yes"),
         ("failed", "forget", "--all", "--before", "2020-01-01"),
-        ("failed", "forget", "--before", "yesterday"),
+        ("failed", "forget", "--before", "soon"),
     ],
 )
 def test_selectors_are_checked_before_anything_else(directory: Path, arguments: tuple[str, ...]) -> None:
@@ -588,8 +572,8 @@ def alembic_project(directory: Path) -> Path:
 
 def test_migrate_creates_the_tables_without_alembic(directory: Path, fresh_database: Database) -> None:
     assert "CREATE TABLE sqlqueue_jobs" in done("migrate", "--sql", "--url", fresh_database.url)
-    assert done("migrate", "--url", fresh_database.url) == "created the tables: version 1\n"
-    assert done("migrate", "--url", fresh_database.url) == "nothing to do: the tables have version 1\n"
+    assert done("migrate", "--url", fresh_database.url) == "created the tables: version 2\n"
+    assert done("migrate", "--url", fresh_database.url) == "nothing to do: the tables have version 2\n"
     assert done("migrate", "--sql", "--url", fresh_database.url).strip() == ""
     assert done("status", "--url", fresh_database.url) == "no jobs\n0 failed\nno workers\n"
 
@@ -820,7 +804,7 @@ def test_a_list_is_cut_to_the_terminal_and_keeps_room_for_the_error(
 ) -> None:
     fail_jobs(queue, engine, "no such address " + "x" * 500, name="shop.subscriptions.jobs.send_the_monthly_invoice")
     assert "x" * 500 in done("failed", "list", "--url", database.url)
-    monkeypatch.setattr("sqlqueue.cli.jobs.terminal_width", lambda: 80)
+    monkeypatch.setattr("sqlqueue.cli.failed.terminal_width", lambda: 80)
     lines = done("failed", "list", "--url", database.url).splitlines()
     assert max(map(len, lines)) == 80
     assert lines[2].startswith("    no such address xxx")
