@@ -1,5 +1,5 @@
 """
-The command `web`: the dashboard on this computer.
+The commands `web` and `demo`.
 """
 
 from __future__ import annotations
@@ -9,17 +9,18 @@ from contextlib import suppress
 
 import click
 
-from .._queue import parts_of
+from .._queue import Queue, parts_of
 from .app import Failure, WrongUsage, main, open_queue, takes_database, user_code
 
-__all__ = ["web"]
+__all__ = ["demo", "web"]
 
+PORT = click.IntRange(0, 65535)
 LOCAL = ("127.0.0.1", "localhost", "::1")
 
 
 @main.command()
 @click.option("--host", default="127.0.0.1", show_default=True, help="The address to listen on.")
-@click.option("--port", type=click.IntRange(1, 65535), default=8080, show_default=True, help="The port to listen on.")
+@click.option("--port", type=PORT, default=8080, show_default=True, help="The port to listen on. 0 picks a free one.")
 @click.option("--read-only", is_flag=True, help="Allow no changes. Needed if others can reach the address.")
 @takes_database
 def web(host: str, port: int, read_only: bool) -> None:
@@ -32,6 +33,32 @@ def web(host: str, port: int, read_only: bool) -> None:
     if host not in LOCAL and not read_only:
         why = "others could change the queue at this address"
         raise WrongUsage(f"{why}: add --read-only, or use dashboard(queue, authorize=…) in your application")
+    queue = open_queue()
+    with user_code("imports"):
+        parts_of(queue).registry.load()
+    _serve(queue, host, port, read_only=read_only)
+
+
+@main.command()
+@click.option("--web", "in_browser", is_flag=True, help="Serve the dashboard over a live example shop, until Ctrl-C.")
+@click.option("--port", type=PORT, default=8080, show_default=True, help="The port of the dashboard. 0 picks a free one.")
+def demo(in_browser: bool, port: int) -> None:
+    """
+    Show the queue at work, in a temporary database.
+    """
+    if in_browser:
+        from .._demo_shop import open_shop
+
+        with open_shop() as queue:
+            click.echo("an example shop is taking orders; try a search for 4711")
+            _serve(queue, LOCAL[0], port, read_only=False)
+    else:
+        from ..demo import run
+
+        run()
+
+
+def _serve(queue: Queue, host: str, port: int, *, read_only: bool) -> None:
     try:
         import uvicorn
         from starlette.middleware.trustedhost import TrustedHostMiddleware
@@ -39,9 +66,6 @@ def web(host: str, port: int, read_only: bool) -> None:
         from ..web import dashboard
     except ImportError:
         raise WrongUsage("this needs the extra: pip install 'sqlqueue-outbox[web]'") from None
-    queue = open_queue()
-    with user_code("imports"):
-        parts_of(queue).registry.load()
     app = dashboard(queue, read_only=read_only, authorize=None if read_only else lambda request: "somebody on this computer")
     if host in LOCAL:  # else another site could send a browser here under a name of its own
         app.add_middleware(TrustedHostMiddleware, allowed_hosts=[*LOCAL, "[::1]"])
@@ -49,6 +73,6 @@ def web(host: str, port: int, read_only: bool) -> None:
         listener = socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
     except OSError as error:
         raise Failure(f"cannot listen on port {port} of {host}: {error.strerror}; --port takes another one") from None
-    click.echo(f"the dashboard is at http://{f'[{host}]' if ':' in host else host}:{port} (Ctrl-C ends it)")
+    click.echo(f"the dashboard is at http://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]} (Ctrl-C ends it)")
     with suppress(KeyboardInterrupt):
         uvicorn.Server(uvicorn.Config(app, log_level="warning")).run(sockets=[listener])

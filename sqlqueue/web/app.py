@@ -5,33 +5,44 @@ The dashboard as an ASGI application: who may see and change what, and how pages
 from __future__ import annotations
 
 import inspect
+import re
 import secrets
 from collections.abc import Awaitable, Callable
+from functools import partial
 from hmac import compare_digest
 from pathlib import Path
 from typing import Any
-from urllib.parse import parse_qs, quote, unquote, urlsplit
+from urllib.parse import parse_qs, quote, unquote, urlencode
 
 from jinja2 import Environment, PackageLoader
 from sqlalchemy.exc import SQLAlchemyError
 from starlette.applications import Starlette
 from starlette.concurrency import run_in_threadpool
+from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
+from starlette.types import ASGIApp, Receive, Scope, Send
 
+from .._admin.search import MAX_ID
+from .._database.reporting import OutOfTime
 from .._jobs.logs import log
 from .._queue import Queue
+from .._version import __version__
 from ..errors import OptionError, SqlQueueError
 from . import changes, pages
-from .format import FILTERS
+from .bulk import ACTIONS, change_many
+from .format import FILTERS, describe_error
+from .view import Cache, NotFound, Page, Rendering, View, parse_integer
 
 __all__ = ["Authorize", "dashboard"]
 
 Authorize = Callable[[Request], Any]
+Form = dict[str, list[str]]
 HERE = Path(__file__).parent
 TOKEN, NOTE = "sqlqueue_token", "sqlqueue_note"
+LONGEST_PATH = 2000
 LARGEST_FORM = 200_000
 HEADERS = {
     "Content-Security-Policy": (
@@ -64,8 +75,9 @@ def dashboard(queue: Queue, *, authorize: Authorize | None = None, read_only: bo
         raise OptionError("dashboard(queue) needs authorize=…, a function that says who may use it, or read_only=True")
     site = _Site(queue, authorize, read_only)
     routes: list[Route | Mount] = [Route(path, site.show(page)) for path, page in pages.PAGES.items()]
-    routes += [Route(path, site.change(change), methods=["POST"]) for path, change in changes.CHANGES.items()]
-    return Starlette(routes=[*routes, Mount("/static", StaticFiles(directory=HERE / "static"))])
+    routes += [Route(path, site.change(partial(_change_one, change)), methods=["POST"]) for path, change in changes.CHANGES.items()]
+    routes += [Route(path, site.change(_change_many), methods=["POST"]) for path in ("/jobs/change", "/failed/change")]
+    return Starlette(routes=[*routes, Mount("/static", StaticFiles(directory=HERE / "static"))], middleware=[Middleware(_limit_paths)])
 
 
 class _Site:
@@ -75,43 +87,60 @@ class _Site:
         self._read_only = read_only
         self._templates = Environment(loader=PackageLoader("sqlqueue.web"), autoescape=True, trim_blocks=True, lstrip_blocks=True)
         self._templates.filters |= FILTERS
+        self._templates.globals |= {"version": __version__, "bulk_actions": ACTIONS}
+        self._cache = Cache()
 
-    def show(self, page: pages.Page) -> Callable[[Request], Awaitable[Response]]:
+    def show(self, page: Page) -> Callable[[Request], Awaitable[Response]]:
         """
         Answer a request for a page.
         """
 
         async def answer(request: Request) -> Response:
-            if (user := await self._user(request)) is None:
+            if await self._user(request) is None:
                 return PlainTextResponse("you may not see this page", 403, HEADERS)
-            token = request.cookies.get(TOKEN) or secrets.token_urlsafe(24)
-            root = request.scope.get("root_path", "")
-            given = {"root": root, "user": user, "token": token, "read_only": self._read_only, "path": request.url.path.removeprefix(root)}
-            given |= {"note": unquote(request.cookies.get(NOTE, "")), "here": request.url.path, "query": request.query_params}
-            try:
-                template, found = await run_in_threadpool(page, self._queue, request)
-                status = 200
-            except pages.NotFound as error:
-                template, found, status = "problem.html", {"title": "Not found", "problem": str(error)}, 404
-            except (OptionError, ValueError, OverflowError) as error:  # of what somebody has typed
-                what = str(error) if isinstance(error, OptionError) else "this address has a value that nothing can have"
-                template, found, status = "problem.html", {"title": "Not possible", "problem": what}, 400
-            except (SQLAlchemyError, SqlQueueError) as error:
-                template, found, status = "problem.html", {"title": "Problem", "problem": _describe(error), "live": True}, 503
-            given["parts"] = self._templates.get_template("parts.html").make_module(given)
-            html = self._templates.get_template(template).render(given | found)
-            response = HTMLResponse(html, status, HEADERS)
-            path = f"{root}/"
-            response.set_cookie(TOKEN, token, path=path, httponly=True, samesite="lax", secure=request.url.scheme == "https")
-            if NOTE in request.cookies:
-                response.delete_cookie(NOTE, path=path)
-            return response
+            return await run_in_threadpool(self._show, page, request)
 
         return answer
 
-    def change(self, change: changes.Change) -> Callable[[Request], Awaitable[Response]]:
+    def _show(self, page: Page, request: Request) -> Response:
+        view = View(self._queue, self._cache, request.path_params, request.query_params)
+        try:
+            view.parts.registry.import_all()
+            rendering, status = page(view), 200
+        except NotFound as error:
+            rendering, status = ("problem.html", {"title": "Not found", "problem": str(error)}), 404
+        except (OptionError, ValueError, OverflowError) as error:  # of what somebody has typed
+            what = str(error) if isinstance(error, OptionError) else "this address has a value that nothing can have"
+            rendering, status = ("problem.html", {"title": "Not possible", "problem": what}), 400
+        except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
+            rendering, status = ("problem.html", {"title": "Problem", "problem": describe_error(error), "live": True}), 503
+        return self._render(request, view, rendering, status)
+
+    def _render(self, request: Request, view: View, rendering: Rendering, status: int) -> Response:
+        token = request.cookies.get(TOKEN) or secrets.token_urlsafe(24)
+        root = request.scope.get("root_path", "")
+        path = request.url.path.removeprefix(root)
+        # A refresh in the background must not use up the note that is meant for the next page.
+        note = "" if "x-sqlqueue-refresh" in request.headers else unquote(request.cookies.get(NOTE, ""))
+
+        def url(target: str, /, **parameters: object) -> str:
+            query = urlencode({name: value for name, value in parameters.items() if value is not None})
+            return f"{root}{target}{'?' if query else ''}{query}"
+
+        given = {"root": root, "token": token, "read_only": self._read_only, "path": path, "note": note, "query": request.query_params}
+        given |= {"view": view, "url": url, "same_page": lambda **changed: url(path, **view.parameters | changed)}
+        given["parts"] = self._templates.get_template("parts.html").make_module(given)
+        template, values = rendering
+        html = self._templates.get_template(template).render(given | values)
+        response = HTMLResponse(html.encode(errors="backslashreplace"), status, HEADERS)  # JSON can hold lone surrogates
+        response.set_cookie(TOKEN, token, path=f"{root}/", httponly=True, samesite="lax", secure=request.url.scheme == "https")
+        if note:
+            response.delete_cookie(NOTE, path=f"{root}/")
+        return response
+
+    def change(self, change: Callable[[View, Form, str], Rendering | str]) -> Callable[[Request], Awaitable[Response]]:
         """
-        Answer a form: change something, and go back to the page.
+        Answer a form: change something and go back to the page with a note, or show the next step.
         """
 
         async def answer(request: Request) -> Response:
@@ -123,22 +152,29 @@ class _Site:
                 if len(body) > LARGEST_FORM:
                     return PlainTextResponse("this form is too large", 413, HEADERS)
             form = parse_qs(body.decode("utf-8", "replace"))
-            if not _is_ours(request, form.get("token", [""])[0]):
-                return PlainTextResponse("this form does not come from the dashboard, or is too old: load the page again", 403, HEADERS)
-            try:
-                note = await run_in_threadpool(change, self._queue, request.path_params, form)
-                log.info("dashboard: %s: %s", user, note)
-            except (SQLAlchemyError, SqlQueueError) as error:
-                note = _describe(error)
-            except OverflowError:
-                note = "there is no such id"
-            root = request.scope.get("root_path", "")
-            back = form.get("back", ["/"])[0]
-            response = RedirectResponse(root + (back if back.startswith("/") and not back.startswith(("//", "/\\")) else "/"), 303, HEADERS)
-            response.set_cookie(NOTE, quote(note[:500]), max_age=60, path=f"{root}/", httponly=True, samesite="strict")
-            return response
+            if (refusal := _refusal(request, form.get("token", [""])[0])) is not None:
+                return PlainTextResponse(refusal, 403, HEADERS)
+            return await run_in_threadpool(self._change, change, request, form, user)
 
         return answer
+
+    def _change(self, change: Callable[[View, Form, str], Rendering | str], request: Request, form: Form, user: str) -> Response:
+        fields = {name: values[0] for name, values in form.items()}
+        back = fields["back"] if re.fullmatch(r"/(?![/\\])[!-~]*", fields.get("back", "")) else "/"
+        view = View(self._queue, self._cache, request.path_params, fields | {"back": back, "patient": "yes"})
+        try:
+            view.parts.registry.import_all()
+            if not isinstance(outcome := change(view, form, user), str):
+                return self._render(request, view, outcome, 200)
+            log.info("dashboard: %s: %s", user, outcome)
+        except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
+            outcome = describe_error(error)
+        finally:
+            self._cache.clear()
+        root = request.scope.get("root_path", "")
+        response = RedirectResponse(root + back, 303, HEADERS)
+        response.set_cookie(NOTE, quote(outcome[:500]), max_age=60, path=f"{root}/", httponly=True, samesite="strict")
+        return response
 
     async def _user(self, request: Request) -> str | None:
         if self._authorize is None:
@@ -149,17 +185,37 @@ class _Site:
         return str(user) if user else None
 
 
-def _is_ours(request: Request, token: str) -> bool:
-    """
-    Whether a form comes from a page of the dashboard: only such a page knows the token of the cookie.
-    """
-    known = request.cookies.get(TOKEN, "")
-    site = request.headers.get("sec-fetch-site", "same-origin")
-    if (origin := request.headers.get("origin")) is not None:
-        hosts = {request.headers.get("host"), request.headers.get("x-forwarded-host")}
-        site = "same-origin" if urlsplit(origin).netloc in hosts else "cross-site"
-    return bool(known) and compare_digest(known.encode(), token.encode()) and site in ("same-origin", "none")
+def _change_one(change: changes.Change, view: View, form: Form, user: str) -> str:
+    return "there is no such id" if view.path.get("id", 0) > MAX_ID else change(view.queue, view.path, form)
 
 
-def _describe(error: Exception) -> str:
-    return str(error) if isinstance(error, SqlQueueError) else "the database does not answer, or refuses to"
+def _change_many(view: View, form: Form, user: str) -> Rendering | str:
+    return change_many(view, sorted({parse_integer(id, "id") for id in form.get("id", [])}), user)
+
+
+def _limit_paths(app: ASGIApp) -> ASGIApp:
+    """
+    The router would raise for an id of thousands of digits.
+    """
+
+    async def limited(scope: Scope, receive: Receive, send: Send) -> None:
+        is_too_long = scope["type"] == "http" and len(scope["path"]) > LONGEST_PATH
+        await (PlainTextResponse("this address is too long", 414, HEADERS) if is_too_long else app)(scope, receive, send)
+
+    return limited
+
+
+def _refusal(request: Request, token: str) -> str | None:
+    """
+    Why a form does not seem to come from a page of the dashboard. Only such a page knows the token of the cookie.
+    """
+    known, headers = request.cookies.get(TOKEN, ""), request.headers
+    if not known or not compare_digest(known.encode(), token.encode()):
+        return "this form does not come from the dashboard, or is too old: load the page again"
+    # The browser sets this header itself, and knows the public address, whatever a proxy does to Host. It omits it on plain HTTP.
+    if (site := headers.get("sec-fetch-site")) is not None:
+        return None if site in ("same-origin", "none") else "this form comes from another site"
+    hosts = {headers.get("host"), headers.get("x-forwarded-host", "").partition(",")[0].strip() or None}
+    if (origin := headers.get("origin")) is None or origin.partition("://")[2] in hosts:
+        return None
+    return "the Origin of this form is not this host. A proxy has to forward the browser's host and port in Host or X-Forwarded-Host"

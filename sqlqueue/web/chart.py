@@ -1,54 +1,102 @@
 """
-The chart of the last hours, as SVG.
+The geometry of the chart of ended runs. Positions are percentages, so that bars stretch with the page and labels do not.
 """
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterable
-from datetime import datetime, timedelta
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 
-from markupsafe import Markup
+from .._finished.statistics import Period
 
-from .._admin.history import Period
+__all__ = ["RANGES", "Chart", "Range", "build_chart"]
 
-__all__ = ["chart"]
+SERIES = ("done", "retried", "failed")
+MAX_INTERVALS = 4
+MIN_HEIGHT = 1.0  # one failure among thousands stays visible
+MIDNIGHT = datetime(2000, 1, 1, tzinfo=UTC)
 
-WIDTH, HEIGHT, BOTTOM, LEFT = 720, 150, 20, 58
-BARS = 72
 
-
-def chart(periods: Iterable[Period], moment: datetime, hours: int) -> Markup:
+@dataclass(frozen=True, slots=True)
+class Range:
     """
-    Draw how many runs have ended in each part of the last hours: a bar of done ones, and on it one of failed ones.
+    How far back a chart goes, and the minutes of a bar and between two labels.
     """
-    length = timedelta(hours=hours) / BARS
-    done, failed = [0] * BARS, [0] * BARS
+
+    length: timedelta
+    bar_minutes: int
+    tick_minutes: int
+
+
+RANGES = {
+    "15m": Range(timedelta(minutes=15), 1, 5),
+    "1h": Range(timedelta(hours=1), 1, 15),
+    "6h": Range(timedelta(hours=6), 5, 60),
+    "24h": Range(timedelta(hours=24), 20, 240),
+    "48h": Range(timedelta(hours=48), 60, 720),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Bar:
+    x: float
+    title: str
+    segments: list[tuple[str, float, float]]
+    """Series, top and height."""
+
+
+@dataclass(frozen=True, slots=True)
+class Chart:
+    """
+    Stacked bars, and ticks as pairs of a position and a label.
+    """
+
+    bars: list[Bar]
+    bar_width: float
+    x_ticks: list[tuple[float, str]]
+    y_ticks: list[tuple[float, str]]
+    totals: dict[str, int]
+
+
+def build_chart(periods: Iterable[Period], moment: datetime, span: Range) -> Chart:
+    """
+    Bars begin at round times. The last one is still filling.
+    """
+    length = timedelta(minutes=span.bar_minutes)
+    start = moment - (moment - MIDNIGHT) % length + length - span.length
+    counts = [dict.fromkeys(SERIES, 0) for _ in range(span.length // length)]
     for period in periods:
-        place = BARS - 1 - (moment - period.at) // length
-        if 0 <= place < BARS:
-            done[place] += period.done
-            failed[place] += period.failed
-    most = max(10, *map(sum, zip(done, failed, strict=True)))
-    space, step = HEIGHT - BOTTOM - 8, (WIDTH - LEFT) / BARS
-    parts = []
-    for place in range(BARS):
-        x, base = LEFT + place * step, float(HEIGHT - BOTTOM)
-        for value, kind in ((done[place], "done"), (failed[place], "failed")):
-            if value:
-                high = max(space * value / most, 1.5)
-                base -= high
-                parts.append(f'<rect class="{kind}" x="{x + 1:.1f}" y="{base:.1f}" width="{step - 2:.1f}" height="{high:.1f}"/>')
-    lines = "".join(
-        f'<line x1="{LEFT}" x2="{WIDTH}" y1="{y:.1f}" y2="{y:.1f}"/><text x="{LEFT - 6}" y="{y + 4:.1f}" text-anchor="end">{label}</text>'
-        for y, label in ((HEIGHT - BOTTOM, "0"), (HEIGHT - BOTTOM - space, f"{most:,}"))
+        if 0 <= (index := (period.at - start) // length) < len(counts):
+            for series in SERIES:
+                counts[index][series] += getattr(period, series)
+    highest = max(MAX_INTERVALS, *(sum(one.values()) for one in counts))
+    step = next(size for power in itertools.count() for digit in (1, 2, 5) if (size := digit * 10**power) * MAX_INTERVALS >= highest)
+    top, width = -(-highest // step) * step, 100 / len(counts)
+    starts = [start + index * length for index in range(len(counts))]
+    return Chart(
+        bars=[_bar((index + 0.1) * width, starts[index], one, top) for index, one in enumerate(counts) if any(one.values())],
+        bar_width=0.8 * width,
+        x_ticks=[
+            (index * width, f"{at:%H:%M}" if at.hour or at.minute else f"{at:%b} {at.day}")
+            for index, at in enumerate(starts)
+            if not (at - MIDNIGHT) % timedelta(minutes=span.tick_minutes)
+        ],
+        y_ticks=[(100 - 100 * value / top, _short(value)) for value in range(0, top + 1, step)],
+        totals={series: sum(one[series] for one in counts) for series in SERIES},
     )
-    times = "".join(
-        f'<text x="{LEFT + (WIDTH - LEFT) * part / hours:.1f}" y="{HEIGHT - 4}" text-anchor="{"end" if part == hours else "middle"}">'
-        f"{moment - timedelta(hours=hours - part):%H:%M}</text>"
-        for part in range(1, hours + 1)
-    )
-    about = f"{sum(done):,} runs were done and {sum(failed):,} failed in the last {hours} hours"
-    return Markup(  # only numbers and times are written into it
-        f'<svg class="chart" viewBox="0 0 {WIDTH} {HEIGHT}" role="img" aria-label="{about}"><title>{about}</title>'
-        f"{lines}{''.join(parts)}{times}</svg>"
-    )
+
+
+def _bar(x: float, at: datetime, counts: dict[str, int], top: int) -> Bar:
+    segments, y = [], 100.0
+    for series, count in counts.items():
+        if count:
+            height = max(100 * count / top, MIN_HEIGHT)
+            y -= height
+            segments.append((series, y, height))
+    return Bar(x, f"{at:%H:%M}: " + ", ".join(f"{count:,} {series}" for series, count in counts.items()), segments)
+
+
+def _short(value: int) -> str:
+    return next((f"{value / size:g}{unit}" for size, unit in ((10**6, "M"), (1000, "k")) if value >= size), str(value))

@@ -12,7 +12,11 @@ from typing import Any
 
 from markupsafe import Markup
 
-__all__ = ["FILTERS", "age"]
+from .._admin.display import format_arguments, format_duration, format_share, timestamp_of
+from .._database.reporting import OutOfTime
+from ..errors import SqlQueueError
+
+__all__ = ["FILTERS", "age", "describe_error", "plural"]
 
 
 def age(seconds: float) -> str:
@@ -29,8 +33,24 @@ def _moment(value: datetime | None) -> str:
     return "–" if value is None else value.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S")
 
 
-def _count(value: int, limit: int | None = None) -> str:
-    return f"{value:,}" if limit is None or value < limit else f"{limit:,}+"
+def _count(value: int) -> str:
+    return f"{value:,}"
+
+
+def plural(count: int, noun: str) -> str:
+    """
+    Write a count with its noun: 1 job, 2,000 jobs.
+    """
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def describe_error(error: Exception) -> str:
+    """
+    Say what went wrong, without the driver's message: it may name hosts and users.
+    """
+    if isinstance(error, OutOfTime):
+        return "the database took too long; the command line has no time limit"
+    return str(error) if isinstance(error, SqlQueueError) else "the database does not answer, or refuses to"
 
 
 def _as_json(value: Any) -> str:
@@ -39,9 +59,20 @@ def _as_json(value: Any) -> str:
 
 def _dotted(name: str) -> Markup:
     """
-    Write a long name so that it may wrap after its dots.
+    Write a long name so that it may wrap after its dots and underscores.
     """
-    return Markup("<wbr>").join(re.split(r"(?<=[.:])", name))
+    return Markup("<wbr>").join(re.split(r"(?<=[.:_])", str(name)))
 
 
-FILTERS: Mapping[str, Callable[..., str]] = {"age": age, "moment": _moment, "count": _count, "as_json": _as_json, "dotted": _dotted}
+FILTERS: Mapping[str, Callable[..., object]] = {
+    "age": age,
+    "moment": _moment,
+    "count": _count,
+    "as_json": _as_json,
+    "dotted": _dotted,
+    "plural": plural,
+    "arguments": format_arguments,
+    "duration": format_duration,
+    "share": format_share,
+    "timestamp": timestamp_of,
+}

@@ -1,155 +1,138 @@
 """
-What each page shows: functions of the queue and the request that return a template and its values.
+The overview and the smaller pages, and the address of every page.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Mapping
-from datetime import timedelta
-from typing import Any, TypeAlias
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Any
 
-from starlette.requests import Request
+from .._admin.batch_queries import list_batches
+from .._admin.failed_queries import count_failed, group_failed
+from .._admin.job_queries import QueueStats, by_state, limited_stats, queue_stats
+from .._admin.search import MAX_ID
+from .._admin.workers import WorkerInfo
+from .._finished.statistics import done_by_queue, period_of, read_history, read_job_stats
+from ..errors import OptionError
+from .chart import RANGES, Range, build_chart
+from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs
+from .view import PAGE_SIZE, NotFound, Page, Rendering, View
 
-from .._admin.failed_queries import newest_since
-from .._admin.job_queries import STATES, read_headers
-from .._jobs.failure import Reason
-from .._jobs.options import Key
-from .._queue import Queue, parts_of
-from ..errors import ArgumentError, UnknownJob
-from .chart import chart
+__all__ = ["PAGES"]
 
-__all__ = ["PAGES", "NotFound", "Page"]
-
-Page: TypeAlias = Callable[[Queue, Request], tuple[str, dict[str, Any]]]
-COUNTED_TO = 1000
-SHOWN, FEW = 50, 5
-HOURS = 6
-
-
-class NotFound(Exception):
-    """
-    There is no such thing.
-    """
+FEW = 5
+FALLBACK_COUNT_LIMIT = 10_000
+SORT_KEYS = ("run_p95", "run_median", "wait_p95", "wait_median", "runs", "failure_rate", "name")
 
 
-def _overview(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    moment, periods = parts_of(queue).database.now(), parts_of(queue).reports.history(HOURS)
-    recent: dict[str, int] = defaultdict(int)
-    for period in periods:
-        if moment - period.at < timedelta(minutes=5):
-            recent[period.queue] += period.done
-    stats = {row.queue: row for row in queue.stats(limit=COUNTED_TO)}
-    paused, workers = set(queue.paused()), queue.workers()
-    rows = [
-        {
-            "name": name,
-            "due": stats[name].pending if name in stats else 0,
-            "running": stats[name].reserved if name in stats else 0,
-            "later": stats[name].delayed if name in stats else 0,
-            "age": (moment - oldest).total_seconds() if name in stats and (oldest := stats[name].oldest_due) else None,
-            "rate": recent[name] / 5,
-            "paused": name in paused,
-        }
-        for name in sorted({*stats, *paused, *recent})
-    ]
-    failures = queue.failed.groups(since=moment - timedelta(hours=1), limit=FEW)
+def _overview(view: View) -> Rendering:
+    queue, moment, span = view.queue, view.parts.database.now(), _range(view)
+    workers = queue.workers()
+    alive = [worker for worker in workers if worker.alive]
+    recently = [view.parts.database.tables.failed.c.failed_at >= moment - timedelta(hours=1)]
+    counting, grouping = partial(count_failed, where=recently, limit=None), partial(group_failed, where=recently, limit=FEW)
+    periods = view.attempt("the chart", lambda: view.read(partial(read_history, since=moment - span.length)), cached=True)
     return "overview.html", {
         "title": "Overview",
         "live": True,
-        "queues": rows,
-        "limit": COUNTED_TO,
-        "workers": [worker for worker in workers if worker.alive],
-        "dead": sum(not worker.alive for worker in workers),
-        "failures": failures,
-        "failed_count": queue.failed.count(since=moment - timedelta(hours=1), limit=COUNTED_TO),
+        **_queues(view, moment, alive),
+        "workers": alive,
+        "dead": len(workers) - len(alive),
+        "failures": view.attempt("the recent failures", lambda: view.read(grouping), cached=True),
+        "failed_count": view.attempt("the number of failed jobs", lambda: view.read(counting), cached=True),
         "batches": queue.batches.list(unfinished=True, limit=FEW),
         "schedules": sorted((one for one in queue.schedules.list() if one.active and not one.paused), key=lambda one: one.next_at)[:FEW],
         "moment": moment,
-        "chart": chart(periods, moment, HOURS),
+        "ranges": RANGES,
+        "span": span,
+        "chart": None if periods is None else build_chart(periods, moment, span),
     }
 
 
-def _jobs(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    given: Any = {name: value for name in ("queue", "name", "state", "key") if (value := request.query_params.get(name, "").strip())}
-    wanted, found = request.query_params.get("id", "").strip(), []
-    if wanted:
-        found = [job] if wanted.isdecimal() and (job := queue.get(min(int(wanted), 2**63 - 1))) else []
-    else:
-        if "key" in given and "name" not in given:
-            given["key"] = Key(given["key"])
-        found = queue.find(**given, limit=SHOWN)
-    return "jobs.html", {"title": "Jobs", "jobs": found, "states": STATES, "shown": SHOWN}
+def _queues(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[str, Any]:
+    database = view.parts.database
+    exact = view.attempt("exact counts", lambda: view.read(queue_stats), cached=True)
+    found = database.read(partial(limited_stats, tables=database.tables, limit=FALLBACK_COUNT_LIMIT)) if exact is None else exact
+    since = moment.replace(second=0, microsecond=0) - timedelta(minutes=4)
+    done = database.read(partial(done_by_queue, tables=database.tables, since=since))
+    stats, paused, rows = {str(row.queue): row for row in found}, set(view.queue.paused()), []
+    for name in sorted({*stats, *paused, *done}):
+        row = stats.get(name) or QueueStats(name, 0, 0, 0, 0, None)
+        rows.append(
+            {
+                "name": name,
+                **by_state(row),
+                "age": row.oldest_due and (moment - row.oldest_due).total_seconds() - view.cache_age,
+                "rate": done.get(name, 0) / ((moment - since) / timedelta(minutes=1)),
+                "paused": name in paused,
+                "unserved": row.total and not any(name in (worker.queues or (name,)) for worker in workers),
+            }
+        )
+    return {"queues": rows, "or_more": "+" if exact is None else ""}
 
 
-def _job(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    id = request.path_params["id"]
-    if (job := queue.get(id)) is None:
-        if queue.failed.get(id) is not None:
-            return _failed_job(queue, request)
-        raise NotFound(f"No job {id} waits, runs or has failed: it is done, or it never existed.")
-    return "job.html", {"title": f"Job {id}", "job": job, "arguments": _arguments(queue, id), "live": job.state == "running"}
+def _range(view: View) -> Range:
+    if (span := RANGES.get(view.parameters.get("range", "1h").lower())) is None:
+        raise OptionError(f"range must be one of {', '.join(RANGES)}")
+    return span
 
 
-def _failed(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    given: Any = {name: value for name in ("queue", "name", "reason", "error") if (value := request.query_params.get(name, "").strip())}
-    # To search all of them would take too long for a page.
-    since = parts_of(queue).database.read(lambda connection: newest_since(connection, parts_of(queue).database.tables))
-    return "failed.html", {
-        "title": "Failed jobs",
-        "groups": queue.failed.groups(**given, since=since, limit=SHOWN),
-        "jobs": queue.failed.list(**given, since=since, limit=SHOWN),
-        "reasons": list(Reason),
-        "given": given,
-        "shown": SHOWN,
+def _performance(view: View) -> Rendering:
+    span, key = _range(view), view.parameters.get("sort", SORT_KEYS[0]).lower()
+    if key not in SORT_KEYS:
+        raise OptionError(f"sort must be one of {', '.join(SORT_KEYS)}")
+    since = period_of(view.parts.database.now() - span.length)
+    found = view.attempt("the statistics", lambda: view.read(partial(read_job_stats, since=since)), cached=True) or []
+    rows = sorted(found, key=lambda one: one.name if key == "name" else -(getattr(one, key) or 0))
+    return "performance.html", {
+        "title": "Performance",
+        "live": True,
+        "rows": rows,
+        "sort": key,
+        "ranges": RANGES,
+        "span": span,
+        "since": since,
     }
 
 
-def _failed_job(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    id = request.path_params["id"]
-    if (job := queue.failed.get(id)) is None:
-        raise NotFound(f"There is no failed job {id}.")
-    return "failed_job.html", {
-        "title": f"Failed job {id}",
-        "job": job,
-        "arguments": _arguments(queue, id),
-        "headers": read_headers(job.headers),
-    }
+def _batches(view: View) -> Rendering:
+    return "batches.html", {"title": "Batches", "live": True, **_list_batches(view, view.integer("inside"), view.integer("before_id"))}
 
 
-def _arguments(queue: Queue, id: int) -> Mapping[str, Any] | None:
-    try:
-        return queue.arguments(id)
-    except (ArgumentError, UnknownJob):  # it is damaged, or it is not known which of them are sensitive
-        return None
+def _list_batches(view: View, inside: int | None, before_id: int | None) -> dict[str, Any]:
+    database = view.parts.database
+    batches = database.tables.batches.c
+    where = [batches.id < (before_id or MAX_ID), *([] if inside is None else [batches.batch_id == inside])]
+    found = database.read(lambda connection: list_batches(connection, database.tables, *where, limit=PAGE_SIZE + 1))
+    return {"batches": found[:PAGE_SIZE], "older_batches": {"before_id": found[-2].id} if len(found) > PAGE_SIZE else None}
 
 
-def _batches(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    return "batches.html", {"title": "Batches", "live": True, "batches": queue.batches.list(limit=SHOWN)}
-
-
-def _batch(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    id = request.path_params["id"]
-    if (batch := queue.batches.get(id)) is None:
+def _batch(view: View) -> Rendering:
+    id = view.path["id"]
+    if (batch := view.queue.batches.get(id)) is None:
         raise NotFound(f"There is no batch {id}. Batches are kept for 30 days after they have finished.")
-    return "batch.html", {"title": f"Batch {id}", "live": not batch.finished, "batch": batch}
+    members = list_jobs(view, view.filter(batch=id)) | _list_batches(view, id, None)
+    return "batch.html", {"title": f"Batch {id}", "live": not batch.finished, "batch": batch, **members}
 
 
-def _schedules(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    parts_of(queue).registry.import_all()
-    return "schedules.html", {"title": "Schedules", "schedules": queue.schedules.list(), "known": parts_of(queue).schedules.by_name}
+def _schedules(view: View) -> Rendering:
+    return "schedules.html", {"title": "Schedules", "schedules": view.queue.schedules.list(), "known": view.parts.schedules.by_name}
 
 
-def _workers(queue: Queue, request: Request) -> tuple[str, dict[str, Any]]:
-    return "workers.html", {"title": "Workers", "live": True, "workers": queue.workers(), "moment": parts_of(queue).database.now()}
+def _workers(view: View) -> Rendering:
+    return "workers.html", {"title": "Workers", "live": True, "workers": view.queue.workers(), "moment": view.parts.database.now()}
 
 
 PAGES: Mapping[str, Page] = {
     "/": _overview,
-    "/jobs": _jobs,
-    "/jobs/{id:int}": _job,
-    "/failed": _failed,
-    "/failed/{id:int}": _failed_job,
+    "/jobs": jobs_page,
+    "/jobs/counts": job_counts,
+    "/jobs/{id:int}": job_page,
+    "/failed": failed_page,
+    "/failed/{id:int}": job_page,
+    "/performance": _performance,
     "/batches": _batches,
     "/batches/{id:int}": _batch,
     "/schedules": _schedules,

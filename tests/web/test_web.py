@@ -5,20 +5,13 @@ The dashboard, in a real browser on every database: each page, each change, and 
 from __future__ import annotations
 
 import logging
-import os
 import re
-import shutil
-import socket
-import threading
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
-import uvicorn
 from a2wsgi import ASGIMiddleware
-from fastapi import FastAPI
 from flask import Flask
-from playwright.sync_api import Browser, Page, sync_playwright
+from playwright.sync_api import Page, expect
 from sqlalchemy import Engine
 from starlette.testclient import TestClient
 from werkzeug.middleware.dispatcher import DispatcherMiddleware
@@ -32,39 +25,6 @@ from tests.support.servers import Database
 from tests.support.workers import Gate, eventually, push, working
 
 ATTACK = "<script>document.title='attacked'</script>"
-CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    if CHROMIUM is None:
-        if os.environ.get("SQLQUEUE_TEST_REQUIRE"):
-            pytest.fail("these tests need Chromium")
-        pytest.skip("there is no Chromium")
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=CHROMIUM)
-        yield browser
-        browser.close()
-
-
-@pytest.fixture
-def page(browser: Browser, queue: Queue) -> Iterator[Page]:
-    """A page of the dashboard, which is a part of another application."""
-    app = FastAPI()
-    app.mount("/queue", dashboard(queue, authorize=lambda request: "ann"))
-    with socket.create_server(("127.0.0.1", 0)) as listening:
-        server = uvicorn.Server(uvicorn.Config(app, log_level="warning"))
-        thread = threading.Thread(target=server.run, kwargs={"sockets": [listening]})
-        thread.start()
-        context = browser.new_context(base_url=f"http://127.0.0.1:{listening.getsockname()[1]}/queue/")
-        page, problems = context.new_page(), list[str]()
-        page.on("console", lambda message: problems.append(message.text) if message.type == "error" else None)
-        page.on("pageerror", lambda error: problems.append(str(error)))
-        yield page
-        context.close()
-        server.should_exit = True
-        thread.join()
-    assert [one for one in problems if "404" not in one] == []
 
 
 def text(page: Page, path: str) -> str:
@@ -96,11 +56,24 @@ def test_the_overview_shows_queues_failures_batches_and_workers(page: Page, queu
     assert page.locator("svg.chart rect").count() > 0
 
 
-def test_a_page_refreshes_in_place(page: Page, queue: Queue) -> None:
+@pytest.mark.databases("sqlite")
+def test_a_page_refreshes_in_place_and_says_when_it_cannot(page: Page, queue: Queue) -> None:
+    def after_refreshes(condition: Any) -> None:
+        def step() -> Any:
+            page.clock.run_for(5000)
+            page.wait_for_timeout(200)
+            return condition()
+
+        eventually(step)
+
+    page.clock.install()
     text(page, "")
+    page.route("**/queue/", lambda route: route.abort("connectionrefused"))
+    after_refreshes(page.get_by_text("This page is stale").is_visible)
     queue.job(name="a", queue="mail")(lambda: None)
     push(queue, "a")
-    page.get_by_role("link", name="mail").wait_for(timeout=15_000)
+    page.unroute("**/queue/")
+    after_refreshes(lambda: page.get_by_role("link", name="mail").is_visible() and page.locator("#stale").is_hidden())
 
 
 def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> None:
@@ -109,12 +82,12 @@ def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> N
         ids = [job.options(delay=600, headers={"tenant": "north"}, unique=Key(str(n))).push(session, f"ann{n}").id for n in range(3)]
     text(page, "jobs")
     page.get_by_label("Unique key").fill("1")
-    page.get_by_label("Name").fill("send")
+    page.get_by_label("Id, name or argument").fill("send")
     page.get_by_role("button", name="Search").click()
-    assert "No job that waits or runs fits" in page.inner_text("main")
+    expect(page.locator("tbody .id")).to_have_text([f"#{ids[1]}"])
     page.get_by_label("Unique key").fill("")
     page.get_by_role("button", name="Search").click()
-    page.get_by_role("link", name=str(ids[0]), exact=True).click()
+    page.locator(f"#job-{ids[0]}").click()
     shown = page.inner_text("main")
     assert '"to": "ann0"' in shown
     assert "north" in shown
@@ -124,7 +97,7 @@ def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> N
     assert "cancelled" in page.inner_text("main")
     page.goto(f"jobs/{ids[1]}")
     page.get_by_role("button", name="Delete").click()
-    assert f"No job {ids[1]} waits, runs or has failed" in page.inner_text("main")
+    assert f"There is no job {ids[1]}." in page.inner_text("main")
     assert [one.id for one in queue.failed.list()] == [ids[0]]
     assert [one.id for one in queue.find()] == [ids[2]]
 
@@ -142,13 +115,15 @@ def test_failed_jobs_are_retried_and_deleted(page: Page, queue: Queue, observer:
     queue.drain()
     assert ATTACK in text(page, "failed")
     page.get_by_role("link", name="fail", exact=True).click()
-    page.get_by_label(re.compile(r"Choose job")).first.check()
-    page.get_by_role("button", name="Retry chosen").click()
-    assert "1 failed jobs are put back on their queues." in page.inner_text("[role=status]")
-    page.get_by_label(re.compile(r"Choose job")).first.check()
-    page.get_by_role("button", name="Delete chosen").click()
+    page.get_by_label(re.compile(r"Select job")).first.check()
+    page.get_by_role("button", name="Retry selected").click()
+    assert "1 job retried." in page.inner_text("[role=status]")
+    page.get_by_label(re.compile(r"Select job")).first.check()
+    page.get_by_role("button", name="Delete selected").click()
     assert queue.failed.count(name="fail") == 4
     page.locator("#failed-change, [id^=retry-group]").first.click()
+    page.get_by_role("button", name="Retry 4 jobs").click()
+    expect(page.get_by_role("status")).to_have_text("4 jobs retried.")
     assert queue.failed.count(name="fail") == 0
     damaged = queue.failed.list()[0]
     assert "damaged" in text(page, f"failed/{damaged.id}")
@@ -194,6 +169,8 @@ def test_retry_all_takes_only_the_group(page: Page, queue: Queue) -> None:
     queue.drain()
     text(page, "failed?queue=mail")
     page.locator("#retry-group-2").click()
+    page.get_by_role("button", name="Retry 2 jobs").click()
+    expect(page.get_by_role("status")).to_have_text("2 jobs retried.")
     assert sorted((one.queue, str(one.error_class).rpartition(".")[2]) for one in queue.failed.list()) == [
         *[("mail", "MyValueError")] * 3,
         ("other", "ValueError"),
@@ -207,10 +184,23 @@ def test_odd_addresses_and_forms_get_an_answer(queue: Queue, observer: Engine) -
     queue.drain()
     (damaged,) = queue.failed.list()
     assert "They are not shown" in client.get(f"/failed/{damaged.id}").text
-    huge = 2**63
+    huge = 10**30
     for path, status in {
-        f"/jobs/{huge}": (400, 404, 503),
-        f"/batches/{huge}": (400, 404, 503),
+        f"/jobs/{huge}": (404,),
+        f"/batches/{huge}": (404,),
+        f"/failed/{huge}": (404,),
+        f"/jobs/{'9' * 5000}": (414,),
+        f"/jobs?q={huge}&batch={huge}&before_id={huge}": (200,),
+        "/failed?error=%00": (400,),
+        "/jobs?q=%00": (400,),
+        "/jobs?key=%00": (400,),
+        "/jobs?q=grüße+😀+%25+%5C+%22+a=1e999&since=1h&state=PENDING": (200,),
+        "/failed?name_part=ü&error=😀&since=0001-01-01": (200,),
+        "/jobs?error=x&state=pending": (200,),
+        "/jobs?since=soon": (400,),
+        "/failed?before_id=1": (400,),
+        "/?range=1y": (400,),
+        "/performance?sort=x": (400,),
         f"/jobs?id={huge}": (200,),
         "/jobs?name=a+b": (400,),
         "/jobs?key=x": (200,),
@@ -218,9 +208,22 @@ def test_odd_addresses_and_forms_get_an_answer(queue: Queue, observer: Engine) -
     }.items():
         assert client.get(path).status_code in status, path
     form = {"token": client.cookies["sqlqueue_token"], "id": str(damaged.id), "do": "retry", "rate": "abc"}
-    assert "the number of jobs a second must be above 0" in client.post("/failed/change", data=form).text.lower()
+    assert "the number of jobs a second must be between 0.1" in client.post("/failed/change", data=form).text.lower()
     assert client.post(f"/jobs/{huge}/cancel", data=form).status_code in (200, 404)
     assert client.post("/failed/change", data=form, headers={"origin": "http://other.example"}).status_code == 403
+
+
+@pytest.mark.databases("sqlite")
+def test_forms_work_behind_a_proxy_that_rewrites_the_host(queue: Queue) -> None:
+    client = TestClient(dashboard(queue, authorize=lambda request: "ann"), headers={"origin": "https://shop.example:8443"})
+    form = {"token": client.get("/").cookies["sqlqueue_token"]}
+    refusal = client.post("/queues/a/pause", data=form)
+    assert (refusal.status_code, "X-Forwarded-Host" in refusal.text) == (403, True)
+    client.post("/queues/b/pause", data=form, headers={"sec-fetch-site": "same-origin"})
+    client.post("/queues/c/pause", data=form, headers={"x-forwarded-host": "shop.example:8443, inner"})
+    client.post("/queues/d/pause", data={"token": "other"}, headers={"sec-fetch-site": "same-origin"})
+    client.post("/queues/e/pause", data=form, headers={"sec-fetch-site": "same-site"})
+    assert queue.paused() == ["b", "c"]
 
 
 def test_only_who_may_do_so_sees_and_changes_anything(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
@@ -268,6 +271,7 @@ def test_a_database_that_does_not_answer_is_a_page(queue: Queue, engine: Engine)
     assert "the database does not answer, or refuses to" in answer.text
 
 
+@pytest.mark.databases("sqlite")
 def test_flask_serves_it_too(queue: Queue) -> None:
     app: Any = Flask("shop")
     mounted: Any = dashboard(queue, read_only=True)
@@ -275,7 +279,7 @@ def test_flask_serves_it_too(queue: Queue) -> None:
     app.wsgi_app = DispatcherMiddleware(app.wsgi_app, {"/queue": site})
     answer = app.test_client().get("/queue/jobs")
     assert answer.status_code == 200
-    assert 'href="/queue/static/style.css"' in answer.text
+    assert 'href="/queue/static/style.css?' in answer.text
     assert app.test_client().get("/queue/static/style.css").status_code == 200
 
 

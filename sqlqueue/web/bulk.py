@@ -1,0 +1,146 @@
+"""
+Changing many jobs: count them, ask, then work in steps of about a second.
+
+The browser asks for each step and carries the position. Nothing runs in the background, so a server that stops cannot drop the rest
+unnoticed: the page says how far it got, and can continue on any server.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import islice
+
+import sqlalchemy as sa
+from sqlalchemy.exc import SQLAlchemyError
+
+from .._admin.search import MAX_ID, JobFilter
+from .._database.reporting import OutOfTime
+from .._jobs.logs import log
+from .._queue import Queue
+from ..errors import LockTimeout, OptionError, SqlQueueError
+from .format import describe_error, plural
+from .view import FILTER_FIELDS, Rendering, View
+
+__all__ = ["ACTIONS", "change_many"]
+
+STEP_SECONDS = 1.0
+MIN_RATE, MAX_RATE = 0.1, 1_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """
+    Something that can be done to many jobs. `apply` returns how many it has changed.
+    """
+
+    verb: str
+    done: str
+    consequence: str
+    apply: Callable[[Queue, Sequence[int]], int]
+    on_failed: bool
+
+
+def _cancel(queue: Queue, ids: Sequence[int]) -> int:
+    cancelled = 0
+    for id in ids:
+        with suppress(LockTimeout):  # reported among those that were left
+            cancelled += queue.cancel(id)
+    return cancelled
+
+
+ACTIONS = {
+    "retry": Action("Retry", "retried", "They start again with their first attempt.", lambda queue, ids: queue.failed.retry(id=ids), True),
+    "forget": Action("Delete", "deleted", "This cannot be undone.", lambda queue, ids: queue.failed.forget(id=ids), True),
+    "cancel": Action("Cancel", "cancelled", "They move to the failed jobs, where you can retry them.", _cancel, False),
+    "run": Action("Run", "made due", "They become due at once.", lambda queue, ids: sum(map(queue.run_now, ids)), False),
+}
+
+
+def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
+    """
+    Answer a form with the question, with the progress after one more step, or with a closing note.
+    """
+    given = view.parameters
+    if (action := ACTIONS.get(given.get("do", "retry"))) is None:
+        raise OptionError(f"do must be one of {', '.join(ACTIONS)}")
+    rate = _rate(given.get("rate"))
+    if not ids and given.get("all") != "yes" and not given.keys() & FILTER_FIELDS:
+        return "nothing was selected"
+    tables = view.parts.database.tables
+    table = tables.failed if action.on_failed else tables.jobs
+    wanted = view.filter(state=given.get("state", "failed" if action.on_failed else "queued"))
+    if wanted.state == "all" or not wanted.covers(tables, table):
+        raise OptionError(f"only {'failed' if action.on_failed else 'queued'} jobs can be {action.done}")
+    fields: dict[str, object] = {name: given[name] for name in (*FILTER_FIELDS, "do", "all", "back", "last_id") if name in given}
+    page = {"action": action, "ids": ids, "fields": fields, "rate": rate, "back": given["back"]}
+    total = 1 if len(ids) == 1 else view.integer("total")
+    if total is None:
+        criteria = {name: given[name] for name in FILTER_FIELDS if name in given and name != "exact"}
+        if not (total := len(ids) or _count_and_pin(view, table, wanted, fields)):
+            return "no job matches any more"
+        fields["total"] = total
+        return "bulk.html", page | {"title": f"{action.verb} {plural(total, 'job')}?", "total": total, "criteria": criteria}
+
+    progress = _Progress(total, *(view.integer(name) or 0 for name in ("seen", "changed", "after_id")))
+    rest = replace(wanted, after_id=progress.after_id, before_id=min((view.integer("last_id") or 0) + 1, MAX_ID))
+    remaining = (id for id in sorted(ids) if id > progress.after_id) if ids else view.search().ids(table, rest)
+    problem = None
+    try:
+        if not _step(view.queue, action, remaining, progress, rate):
+            left = total - progress.changed
+            return f"{plural(progress.changed, 'job')} {action.done}" + (f"; {left:,} had changed meanwhile or were locked" if left else "")
+    except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
+        problem = describe_error(error)
+    log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, total, action.done, f": {problem}" if problem else "")
+    fields |= {"total": total, "seen": progress.seen, "changed": progress.changed, "after_id": progress.after_id}
+    return "bulk.html", page | {"title": f"{action.verb} {plural(total, 'job')}", "total": total, "progress": progress, "problem": problem}
+
+
+@dataclass(slots=True)
+class _Progress:
+    total: int
+    seen: int
+    changed: int
+    after_id: int
+
+
+def _count_and_pin(view: View, table: sa.Table, wanted: JobFilter, fields: dict[str, object]) -> int:
+    """
+    Count the matches, and add fields that keep out jobs which are pushed or fail after the question.
+    """
+    last_id = view.read(lambda connection, _: connection.scalar(sa.select(sa.func.max(table.c.id)))) or 0
+    moment = view.parts.database.now()
+    before = min(wanted.before or moment, moment) if wanted.state == "failed" else wanted.before
+    fields |= {name: at.isoformat() for name, at in (("since", wanted.since), ("before", before)) if at is not None} | {"last_id": last_id}
+    return view.search().count(replace(wanted, before=before, before_id=min(last_id + 1, MAX_ID))).total()
+
+
+def _step(queue: Queue, action: Action, ids: Iterator[int], progress: _Progress, rate: float | None) -> bool:
+    """
+    Change jobs for about a second, never more than were confirmed. Returns whether any are left.
+    """
+    deadline = time.monotonic() + STEP_SECONDS
+    size = 200 if action.on_failed else 1  # queued jobs are changed one by one anyway
+    if rate is not None:
+        size = max(min(size, int(rate / 10)), 1)
+    while group := list(islice(ids, max(min(size, progress.total - progress.seen), 0))):
+        began = time.monotonic()
+        progress.changed += action.apply(queue, group)
+        progress.seen, progress.after_id = progress.seen + len(group), group[-1]
+        if progress.seen == progress.total:
+            break
+        if rate is not None:
+            time.sleep(max(began + len(group) / rate - time.monotonic(), 0.0))
+        if time.monotonic() >= deadline:
+            return True
+    return False
+
+
+def _rate(text: str | None) -> float | None:
+    with suppress(ValueError):
+        if (rate := float(text or 0)) == 0 or MIN_RATE <= rate <= MAX_RATE:
+            return rate or None
+    raise OptionError(f"the number of jobs a second must be between {MIN_RATE} and {MAX_RATE:,}")

@@ -1,0 +1,161 @@
+"""
+What a page is given: the request's parameters, and queries with a time limit and a short cache.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Hashable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias, TypeVar
+
+import sqlalchemy as sa
+
+from .._admin.search import MAX_ID, JobFilter, Search
+from .._admin.search_terms import check_search_text, parse_search
+from .._database.reporting import OutOfTime, reporting
+from .._database.schema import Tables
+from .._jobs.options import Key
+from .._jobs.parsing import parse_timestamp
+from .._queue import Queue, parts_of
+from ..errors import OptionError
+
+__all__ = ["FILTER_FIELDS", "PAGE_SIZE", "Cache", "NotFound", "Page", "Rendering", "View", "parse_integer"]
+
+T = TypeVar("T")
+Rendering: TypeAlias = tuple[str, dict[str, Any]]
+"""A template and its values."""
+Page: TypeAlias = Callable[["View"], Rendering]
+
+PAGE_SIZE = 50
+TIME_LIMIT, PATIENT_TIME_LIMIT = 5.0, 120.0
+CACHE_FROM = 0.25  # seconds that a count has to take before it is cached
+CACHE_FACTOR, MAX_CACHE_SECONDS, MAX_CACHED = 20, 60.0, 100
+FILTER_FIELDS = ("state", "q", "queue", "name", "name_part", "key", "batch", "since", "before", "reason", "error", "error_class", "exact")
+
+
+class NotFound(Exception):
+    """
+    There is no such thing.
+    """
+
+
+@dataclass(slots=True)
+class _Entry:
+    lock: threading.Lock = field(default_factory=threading.Lock)
+    value: Any = None
+    computed_at: float = 0.0
+    expires_at: float = 0.0
+
+
+class Cache:
+    """
+    Keeps slow answers for a multiple of the time that they took, so that any number of open pages cost the database little.
+    """
+
+    def __init__(self) -> None:
+        self._guard = threading.Lock()
+        self._entries: dict[Hashable, _Entry] = {}
+
+    def get(self, key: Hashable, compute: Callable[[], T]) -> tuple[T, float]:
+        """
+        Returns the value and its age in seconds.
+        """
+        with self._guard:
+            entry = self._entries[key] = self._entries.pop(key, _Entry())
+            if len(self._entries) > MAX_CACHED:
+                del self._entries[next(iter(self._entries))]
+        with entry.lock:
+            if (began := time.monotonic()) < entry.expires_at:
+                return entry.value, began - entry.computed_at
+            entry.value, entry.computed_at = compute(), began
+            if (took := time.monotonic() - began) >= CACHE_FROM:
+                entry.expires_at = began + took + min(CACHE_FACTOR * took, MAX_CACHE_SECONDS)
+            return entry.value, 0.0
+
+    def clear(self) -> None:
+        with self._guard:
+            self._entries.clear()
+
+
+class View:
+    """
+    One request.
+    """
+
+    def __init__(self, queue: Queue, cache: Cache, path: Mapping[str, Any], parameters: Mapping[str, str]) -> None:
+        self.queue = queue
+        self.parts = parts_of(queue)
+        self.path = path
+        self.parameters = {name: value.strip() for name, value in parameters.items() if value.strip()}
+        self.time_limit = PATIENT_TIME_LIMIT if "patient" in self.parameters else TIME_LIMIT
+        self.left_out: list[str] = []
+        """What has run into the time limit. The page says so."""
+        self.cache_age = 0.0
+        self._cache = cache
+
+    def search(self) -> Search:
+        """
+        A search whose time limit starts now.
+        """
+        database = self.parts.database
+        return Search(reporting(database.read, self.time_limit), database.tables, self.parts.registry, visible_only=True)
+
+    def read(self, operation: Callable[[sa.Connection, Tables], T]) -> T:
+        """
+        Raises:
+            OutOfTime: it took too long.
+        """
+        database = self.parts.database
+        return reporting(database.read, self.time_limit)(lambda connection: operation(connection, database.tables))
+
+    def attempt(self, what: str, compute: Callable[[], T], *, cached: bool = False) -> T | None:
+        """
+        The answer, or None if it takes too long. Then the page says that `what` is left out.
+        """
+
+        def or_none() -> T | None:
+            try:
+                return compute()
+            except OutOfTime:
+                return None
+
+        key = what, *(self.parameters.get(name) for name in (*FILTER_FIELDS, "range", "patient"))
+        value, age = self._cache.get(key, or_none) if cached else (or_none(), 0.0)
+        self.cache_age = max(self.cache_age, age)
+        if value is None:
+            self.left_out.append(what)
+        return value
+
+    def integer(self, name: str) -> int | None:
+        return parse_integer(self.parameters[name], name) if name in self.parameters else None
+
+    def filter(self, **fixed: Any) -> JobFilter:
+        """
+        Which jobs the parameters select.
+        """
+        given = self.parameters
+        same = ("state", "queue", "name", "name_part", "error", "error_class")
+        values: dict[str, Any] = {name: given[name] for name in same if name in given}
+        values |= {name: parse_timestamp(given[name], name, now=self.parts.database.now()) for name in ("since", "before") if name in given}
+        values |= {
+            "terms": parse_search(given.get("q", "")),
+            "batch": self.integer("batch"),
+            "reason": given.get("reason", "").lower() or None,
+        }
+        if "exact" in given:  # a group of failed jobs, which may have no error class
+            values.setdefault("error_class", "")
+        if "key" in given:
+            key = check_search_text(given["key"], "key")
+            values["key"] = key if "name" in given else Key(key)
+        return JobFilter(**values | fixed)
+
+
+def parse_integer(text: str, name: str) -> int:
+    """
+    Read an id or a count. One that is too large for the database becomes the largest id, which nothing has.
+    """
+    if not text.isdecimal():
+        raise OptionError(f"{name} must be a whole number")
+    return min(int(text.lstrip("0")[:20] or 0), MAX_ID)

@@ -1,0 +1,63 @@
+"""
+A browser, and a page of the dashboard in it.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import socket
+import threading
+from collections.abc import Iterator
+
+import pytest
+import uvicorn
+from fastapi import FastAPI
+from playwright.sync_api import Browser, Page, expect, sync_playwright
+
+from sqlqueue import Queue
+from sqlqueue.web import dashboard
+from tests.support.workers import PATIENCE
+
+CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    if CHROMIUM is None:
+        if os.environ.get("SQLQUEUE_TEST_REQUIRE"):
+            pytest.fail("these tests need Chromium")
+        pytest.skip("there is no Chromium")
+    expect.set_options(timeout=PATIENCE * 1000)
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=CHROMIUM)
+        yield browser
+        browser.close()
+
+
+@pytest.fixture
+def page(browser: Browser, queue: Queue) -> Iterator[Page]:
+    """A page of the dashboard, which is a part of another application."""
+    app = FastAPI()
+    app.mount("/queue", dashboard(queue, authorize=lambda request: "ann"))
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        server = uvicorn.Server(uvicorn.Config(app, log_level="warning"))
+        thread = threading.Thread(target=server.run, kwargs={"sockets": [listening]})
+        thread.start()
+        context = browser.new_context(base_url=f"http://127.0.0.1:{listening.getsockname()[1]}/queue/")
+        page, problems = context.new_page(), list[str]()
+        page.on("console", lambda message: problems.append(message.text) if message.type == "error" else None)
+        page.on("pageerror", lambda error: problems.append(str(error)))
+        page.on("dialog", lambda dialog: dialog.accept())
+        yield page
+        context.close()
+        server.should_exit = True
+        thread.join()
+    assert [one for one in problems if "404" not in one and "ERR_CONNECTION_REFUSED" not in one] == []
+
+
+@pytest.fixture(autouse=True)
+def independent_of_speed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy machine any query may be slow enough to be cached or cut off."""
+    monkeypatch.setattr("sqlqueue.web.view.CACHE_FROM", PATIENCE)
+    monkeypatch.setattr("sqlqueue.web.view.TIME_LIMIT", PATIENCE)

@@ -1,0 +1,180 @@
+"""
+Bulk actions ask first and say how far they got. Pages say what they have left out.
+"""
+
+from __future__ import annotations
+
+import html
+import re
+import time
+from datetime import UTC, datetime, timedelta
+from typing import Annotated, Any
+
+import pytest
+import sqlalchemy as sa
+from playwright.sync_api import Page, Route, expect
+from starlette.testclient import TestClient
+
+from sqlqueue import Queue, Sensitive
+from sqlqueue.web import bulk, dashboard, pages, view
+from tests.cli.test_cli import done
+from tests.support.internals import tables_of
+from tests.support.large_tables import fill
+from tests.support.rows import put
+from tests.support.workers import push
+
+
+@pytest.fixture
+def client(queue: Queue) -> TestClient:
+    return TestClient(dashboard(queue, authorize=lambda request: "ann"))
+
+
+def ask(client: TestClient, **form: Any) -> str:
+    return str(client.post("/jobs/change", data={"token": client.get("/workers").cookies["sqlqueue_token"], **form}).text)
+
+
+def confirm(client: TestClient, page: str, **more: str) -> str:
+    """Submit the form until the action has ended, as a browser without JavaScript."""
+    while 'id="bulk"' in page:
+        form = {name: html.unescape(value) for name, value in re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', page)}
+        page, more = client.post("/jobs/change", data=form | more).text, {}
+    return page
+
+
+def test_only_the_jobs_that_were_counted_are_changed(client: TestClient, queue: Queue, engine: sa.Engine) -> None:
+    queue.job(name="filler")(lambda: None)
+    (late,) = push(queue, "filler")
+    ids = fill(engine, queue, "failed", 700)
+    question = ask(client, do="forget", name="filler", since="1h")
+    assert ("Delete 700 jobs?" in question, queue.failed.count()) == (True, 700)
+    queue.cancel(late)
+    queue.failed.forget(id=ids[5])
+    assert "699 jobs deleted; 1 had changed meanwhile" in confirm(client, question)
+    assert [job.id for job in queue.failed.list()] == [late]
+
+
+@pytest.mark.databases("sqlite")
+def test_the_rate_holds_across_steps(client: TestClient, queue: Queue, engine: sa.Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bulk, "STEP_SECONDS", 0)
+    fill(engine, queue, "failed", 5)
+    question, began = ask(client, do="retry", all="yes"), time.monotonic()
+    assert "5 jobs retried." in confirm(client, question, rate="10")
+    assert time.monotonic() - began >= 0.4
+
+
+@pytest.mark.databases("sqlite")
+def test_an_interrupted_action_says_so_and_continues(page: Page, queue: Queue, engine: sa.Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    def stop_after_one_step(route: Route) -> None:
+        route.abort("connectionrefused") if "seen=" in (route.request.post_data or "") else route.continue_()
+
+    monkeypatch.setattr(bulk, "STEP_SECONDS", 0)
+    fill(engine, queue, "failed", 450)
+    page.route("**/jobs/change", stop_after_one_step)
+    page.goto("failed")
+    page.get_by_role("button", name="Retry all…").click()
+    page.wait_for_url("**/failed/change")
+    page.get_by_role("button", name="Retry 450 jobs").click()
+    expect(page.get_by_role("alert")).to_contain_text("Interrupted")
+    expect(page.locator("#bulk")).to_contain_text("200 of 450 retried, 250 to go")
+    assert queue.failed.count() == 250
+    page.unroute("**/jobs/change")
+    page.get_by_role("button", name="Continue").click()
+    expect(page.get_by_role("status")).to_have_text("450 jobs retried.")
+    assert queue.pending() == 450
+
+
+@pytest.mark.databases("sqlite")
+def test_matching_jobs_are_run_now_and_selected_ones_cancelled(page: Page, queue: Queue) -> None:
+    job = queue.job(name="a")(lambda city: None)
+    with queue.begin() as session:
+        queue.push_many(session, [job.options(delay=3600).bind(city) for city in ("New York", "York", "New York", "Oslo", "Oslo")])
+    page.goto('jobs?state=delayed&q=city="New York"')
+    page.get_by_role("button", name="Run all matching").click()
+    page.get_by_role("button", name="Run 2 jobs").click()
+    expect(page.get_by_role("status")).to_have_text("2 jobs made due.")
+    page.goto("jobs?state=delayed")
+    page.get_by_label("Select all").check()
+    page.get_by_role("button", name="Cancel selected").click()
+    page.get_by_role("button", name="Cancel 3 jobs").click()
+    expect(page.get_by_role("status")).to_have_text("3 jobs cancelled.")
+    assert [queue.arguments(one.id) for one in queue.find(state="pending")] == [{"city": "New York"}] * 2
+    assert queue.failed.count(reason="cancelled") == 3
+
+
+def test_paging_shows_each_job_once(client: TestClient, queue: Queue, engine: sa.Engine) -> None:
+    def walk(path: str) -> list[int]:
+        page = client.get(path).text
+        older = re.search(r'rel="next" href="([^"]+)"', page)
+        return [*map(int, re.findall(r'id="job-(\d+)"', page)), *(walk(html.unescape(older[1])) if older else ())]
+
+    late, _, _ = (fill(engine, queue, kind, 60) for kind in ("failed", "jobs", "finished"))
+    early = fill(engine, queue, "failed", 60, failed_at=datetime.now(UTC) - timedelta(days=1))
+    assert walk("/jobs?q=fill") == list(range(240, 0, -1))
+    assert walk("/failed") == [*reversed(late), *reversed(early)]
+
+
+def test_the_database_stops_a_slow_query_and_the_page_says_so(
+    client: TestClient, queue: Queue, engine: sa.Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def endless(connection: sa.Connection, tables: Any) -> None:
+        connection.exec_driver_sql(
+            f"SELECT max(a.id + b.id + c.id + d.id) FROM {', '.join(f'sqlqueue_jobs {one}' for one in 'abcd')}"
+        ).all()
+
+    fill(engine, queue, "jobs", 500)
+    monkeypatch.setattr(view, "TIME_LIMIT", 0.1)
+    with monkeypatch.context() as slowly:
+        slowly.setattr(pages, "queue_stats", endless)
+        page = client.get("/").text
+    assert re.search(r"Left out.*exact counts", page)
+    assert "<b>500+</b> pending" in page
+    assert 'href="/?patient=yes"' in page
+    assert "<b>500</b> pending" in client.get("/?patient=yes").text
+    monkeypatch.setattr(view, "TIME_LIMIT", 0)
+    page = client.get("/jobs?q=filler").text
+    assert ("queued jobs, failed jobs, finished jobs" in page, "No jobs match" in page) == (True, False)
+
+
+@pytest.mark.databases("sqlite")
+def test_slow_counts_are_cached_until_something_is_changed(
+    client: TestClient, queue: Queue, engine: sa.Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(view, "CACHE_FROM", 0)
+    monkeypatch.setattr(view, "CACHE_FACTOR", 10**9)
+    client.get("/")
+    ids = fill(engine, queue, "jobs", 3)
+    assert "<b>0</b> pending" in client.get("/").text
+    assert "<b>2</b> pending" in ask(client, do="cancel", id=ids[0])
+
+
+@pytest.mark.databases("sqlite")
+def test_hidden_arguments_are_neither_listed_nor_searched(client: TestClient, queue: Queue) -> None:
+    @queue.job(name="login")
+    def login(user: str, pin: Annotated[str, Sensitive]) -> None: ...
+
+    with queue.begin() as session:
+        login.push(session, "ann", "secret-pin")
+        queue.push_named(session, "unknown", {"pin": "secret-pin"})
+    assert "secret-pin" not in client.get("/jobs").text
+    assert "pin=&#34;(sensitive)" in client.get("/jobs?q=ann").text
+    assert "No jobs match" in client.get("/jobs?q=pin=secret-pin").text
+
+
+@pytest.mark.databases("sqlite")
+def test_the_chart_has_round_ticks_in_every_range(client: TestClient, queue: Queue, engine: sa.Engine) -> None:
+    with engine.begin() as connection:
+        at = datetime.now(UTC) - timedelta(hours=3)
+        connection.execute(tables_of(queue).history.insert().values(ended_at=at, queue="a", done=1234, failed=1, retried=0))
+    assert "<b>0</b> done" in client.get("/").text
+    for span in ("6h", "24H", "48h"):
+        page = client.get(f"/?range={span}").text
+        assert re.findall(r'<text class="y"[^>]*>([^<]+)', page) == ["0", "500", "1k", "1.5k"]
+        assert set(re.findall(r'<text class="x"[^>]*>\d\d:(\d\d)', page)) == {"00"}
+
+
+@pytest.mark.databases("sqlite")
+def test_escape_characters_in_stored_names_do_not_reach_the_terminal(queue: Queue, engine: sa.Engine, observer: sa.Engine) -> None:
+    (id,) = put(observer, queue, name="a\x1b[2J", queue="b\x1b[2J")
+    fill(engine, queue, "failed", 1, name="a\x1b[2J")
+    for command in ("status", "jobs list", f"jobs show {id}", "failed list", "failed list --group", "failed retry --name other"):
+        assert "\\x1b[2J" in done(*command.split(), "--url", str(engine.url)), command
