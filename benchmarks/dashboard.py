@@ -1,0 +1,67 @@
+"""
+How long the dashboard's pages take over a million rows: `python -m benchmarks.dashboard`.
+
+30 % are queued, 10 % failed and 60 % finished. What is searched for is among the oldest rows. Each page is loaded three times: the first
+load counts, and later ones may use the cache.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import time
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+
+import sqlalchemy as sa
+from starlette.testclient import TestClient
+
+from sqlqueue import Queue
+from sqlqueue.web import dashboard
+from tests.support.large_tables import fill
+
+from .servers import BenchServers
+from .waiting import empty_bench
+
+PATHS = {
+    "list": ("/jobs", "/jobs?state=pending", "/jobs?state=running", "/jobs?queue=default", "/jobs?state=finished", "/jobs?before_id=200"),
+    "search": ("/jobs?q=number=77", "/jobs?q=77", "/jobs?q=rare", "/jobs?name=rare", "/jobs?queue=small", "/failed?name_part=rare"),
+    "counts": ("/", "/jobs/counts", "/failed"),
+}
+
+
+def prepare(engine: sa.Engine, queue: Queue, rows: int) -> None:
+    later = datetime.now(UTC) + timedelta(hours=1)
+    fill(engine, queue, "jobs", 1, reserved_until=later, available_at=later, attempts=1)
+    fill(engine, queue, "failed", 50, name="rare", queue="small")
+    for kind, share in (("finished", 0.6), ("failed", 0.1), ("jobs", 0.3)):
+        fill(engine, queue, kind, round(rows * share))
+    if engine.dialect.name == "postgresql":
+        with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+            connection.exec_driver_sql("VACUUM ANALYZE")
+
+
+def load(client: TestClient, path: str) -> str:
+    began = time.perf_counter()
+    page = client.get(path).raise_for_status().text
+    return f"{time.perf_counter() - began:6.2f} s{' (cut off)' if 'patient=yes' in page else ''}"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m benchmarks.dashboard", description=__doc__)
+    parser.add_argument("--database", default="postgresql", choices=("postgresql", "mariadb", "mysql", "sqlite"))
+    parser.add_argument("--rows", type=int, default=1_000_000)
+    asked = parser.parse_args()
+    with closing(BenchServers(os.environ)) as servers, empty_bench(servers, asked.database, 60) as bench:
+        print(asked.database, servers.get(asked.database).version, f"with {asked.rows:,} rows")
+        bench.queue.job(name="filler")(lambda number: None)
+        prepare(bench.engine, bench.queue, asked.rows)
+        client = TestClient(dashboard(bench.queue, read_only=True))
+        client.get("/jobs?id=1")  # connect, and compile the templates
+        for kind, paths in PATHS.items():
+            for path in paths:
+                print(f"{kind:<8}{path:<26}", *(load(client, path) for _ in range(3)), flush=True)
+
+
+if __name__ == "__main__":
+    main()
