@@ -49,6 +49,7 @@ nav:
       - guides/pushing.md
       - guides/handlers.md
       - guides/retries.md
+      - guides/results.md
       - guides/unique.md
       - guides/transactional.md
       - guides/asyncio.md

@@ -142,16 +142,6 @@ def main() -> None:
     """
 
 
-@main.command()
-def demo() -> None:
-    """
-    Show the queue at work, in a temporary database.
-    """
-    from ..demo import run
-
-    run()
-
-
 def with_options(*options: Decorator) -> Decorator:
     """
     Give several commands the same options.

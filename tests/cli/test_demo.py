@@ -1,7 +1,10 @@
 from __future__ import annotations
 
 import re
+import signal
+import subprocess
 import tempfile
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -10,6 +13,8 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import demo
 from sqlqueue.cli import main
+from tests.cli.test_cli_work import environment, program
+from tests.support.workers import PATIENCE, eventually
 
 
 def run_demo() -> Result:
@@ -22,7 +27,7 @@ def test_the_demo_keeps_the_promise_and_tells_the_story(monkeypatch: pytest.Monk
     story = result.output
     assert result.exit_code == 0
     assert re.search(r"order 4 for dave@example\.com: rolled back", story)
-    assert re.search(r"default +3 +0 +0 +3 +\d s", story)
+    assert re.search(r"default +3 +0 +0 +0 +0 +3 +\d s", story)
     assert re.search(r"retrying 3 send_receipt, attempt 1 of 2 .*: ValueError: the address has no @", story)
     assert re.search(r" 3 +20\S+ \S+Z +default +send_receipt +2 of 2 +exception\n +ValueError: the address has no @", story)
     assert "$ sqlqueue failed retry --id 3\n1 job put back" in story
@@ -49,3 +54,15 @@ def test_a_broken_promise_ends_the_demo_with_an_error(monkeypatch: pytest.Monkey
     result = run_demo()
     assert result.exit_code == 1
     assert "Error: the demo has failed: jobs: expected 3, found 0" in result.output
+
+
+@pytest.mark.slow
+def test_the_web_demo_shows_a_live_shop_and_cleans_up(tmp_path: Path) -> None:
+    command, env = [*program(), "demo", "--web", "--port", "0"], environment() | {"TMPDIR": str(tmp_path)}
+    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            address = next(found[0] for line in process.stdout or () if (found := re.search(r"http://\S+", line)))
+            eventually(lambda: b"customer4711@" in urllib.request.urlopen(f"{address}/jobs?q=4711&state=done", timeout=PATIENCE).read())
+        finally:
+            process.send_signal(signal.SIGINT)
+    assert (process.returncode, list(tmp_path.iterdir())) == (0, [])
