@@ -326,6 +326,8 @@ class Queue(QueueNames):
                 - `timeout`: how long the handler may run, in seconds or as a timedelta. Then an async handler is cancelled, and
                   JobTimeout is raised in the thread of a plain one.
                 - `fail_on_timeout`: True to fail the job after a timeout instead of trying again.
+                - `isolated`: True to run the handler in a child process, which a timeout or a cancellation kills. False keeps it in
+                  the worker's process also under `sqlqueue work --isolated`.
                 - `on_worker_lost`: `"retry"` or `"fail"` when the worker has died or lost the lease while it had the job.
                 - `keep`: for how long the finished job and its result are kept, instead of the queue's `keep`. 0 keeps nothing.
                 - `aliases`: former names of the job. Rows with these names run it.

@@ -319,6 +319,7 @@ class HandlerOptions:
     on_worker_lost: Literal["retry", "fail"] | None = _option(_choice("retry", "fail"))
     timeout: float | None = _option(lambda value, name: seconds(value, name, minimum=SHORTEST_TIMEOUT))
     fail_on_timeout: bool | None = _option(_check_flag)
+    isolated: bool | None = _option(_check_flag)
     aliases: tuple[str, ...] | None = _option(_check_aliases)
     middleware: tuple[Layer, ...] | None = _option(check_middleware)
     keep: float | None = _option(seconds)
@@ -360,6 +361,7 @@ class JobOptionValues(PushOptionValues, total=False):
     on_worker_lost: Literal["retry", "fail"]
     timeout: float | timedelta
     fail_on_timeout: bool
+    isolated: bool
     aliases: Sequence[str]
     middleware: Sequence[Middleware]
     keep: float | timedelta

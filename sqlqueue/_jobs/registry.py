@@ -243,6 +243,12 @@ class Registry:
 
     # --- imports ----------------------------------------------------------------------------------------------------------
 
+    def modules(self) -> list[str]:
+        """
+        The modules that define the registered jobs.
+        """
+        return list(dict.fromkeys(name for job in list(self._jobs.values()) if (name := getattr(job.function, "__module__", None))))
+
     def import_all(self) -> None:
         """
         Import the queue's own modules, if that has not been done.

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import contextlib
 import math
-import os
 import random
 import sys
 import threading
@@ -26,13 +25,14 @@ from .._jobs.outcomes import RETURNED, Outcome, Status
 from .._jobs.registry import Registry
 from ..events import WorkerLooping
 from .in_flight import InFlight
+from .memory import memory_in_use
 from .outages import DATABASE_ERRORS, OutageMonitor
 from .settings import Emit, Settings
 from .settler import Settler
 from .slots import Slots
 from .wakeups import ChangeListener
 
-__all__ = ["MAX_JOBS", "Claimer", "memory_in_use"]
+__all__ = ["MAX_JOBS", "Claimer"]
 
 MAX_JOBS = "max jobs"
 MAX_CLAIM_SIZE = 1000
@@ -286,19 +286,3 @@ class Claimer:
         pause = max(silence * growth, FIRST_PAUSE) * (0.75 + random.random() / 2)
         soonest = consumer.soonest(self._settings.queues)
         return min(pause, self._settings.poll_max or longest, math.inf if soonest is None else max(soonest, 0.001))
-
-
-def memory_in_use() -> float:
-    """
-    MiB of this process. Some systems only know the highest use so far.
-    """
-    try:
-        with open("/proc/self/statm") as file:
-            return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
-    except OSError:
-        try:
-            import resource  # not on Windows
-        except ImportError:
-            return 0.0
-        used = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        return used / (2**20 if sys.platform == "darwin" else 2**10)

@@ -106,6 +106,13 @@ class Maintenance:
             has_more = self._attempt(name, task)
             due[number] = time.monotonic() + (STEP_PAUSE if has_more else every * (0.75 + random.random() / 2))
 
+    def steer_faster(self) -> None:
+        """
+        For workers with isolated jobs, which a cancellation kills within a second. Call it before `run`.
+        """
+        name, every, task = self._steering
+        self._steering = name, every / 2, task
+
     def register(self) -> None:
         """
         Insert the worker's row.

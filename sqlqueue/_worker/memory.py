@@ -1,0 +1,26 @@
+"""
+How much memory this process uses.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+
+__all__ = ["memory_in_use"]
+
+
+def memory_in_use() -> float:
+    """
+    MiB of this process. Some systems only know the highest use so far.
+    """
+    try:
+        with open("/proc/self/statm") as file:
+            return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
+    except OSError:
+        try:
+            import resource  # not on Windows
+        except ImportError:
+            return 0.0
+        used = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        return used / (2**20 if sys.platform == "darwin" else 2**10)
