@@ -44,7 +44,7 @@ from .lifespan import REOPEN_PAUSE, Lifespan
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts, Watch
 from .transactional import InSession, run_in_session
 
-__all__ = ["Application", "emit_attempted", "is_async", "run_delivery", "run_delivery_async"]
+__all__ = ["Application", "emit_attempted", "is_async", "retry_or_fail", "run_delivery", "run_delivery_async"]
 
 NOT_STARTED_DELAY = 1.0
 
@@ -241,6 +241,8 @@ class _Run:
         )
 
     def _call(self, handler: Callable[..., Any]) -> Any:
+        if self._running.on_change is not None:
+            self._running.on_change()
         if self._options.timeout is None:
             return self._checked(handler())
         self._watch = watch = ThreadWatch(self._timeouts, self._options.timeout, self._delivery)
@@ -248,6 +250,8 @@ class _Run:
         return self._checked(watch.run(handler))
 
     async def _call_async(self, handler: Callable[..., Any]) -> Any:
+        if self._running.on_change is not None:
+            self._running.on_change()
         if self._options.timeout is None:
             return self._checked(await handler())
         self._watch = watch = AsyncWatch(self._timeouts, self._options.timeout, self._delivery)
@@ -333,16 +337,22 @@ class _Run:
         is_timeout = any(issubclass(type(link), JobTimeout) for link in chain(error))
         reason = Reason.FAILED_BY_JOB if is_final else Reason.TIMED_OUT if is_timeout else Reason.EXCEPTION
         failure = Failure.from_exception(error, reason, with_message=not self._is_sensitive)
-        text = one_line(failure.message if is_final else failure.last_error)
-        if is_final or delivery.last_attempt or (is_timeout and options.fail_on_timeout):
-            outcome = Outcome(Status.FAILED, failure=failure, note=text)
-        else:
-            delay = delay_after(self._registry.backoff(delivery.name), delivery.attempt)
-            outcome = fail_if_too_late(delivery, Outcome(Status.RETRYING, delay, failure, f"again in {delay:.1f} s: {text}"))
+        outcome = retry_or_fail(self._registry, delivery, failure, is_final=is_final or (is_timeout and bool(options.fail_on_timeout)))
         if self._caught is not None or self._is_sensitive:
             return outcome
         forget_variables(error)
         return replace(outcome, error=shortened(error, failure.traceback))
+
+
+def retry_or_fail(registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool) -> Outcome:
+    """
+    The outcome of a failed attempt.
+    """
+    text = one_line(failure.message if failure.reason is Reason.FAILED_BY_JOB else failure.last_error)
+    if is_final or delivery.last_attempt:
+        return Outcome(Status.FAILED, failure=failure, note=text)
+    delay = delay_after(registry.backoff(delivery.name), delivery.attempt)
+    return fail_if_too_late(delivery, Outcome(Status.RETRYING, delay, failure, f"again in {delay:.1f} s: {text}"))
 
 
 def emit_attempted(listeners: Listeners, delivery: Delivery, worker: str, outcome: Outcome, seconds: float) -> None:

@@ -28,7 +28,7 @@ from ..errors import NotTransactional
 from .greenlets import await_only
 from .handler_sessions import HandlerSession, SessionType, open_session
 
-__all__ = ["InSession", "Work", "run_in_session"]
+__all__ = ["InSession", "Work", "run_in_session", "was_committed"]
 
 Work: TypeAlias = Callable[[HandlerSession], object]
 InSession: TypeAlias = Callable[[QueueDatabase, RunningJob, SessionType, Work], object]
@@ -65,7 +65,6 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
     session = opened.sync
     transaction, server_transaction = session.get_transaction(), connection.get_transaction()
     running.has_lock = lambda: is_locked and session.get_transaction() is transaction
-    is_committing = False
     try:
         if running.lost and not is_locked:
             raise NotStarted("its lease ended before there was one")
@@ -85,14 +84,16 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
             connection = _connection_of(session, tables)
         running.complete(connection)
         running.has_lock = lambda: True  # also after the COMMIT: a renewal that finds no row must not take the job for lost
-        is_committing = True
+        running.is_committing = True
+        if running.on_change is not None:
+            running.on_change()
         session.commit()
     except BaseException as error:
-        if is_committing:  # a COMMIT that failed may leave the transaction open, as SQLite's does when the database is busy
+        if running.is_committing:  # a COMMIT that failed may leave the transaction open, as SQLite's does when the database is busy
             with contextlib.suppress(Exception):
                 connection.invalidate()
         opened.close()
-        if not (is_committing and _was_committed(database, running)):
+        if not (running.is_committing and was_committed(database, running)):
             _retry_after_failover(database.interrupted, delivery, error, failover_during(server_transaction))
             raise
     else:
@@ -125,7 +126,7 @@ def _note_end(session: Session) -> None:
         _ended_by_handler[session] = True
 
 
-def _was_committed(database: QueueDatabase, running: RunningJob) -> bool:
+def was_committed(database: QueueDatabase, running: RunningJob) -> bool:
     """
     Whether a COMMIT that raised was applied: its answer was lost, or a listener of the application raised after it.
 

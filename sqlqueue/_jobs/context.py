@@ -113,6 +113,12 @@ class RunningJob:
     """Whether the handler's own transaction has locked the job's row. Then nobody else can take it, whatever the lease says."""
     complete: Callable[[Any], object] = lambda connection: None
     """Completes the job on the connection of its transactional handler, or raises StaleDelivery."""
+    is_committing: bool = False
+    """The transaction that completes it has reached its COMMIT."""
+    is_stopping: Callable[[], bool] = lambda: False
+    """Whether its worker is shutting down."""
+    on_change: Callable[[], object] | None = None
+    """In a child process: reports this state to the worker, before a step that the child may not survive."""
     ignores_limits: bool = False
     """Rate limits, concurrency limits and circuit breakers let it pass, as in `queue.inline()`."""
     has_place: bool = False

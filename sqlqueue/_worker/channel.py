@@ -4,6 +4,7 @@ Messages between a process and a child that it has started.
 
 from __future__ import annotations
 
+import contextlib
 import pickle
 import select
 import socket
@@ -61,6 +62,13 @@ class Channel:
         message = buffer[HEADER.size : end]
         del buffer[:end]
         return pickle.loads(message)
+
+    def stop_receiving(self) -> None:
+        """
+        Treat the peer as gone after what it has sent so far.
+        """
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
 
     def fileno(self) -> int:
         return self._socket.fileno()

@@ -59,7 +59,7 @@ class ChildProcess:
             self.pid = self._process.pid
             _kill_on_hangup(lifeline, self.pid)
             self._files = ours.pop_all()
-        self._is_killed = False
+        self.is_killed = False
         _lifelines.add(self._lifeline)
         self.channel = Channel(near)
         self.channel.send(target)
@@ -94,13 +94,13 @@ class ChildProcess:
         """
         Kill it and its subprocesses. Any thread may call this.
         """
-        if self._is_killed:  # the pid may be another process's by now
+        if self.is_killed:  # the pid may be another process's by now
             return
         descendants = _descendants(self.pid)  # some may have left the process group
         for pid in (-self.pid, *descendants):
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, signal.SIGKILL)
-        self._is_killed = True
+        self.is_killed = True
 
     def close(self) -> int:
         """
@@ -108,6 +108,8 @@ class ChildProcess:
         """
         self.kill()
         code = self._process.wait()
+        if self._dumps.closed:
+            return code
         with contextlib.suppress(ChildProcessError):  # the first process of a container inherits the orphans
             while True:
                 os.waitpid(-self.pid, 0)

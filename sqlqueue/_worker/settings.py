@@ -31,6 +31,8 @@ class Settings:
     poll_max: float | None
     notify: bool
     exit_on_stuck: bool
+    isolated: bool
+    max_child_memory: int | None
 
 
 class Emit(Protocol):

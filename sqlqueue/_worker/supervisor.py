@@ -27,6 +27,8 @@ from .._schedules.scheduler import Scheduler
 from ..events import WorkerInterrupted, WorkerStopping
 from .claimer import MAX_JOBS, Claimer
 from .in_flight import InFlight
+from .isolation.loading import QueueLoader
+from .isolation.pool import ChildPool
 from .lease_renewer import LeaseRenewer
 from .maintenance import Maintenance
 from .outages import DATABASE_ERRORS, OutageMonitor
@@ -56,7 +58,14 @@ class Supervisor:
     """
 
     def __init__(
-        self, settings: Settings, parts: QueueParts, patience: float, *, is_embedded: bool = False, host: asyncio.Task[None] | None = None
+        self,
+        settings: Settings,
+        parts: QueueParts,
+        patience: float,
+        *,
+        find_loader: Callable[[], QueueLoader],
+        is_embedded: bool = False,
+        host: asyncio.Task[None] | None = None,
     ) -> None:
         self.host_loop = None if host is None else host.get_loop()
         """The application's event loop, if async handlers run there."""
@@ -110,6 +119,7 @@ class Supervisor:
             wakeup=self._listener.wakeup,
         )
         self._loop = HandlerLoop(host, lifespan=self._registry.lifespan, on_death=self.fail)
+        self._children = ChildPool(settings, app=parts, listeners=listeners, find_loader=find_loader, fail=self.fail)
         self._slots = Slots(
             settings,
             app=parts,
@@ -119,6 +129,7 @@ class Supervisor:
             settler=self._settler,
             timeouts=self._timeouts,
             loop=self._loop,
+            children=self._children,
             wakeup=self._listener.wakeup,
             fail=self.fail,
         )
@@ -146,6 +157,9 @@ class Supervisor:
         Raises:
             UnusableDatabase: the database cannot be used.
         """
+        if self._children.is_needed():
+            self._children.check()
+            self._maintenance.steer_faster()
         with in_main_thread(self.signals):
             self._watchdog = Watchdog(self._settings.lease if self._settings.exit_on_stuck else None)
             self._watchdog.reset()  # before the first job can start
@@ -285,7 +299,7 @@ class Supervisor:
 
     def _hand_back(self, why: str) -> None:
         """
-        Return running jobs to the database. Async handlers are cancelled, plain ones go on.
+        Return running jobs to the database. Async handlers are cancelled, isolated ones are killed, plain ones go on.
         """
         running = [held for held in self.in_flight.running() if held not in self._stuck]
         # A job that must not be repeated is cut off in the middle, as by the death of its worker.
@@ -320,6 +334,7 @@ class Supervisor:
         self._timeouts.close()
         # After the settler has ended: the cancellation of a job that must not be repeated would be settled as a retry.
         self._loop.close(GRACE)
+        self._children.close()
         for thread in (self._claiming, self._renewing, self._maintaining, *(self._running if is_clean else ())):
             if thread.ident is not None:  # it was started
                 thread.join(max(until - time.monotonic(), 0.0))

@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import timedelta
+from functools import partial
 
 from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_lease, check_queues
@@ -24,7 +25,8 @@ from .._jobs.logs import log
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
 from .._queue import Queue, parts_of
-from ..errors import OptionError
+from ..errors import OptionError, RegistrationError
+from .isolation.loading import QueueLoader, check_factory
 from .settings import Settings
 from .startup import check_async_jobs
 from .supervisor import Supervisor
@@ -75,6 +77,10 @@ class Worker:
         exit_on_stuck: stop when a handler does not react to its timeout for 30 s. Other jobs finish first. The stuck job has used an
             attempt, and runs again when its lease ends. In the main thread, `run()` also ends the process with exit code 1 when a
             handler has held the GIL for longer than the lease.
+        isolated: run every handler in a child process, except for chunked ones and jobs with `isolated=False`.
+        max_child_memory: replace a child process that uses more than so many MiB after a job. The default is `max_memory`.
+        queue_factory: a top-level function that returns the configured queue in a child process. Needed for isolated jobs if importing
+            their modules does not set the queue up.
 
     Example:
         `Worker(queue, ["high", "default"], concurrency=4).run()`
@@ -97,8 +103,11 @@ class Worker:
         notify: bool = True,
         async_concurrency: int | None = None,
         exit_on_stuck: bool = False,
+        isolated: bool = False,
+        max_child_memory: int | None = None,
+        queue_factory: Callable[[], Queue] | None = None,
     ) -> None:
-        for option, value in (("notify", notify), ("exit_on_stuck", exit_on_stuck)):
+        for option, value in (("notify", notify), ("exit_on_stuck", exit_on_stuck), ("isolated", isolated)):
             if type(value) is not bool:
                 raise OptionError(f"{option} must be True or False")
         self.queue = queue
@@ -117,6 +126,9 @@ class Worker:
         )
         self.notify = notify
         self.exit_on_stuck = exit_on_stuck
+        self.isolated = isolated
+        self.max_child_memory: int | None = None if max_child_memory is None else check_integer(max_child_memory, "max_child_memory")
+        self._find_loader = partial(QueueLoader.of, queue, check_factory(queue_factory))
         self.name: str = f"{host_name()}:{secrets.token_hex(3)}"
         self.summary: Summary | None = None
         """What the last run did."""
@@ -178,6 +190,8 @@ class Worker:
         self._start(None)
 
     def _start(self, host: asyncio.Task[None] | None) -> None:
+        if QueueLoader.is_loading:  # the application starts a worker on import, and this is a child of that worker
+            return
         self._stopped_early = False
         supervisor = self._begin(math.inf, host)
 
@@ -231,11 +245,18 @@ class Worker:
         return None if supervisor is None or supervisor.process != os.getpid() else supervisor
 
     def _begin(self, patience: float, host: asyncio.Task[None] | None = None) -> Supervisor:
+        if QueueLoader.is_loading:
+            raise RegistrationError('the process of an isolated job imports your script: run the worker under if __name__ == "__main__":')
         with self._guard:
             if self._running is not None:
                 raise RuntimeError("this worker is running already")
             self._supervisor = supervisor = Supervisor(
-                settings_of(self), parts_of(self.queue), patience, is_embedded=math.isinf(patience), host=host
+                settings_of(self),
+                parts_of(self.queue),
+                patience,
+                find_loader=self._find_loader,
+                is_embedded=math.isinf(patience),
+                host=host,
             )
         self.summary = self._error = None
         if self._stopped_early:

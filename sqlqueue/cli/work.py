@@ -4,12 +4,13 @@ The command `work`: a worker as a process, or a group of them.
 
 from __future__ import annotations
 
+import atexit
 import logging
 import os
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -50,6 +51,7 @@ def _parse_processes(text: str, name: str) -> int:
 @click.option("--concurrency", type=int, default=10, show_default=True, help="How many jobs run at once, each in a thread.")
 @click.option("--async-concurrency", type=int, metavar="N", help="How many async jobs run at once.  [default: 100, or --concurrency]")
 @click.option("--processes", type=Parsed("n", _parse_processes), help="Supervise this many workers; auto for one a core.")
+@click.option("--isolated", is_flag=True, help="Run every handler in a child process, which a timeout or a cancellation kills.")
 @click.option("--reload", is_flag=True, help="Restart when a Python file changes. For development.")
 @click.option("--lease", type=DURATION, help="If this worker dies, its jobs run again after this time.  [default: 60]")
 @click.option("--once", is_flag=True, help="Run at most one job.")
@@ -57,6 +59,7 @@ def _parse_processes(text: str, name: str) -> int:
 @click.option("--max-jobs", type=int, metavar="N", help="Stop after this many jobs.")
 @click.option("--max-time", type=DURATION, help="Stop after this time, when the running jobs have finished.")
 @click.option("--max-memory", type=MEBIBYTES, help="Stop when the process uses more memory than this.")
+@click.option("--max-child-memory", type=MEBIBYTES, help="Replace the process of isolated jobs beyond this.  [default: --max-memory]")
 @click.option("--import", "imports", multiple=True, metavar="MODULE", help="Import a module that has jobs. Repeatable.")
 @click.option("--wait-for-database", type=DURATION, default=60, show_default=True, help="How long to wait for it at the start.")
 @click.option("--shutdown-timeout", type=DURATION, help="How long running jobs may take to finish after a signal.")
@@ -122,7 +125,15 @@ class _Application:
         return queue
 
     def worker(self, options: dict[str, Any]) -> Worker:
-        return Worker(self.load(), **options)
+        return Worker(self.load(), queue_factory=self.load_in_child, **options)
+
+    def load_in_child(self) -> Queue:
+        until_exit = ExitStack()
+        atexit.register(until_exit.close)
+        with click.Context(main, obj=self.common_options):
+            queue = self.load()
+        until_exit.enter_context(self.logging())
+        return queue
 
     def logging(self) -> AbstractContextManager[None]:
         return log_to_stderr(verbose=self.verbose, as_json=self.as_json)

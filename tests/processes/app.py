@@ -4,18 +4,37 @@ Jobs that hang, crash and run for long. They report through files in the current
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
+import logging
 import os
 import re
 import resource
 import signal
+import subprocess
 import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import Annotated
 
-from sqlqueue import Queue
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session
+
+from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Release, Sensitive, current_job
 from sqlqueue.events import JobProcessed
+from sqlqueue.middleware import WithoutOverlapping
 
-queue = Queue()
+
+@asynccontextmanager
+async def lifespan() -> AsyncIterator[None]:
+    note("lifespan", "opened")
+    yield
+    note("lifespan", "closed")
+
+
+queue = Queue(backoff=Fixed(0), lifespan=lifespan)
 
 
 def note(name: str, value: object = None) -> None:
@@ -62,3 +81,105 @@ def hold_gil() -> None:
 def segfault() -> None:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     ctypes.string_at(0)
+
+
+@queue.job(name="die")
+def die(how: str) -> None:
+    if how == "leaving a fork" and os.fork() == 0:
+        time.sleep(120)
+    if how == "killed":
+        os.kill(os.getpid(), signal.SIGKILL)
+    os._exit(3)
+
+
+queue.job(name="die_once", on_worker_lost="fail")(die.function)
+queue.job(name="die_in_slot", middleware=[WithoutOverlapping("slot", release_after=0.05)])(die.function)
+queue.job(name="mail_in_slot", middleware=[WithoutOverlapping("slot", release_after=0.05)])(mail.function)
+queue.job(name="mail_in_thread", isolated=False)(mail.function)
+
+
+@queue.job(name="convert")
+def convert(detach: bool = True) -> None:
+    programs = [subprocess.Popen(["sleep", "120"], start_new_session=new) for new in (False, detach)]
+    note("convert", f"{os.getpid()} {programs[0].pid} {programs[1].pid}")
+    ctypes.PyDLL(None).sleep(120)
+
+
+queue.job(name="convert_briefly", timeout=2, fail_on_timeout=True)(convert.function)
+
+
+@queue.job(name="tidy", timeout=0.5)
+def tidy() -> None:
+    try:
+        await_file("never")
+    finally:
+        note("tidy")
+
+
+hoard: list[bytes] = []
+
+
+@queue.job(name="leak")
+def leak() -> None:
+    hoard.append(b"x" * 150 * 2**20)
+
+
+def around(context: JobContext) -> Iterator[None]:
+    note("tour", "before")
+    yield
+    note("tour", "after")
+
+
+@queue.job(name="tour", middleware=[around], keep=60)
+def tour(context: JobContext, text: str) -> int:
+    assert current_job() is context
+    note("tour", (context.id, context.attempt, dict(context.headers)))
+    logging.getLogger("shop").info("%d letters", len(text), extra={"order": {"id": 7}, "unpicklable": lambda: None})
+    for done in range(3):
+        context.progress(done, 3)
+    assert context.renew()
+    note("renewed")
+    await_file("go")
+    return len(text)
+
+
+class Declined(Exception):
+    def __init__(self, *, code: int) -> None:  # cannot be unpickled
+        super().__init__(f"code {code}")
+
+
+@queue.job(name="end")
+def end(how: str) -> None:
+    if how == "release" and not Path("released").exists():
+        Path("released").touch()
+        raise Release
+    if how == "raise":
+        raise Declined(code=5) from ExceptionGroup("both", [KeyError("card")])
+    raise Fail("no use") if how == "fail" else Discard
+
+
+@queue.job(name="secret")
+def secret(token: Annotated[str, Sensitive]) -> None:
+    raise ValueError(token)
+
+
+@queue.job(name="watch_lease")
+def watch_lease(context: JobContext) -> None:
+    note("watch_lease")
+    while not context.lost:
+        time.sleep(0.01)
+    note("watch_lease", context.lost_because)
+
+
+@queue.job(name="order_async")
+async def order_async(session: AsyncSession) -> None:
+    await asyncio.sleep(0)
+    await mail.options(queue="effects").push_async(session)
+
+
+@queue.job(name="order", keep=60)
+def order(context: JobContext, session: Session, die_at: str) -> int:
+    mail.options(queue="effects").push(session)
+    if context.attempt == 1:
+        sa.event.listen(session, die_at, lambda session: os.kill(os.getpid(), signal.SIGKILL))
+    return context.attempt

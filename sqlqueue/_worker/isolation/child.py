@@ -1,0 +1,71 @@
+"""
+The main function of a child process: load the application, then run one job at a time.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import traceback
+from collections.abc import Mapping
+from contextlib import closing
+from dataclasses import replace
+from queue import SimpleQueue
+
+from ..._execution.adapters import await_on
+from ..._execution.event_loop import HandlerLoop
+from ..._execution.loop_pools import use_separate_pools
+from ..._execution.runner import Application, is_async, run_delivery, run_delivery_async
+from ..._execution.timeouts import Timeouts
+from ..._jobs.context import RunningJob
+from ..._jobs.failure import words_of
+from ..._jobs.outcomes import DONE, Outcome
+from ..._queue import parts_of
+from ...errors import RegistrationError
+from ..channel import Channel
+from ..memory import memory_in_use
+from ..signals import in_main_thread
+from .exceptions import pack
+from .link import ReportedTimeouts, WorkerLink
+from .loading import QueueLoader
+from .logs import forward_unhandled
+from .messages import Finished, Loaded
+
+__all__ = ["serve"]
+
+
+def serve(loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | None, channel: Channel) -> None:
+    try:
+        queue = loader.load()
+    except RegistrationError as error:
+        channel.send(Loaded(str(error), is_permanent=True))
+        return
+    except Exception as error:
+        place = traceback.extract_tb(error.__traceback__)[-1]
+        channel.send(Loaded(f"{words_of(error)} ({place.filename}:{place.lineno})"))
+        return
+    app, link = parts_of(queue), WorkerLink(channel)
+    timeouts = ReportedTimeouts(link)
+    forward_unhandled(log_levels, link.send)
+    use_separate_pools()  # a plain handler may call asyncio.run()
+    # Signals are dropped: some platforms send SIGTERM to every process of a service, and the running job should finish.
+    with queue, in_main_thread(SimpleQueue()), closing(HandlerLoop(lifespan=app.registry.lifespan)) as loop, contextlib.suppress(EOFError):
+        channel.send(Loaded())
+        while True:
+            link.finish(_finished(_run(app, link.next_job(), timeouts, loop), max_memory))
+
+
+def _run(app: Application, running: RunningJob, timeouts: Timeouts, loop: HandlerLoop) -> Outcome:
+    if not is_async(app.registry, running.delivery.name):
+        return run_delivery(app, running, timeouts=timeouts, loop=loop)
+    outcomes: list[Outcome] = []
+    in_thread = loop.blocking_calls.run
+    await_on(loop, run_delivery_async(app, running, ended=outcomes.append, lifespan=loop.lifespan, in_thread=in_thread, timeouts=timeouts))
+    return outcomes[0]
+
+
+def _finished(outcome: Outcome, max_memory: int | None) -> Finished:
+    return Finished(
+        None if outcome is DONE else replace(outcome, error=None),
+        None if outcome.error is None else pack(outcome.error),
+        is_too_large=max_memory is not None and memory_in_use() > max_memory,
+    )

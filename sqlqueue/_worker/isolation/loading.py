@@ -1,0 +1,100 @@
+"""
+How a child process gets the worker's queue: it imports the application again.
+"""
+
+from __future__ import annotations
+
+import importlib
+import pickle
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from multiprocessing import spawn
+from types import ModuleType
+from typing import ClassVar
+
+from sqlalchemy.engine import URL
+
+from ..._queue import Queue, parts_of
+from ...errors import OptionError, RegistrationError
+
+__all__ = ["QueueLoader", "check_factory"]
+
+USE_A_FACTORY = "give the Worker a queue_factory, or run «sqlqueue work»"
+
+
+@dataclass(frozen=True, slots=True)
+class QueueLoader:
+    factory: bytes
+    """Pickled, as it may be part of the main script, which has to be imported first."""
+    main: dict[str, str]
+    """Where that script is, if it is needed."""
+    is_loading: ClassVar[bool] = False
+    """This process is a child, and is importing the application."""
+
+    @classmethod
+    def of(cls, queue: Queue, factory: Callable[[], Queue] | None) -> QueueLoader:
+        """
+        Raises:
+            RegistrationError: another process could not find the queue.
+        """
+        if factory is None:
+            database, modules = parts_of(queue).database, parts_of(queue).registry.modules()
+            module, name = _find_global(queue, modules)
+            url = database.source if isinstance(database.source, URL) else None
+            factory = partial(_import_queue, module, name, modules, str(database), url)
+            modules = [module, *modules]
+        else:
+            modules = [getattr(factory, "func", factory).__module__]  # of a partial, too
+        return cls(pickle.dumps(factory), _find_main() if "__main__" in modules else {})
+
+    def load(self) -> Queue:
+        QueueLoader.is_loading = True
+        spawn.prepare(self.main)
+        queue = pickle.loads(self.factory)()
+        if not isinstance(queue, Queue):
+            raise RegistrationError(f"queue_factory must return a Queue, got {type(queue).__name__}")
+        parts_of(queue).registry.load()
+        QueueLoader.is_loading = False
+        return queue
+
+
+def check_factory(factory: Callable[[], Queue] | None) -> Callable[[], Queue] | None:
+    try:
+        if factory is None or (callable(factory) and pickle.dumps(factory)):
+            return factory
+    except (pickle.PicklingError, AttributeError, TypeError):
+        pass
+    raise OptionError("queue_factory must be a function at the top level of a module, so that a child process can import it")
+
+
+def _find_global(queue: Queue, likely: list[str]) -> tuple[str, str]:
+    # The main script last: importing it again is most likely to have side effects.
+    for module in (*(name for name in (*likely, *sys.modules) if name not in ("__main__", "__mp_main__")), "__main__"):
+        if type(found := sys.modules.get(module)) is ModuleType:  # a lazy module would load
+            for name, value in list(vars(found).items()):
+                if value is queue:
+                    return module, name
+    raise RegistrationError(f"isolated jobs need a Queue that is a global variable of a module: make it one, {USE_A_FACTORY}")
+
+
+def _find_main() -> dict[str, str]:
+    main = sys.modules["__main__"]
+    if main.__spec__ is not None:
+        return {"init_main_from_name": main.__spec__.name}
+    if getattr(main, "__file__", "<stdin>") == "<stdin>":
+        raise RegistrationError("isolated jobs cannot be defined in an interactive session: move them and their Queue to a module")
+    return {"init_main_from_path": str(main.__file__)}
+
+
+def _import_queue(module: str, name: str, job_modules: list[str], database: str, url: URL | None) -> Queue:
+    queue = getattr(importlib.import_module(module), name, None)
+    if not isinstance(queue, Queue):
+        raise RegistrationError(f"importing {module} does not create the Queue {name}: {USE_A_FACTORY}")
+    parts_of(queue).registry.load(job_modules)
+    if str(parts_of(queue).database) != database:
+        if url is None:  # an Engine's URL alone would lose its connect_args, such as those for TLS
+            raise RegistrationError(f"importing {module} does not give the queue the worker's engine: {USE_A_FACTORY}")
+        queue.reconfigure(url)
+    return queue

@@ -1,0 +1,96 @@
+"""
+What a worker and the child process of an isolated job tell each other.
+
+The worker sends a job to an idle child, and after that only answers. So it never blocks on a child whose handler holds the GIL.
+"""
+
+from __future__ import annotations
+
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from ..._jobs.context import RunningJob
+from ..._jobs.delivery import Delivery
+from ..._jobs.outcomes import Outcome
+from .exceptions import PackedError
+
+__all__ = ["AskLease", "Finished", "LeaseState", "Loaded", "Run", "RunState"]
+
+CHANGED_BY_RUN = ("attempt", "unique", "limits", "blocked_by", "wait_reason", "started", "result", "result_error")
+"""The fields of a delivery that a run may change and its settlement needs."""
+_changed_by_run = attrgetter(*CHANGED_BY_RUN)
+
+
+class Loaded(NamedTuple):
+    """
+    A child's first message.
+    """
+
+    error: str | None = None
+    is_permanent: bool = False
+    """Another child would fail in the same way."""
+
+
+class Run(NamedTuple):
+    delivery: Delivery
+    confirmed: float
+    """The monotonic clock is the same for all processes of a host."""
+    lease_seconds: float
+    wants_all_progress: bool
+
+
+class RunState(NamedTuple):
+    """
+    What the worker has to know if the child freezes or dies.
+    """
+
+    delivery: tuple[Any, ...]
+    has_lock: bool
+    has_place: bool
+    is_committing: bool
+    timeout_at: float
+
+    @classmethod
+    def of(cls, running: RunningJob, timeout_at: float) -> RunState:
+        return cls(_changed_by_run(running.delivery), running.has_lock(), running.has_place, running.is_committing, timeout_at)
+
+    def apply(self, running: RunningJob) -> None:
+        for name, value in zip(CHANGED_BY_RUN, self.delivery, strict=True):
+            setattr(running.delivery, name, value)
+        running.has_lock = lambda: self.has_lock
+        running.has_place, running.is_committing = self.has_place, self.is_committing
+
+
+class AskLease(NamedTuple):
+    renew: bool
+
+
+class LeaseState(NamedTuple):
+    """
+    The answer to `AskLease`.
+    """
+
+    renewed: bool
+    confirmed: float
+    lease_seconds: float
+    lost: bool
+    lost_because: str | None
+    is_withdrawn: bool
+    is_stopping: bool
+
+    @classmethod
+    def of(cls, held: RunningJob, *, renewed: bool) -> LeaseState:
+        return cls(renewed, held.confirmed, held.lease_seconds, held.lost, held.lost_because, held.is_withdrawn, held.is_stopping())
+
+    def apply(self, running: RunningJob) -> None:
+        running.confirmed, running.lease_seconds = self.confirmed, self.lease_seconds
+        running.lost_because, running.lost, running.is_withdrawn = self.lost_because, self.lost, self.is_withdrawn
+        running.is_stopping = lambda: self.is_stopping
+
+
+class Finished(NamedTuple):
+    outcome: Outcome | None
+    """None for a plain success."""
+    error: PackedError | None
+    is_too_large: bool
+    """The child has passed its memory limit."""

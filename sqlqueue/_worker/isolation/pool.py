@@ -1,0 +1,167 @@
+"""
+The child processes of a worker.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+import time
+from collections.abc import Callable
+from functools import cache, partial
+
+from ..._execution.runner import Application
+from ..._jobs.context import RunningJob
+from ..._jobs.event_bus import Listeners
+from ..._jobs.logs import log
+from ..._jobs.outcomes import RETURNED, Outcome, Status
+from ...errors import OptionError, RegistrationError
+from ...events import JobProgressed
+from ..child_process import ChildProcess, describe_exit
+from ..settings import Settings
+from .child import serve
+from .loading import QueueLoader
+from .logs import logger_levels
+from .run import TICK, IsolatedRun
+
+__all__ = ["ChildPool"]
+
+LOAD_SECONDS = 300.0
+EXIT_SECONDS = 5.0  # for an idle child to close the lifespan and run its exit handlers
+NO_CHILD = Outcome(Status.RELEASED, 5.0, note="there was no process for it")
+
+
+class ChildPool:
+    """
+    Starts a child when a slot needs one and none is idle, so there are at most as many as slots.
+
+    Args:
+        fail: ends the worker.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        app: Application,
+        listeners: Listeners,
+        find_loader: Callable[[], QueueLoader],
+        fail: Callable[[BaseException], None],
+    ) -> None:
+        self._app = app
+        self._registry = app.registry
+        self._listeners = listeners
+        self._find_loader = cache(find_loader)
+        self._fail = fail
+        self._isolates_all = settings.isolated
+        self._max_memory = settings.max_child_memory or settings.max_memory
+        self._guard = threading.Lock()
+        self._idle: list[ChildProcess] = []
+        self._busy: dict[RunningJob, ChildProcess] = {}
+        self._is_closed = False
+
+    def is_isolated(self, name: str) -> bool:
+        chosen = self._registry.code(name).isolated
+        return self._isolates_all if chosen is None else chosen
+
+    def is_needed(self) -> bool:
+        return any(self.is_isolated(name) for names in self._registry.queues().values() for name in names)
+
+    def check(self) -> None:
+        """
+        Raises:
+            RegistrationError: a child could not find the queue.
+        """
+        if os.name != "posix":
+            raise OptionError("isolated jobs need a POSIX system")
+        self._find_loader()
+
+    def run(self, held: RunningJob) -> Outcome:
+        """
+        Run a job in a child, and wait for it.
+        """
+        held.interrupt = partial(self._kill, held.lease)
+        try:
+            child = self._take_idle(held) or self._start(held)
+        except OSError as error:
+            log.error("job %d (%s) waits, as no process could be started for it: %s", *held.label, error)
+            return NO_CHILD
+        except RegistrationError as error:
+            self._fail(error)
+            return NO_CHILD
+        if child is None:
+            return RETURNED
+        run = IsolatedRun(self._app, child, held)
+        outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds) if held.may_start else RETURNED
+        with self._guard:
+            del self._busy[held]
+            if not (child.is_killed or run.is_too_large or self._is_closed):
+                self._idle.append(child)
+                return outcome
+        if run.is_too_large:
+            log.info("child process %d uses more than %d MiB and is replaced", child.pid, self._max_memory)
+        _dismiss([child])
+        return outcome
+
+    def close(self) -> None:
+        with self._guard:
+            self._is_closed = True
+            idle, self._idle = self._idle, []
+            for child in self._busy.values():
+                child.kill()
+        _dismiss(idle)
+
+    def _kill(self, lease: tuple[int, str]) -> None:
+        with self._guard:  # or the child could have another job by the time of the kill
+            for held, child in self._busy.items():
+                if held.lease == lease:
+                    child.kill()
+
+    def _take_idle(self, held: RunningJob) -> ChildProcess | None:
+        with self._guard:
+            while self._idle:
+                if (child := self._idle.pop()).wait() is None:
+                    self._busy[held] = child
+                    return child
+                child.close()
+        return None
+
+    def _start(self, held: RunningJob) -> ChildProcess | None:
+        """
+        Returns None if the worker stops before the child has loaded the application.
+        """
+        child = ChildProcess(partial(serve, self._find_loader(), logger_levels(), self._max_memory), "sqlqueue isolated")
+        with contextlib.ExitStack() as unless_loaded:
+            unless_loaded.callback(child.close)
+            if not _await_loading(child, held.is_stopping):
+                return None
+            unless_loaded.pop_all()
+        with self._guard:
+            self._busy[held] = child
+        return child
+
+
+def _await_loading(child: ChildProcess, is_stopping: Callable[[], bool]) -> bool:
+    until = time.monotonic() + LOAD_SECONDS
+    try:
+        while (loaded := child.channel.receive(TICK)) is None:
+            if is_stopping():
+                return False
+            if time.monotonic() > until:
+                raise ChildProcessError(f"it has not loaded the application in {LOAD_SECONDS:g} s")
+    except EOFError:
+        child.wait(EXIT_SECONDS)
+        raise ChildProcessError(f"it {describe_exit(child.close())} while it loaded the application") from None
+    if loaded.error is not None:
+        raise (RegistrationError if loaded.is_permanent else ChildProcessError)(loaded.error)
+    return True
+
+
+def _dismiss(children: list[ChildProcess]) -> None:
+    until = time.monotonic() + EXIT_SECONDS
+    for child in children:
+        child.channel.close()
+    for child in children:
+        child.wait(until - time.monotonic())
+        child.close()

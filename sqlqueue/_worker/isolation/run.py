@@ -1,0 +1,111 @@
+"""
+The worker's side of one isolated job.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import signal
+import time
+from dataclasses import replace
+
+from ..._execution.runner import Application, retry_or_fail
+from ..._execution.transactional import was_committed
+from ..._jobs.context import CANCELLED, Progress, RunningJob
+from ..._jobs.failure import Failure, Reason
+from ..._jobs.logs import log
+from ..._jobs.outcomes import DONE, Outcome, Status
+from ...errors import JobTimeout
+from ..child_process import ChildProcess, describe_exit
+from ..stacks import handler_stacks
+from .exceptions import traceback_of
+from .logs import Logged
+from .messages import AskLease, Finished, LeaseState, Run, RunState
+
+__all__ = ["IsolatedRun"]
+
+TICK = 0.1
+CLEANUP_SECONDS = 0.4  # from the timeout to the kill
+EXIT_SECONDS = 1.0  # from closing its channel to its exit
+
+
+class IsolatedRun:
+    """
+    Gives a job to an idle child, and serves the child until the job has an outcome.
+    """
+
+    def __init__(self, app: Application, child: ChildProcess, held: RunningJob) -> None:
+        self._app = app
+        self._child = child
+        self._held = held
+        self._timeout_at = math.inf
+        self.is_too_large = False
+
+    def run(self, *, wants_all_progress: bool) -> Outcome:
+        held, child = self._held, self._child
+        child.channel.send(Run(held.delivery, held.confirmed, held.lease_seconds, wants_all_progress))
+        if (finished := self._serve()) is None:
+            return self._judge_death()
+        self.is_too_large = finished.is_too_large
+        outcome = finished.outcome or DONE
+        if outcome.timed_out:  # the handler may have left subprocesses, threads or locks behind
+            child.kill()
+        return outcome if finished.error is None else replace(outcome, error=finished.error.unpack())
+
+    def _serve(self) -> Finished | None:
+        """
+        Returns None if the child has died or has to be killed.
+        """
+        kill_at = math.inf
+        while (now := time.monotonic()) < kill_at:
+            try:
+                message = self._child.channel.receive(TICK)
+            except EOFError:
+                self._child.wait(EXIT_SECONDS)
+                return None
+            if type(message) is Finished:
+                return message
+            if message is not None:
+                self._handle(message)
+            elif self._child.wait() is not None:
+                self._child.channel.stop_receiving()  # a process that it has forked keeps the channel open
+            # Counted from when we notice: if this thread was held up, the outcome may be waiting in the channel.
+            kill_at = min(kill_at, now + CLEANUP_SECONDS) if now >= self._timeout_at else math.inf
+        return None
+
+    def _handle(self, message: object) -> None:
+        held = self._held
+        match message:
+            case RunState():
+                message.apply(held)
+                self._timeout_at = message.timeout_at
+            case AskLease(renew):
+                self._child.channel.send(LeaseState.of(held, renewed=renew and held.renew(held)))
+            case Progress():
+                held.progress = message
+                held.emit_progress(message)
+            case Logged():
+                with contextlib.suppress(BaseException):  # logging never changes an outcome
+                    message.emit()
+
+    def _judge_death(self) -> Outcome:
+        held, registry = self._held, self._app.registry
+        timed_out = time.monotonic() >= self._timeout_at
+        stacks = handler_stacks(self._child.stacks())
+        code = self._child.close()
+        if held.is_committing and held.lost_because != CANCELLED and was_committed(self._app.database, held):
+            log.warning("job %d (%s) is done; then its process %s", *held.label, describe_exit(code))
+            return Outcome(Status.DONE, committed=True)
+        held.has_lock = lambda: False
+        options = registry.code(held.delivery.name)
+        error: Exception
+        if timed_out:
+            error = JobTimeout("the handler ran longer than its timeout, and its process was killed")
+            reason, is_final = Reason.TIMED_OUT, bool(options.fail_on_timeout)
+        else:
+            hint = ", perhaps for lack of memory" if code == -signal.SIGKILL else ""
+            error = ChildProcessError(f"the handler's process {describe_exit(code)}{hint}")
+            reason, is_final = Reason.WORKER_LOST, options.on_worker_lost == "fail"
+        failure = Failure.from_exception(error.with_traceback(traceback_of(stacks[0] if stacks else ())), reason)
+        return replace(retry_or_fail(registry, held.delivery, failure, is_final=is_final), error=error, timed_out=timed_out)
