@@ -23,6 +23,7 @@ from .._jobs.logs import log
 from .._jobs.outcomes import RETURNED, Outcome
 from ..events import JobProcessing, JobProgressed
 from .in_flight import InFlight
+from .isolation.pool import ChildPool
 from .lease_renewer import LeaseRenewer
 from .settings import Settings
 from .settler import Settler
@@ -53,6 +54,7 @@ class Slots:
         settler: Settler,
         timeouts: Timeouts,
         loop: HandlerLoop,
+        children: ChildPool,
         wakeup: Wakeup,
         fail: Callable[[BaseException], None],
     ) -> None:
@@ -63,6 +65,7 @@ class Slots:
         self._renewer = renewer
         self._settler = settler
         self._timeouts = timeouts
+        self._children = children
         self._wakeup = wakeup
         self._fail = fail
         self._guard = threading.Lock()
@@ -126,7 +129,7 @@ class Slots:
             if time.monotonic() > start_by:
                 self._runs_at_overdue = self.given - self.busy
                 self._end(held, RETURNED)
-            elif is_async(self._app.registry, held.delivery.name):
+            elif is_async(self._app.registry, held.delivery.name) and not self._children.is_isolated(held.delivery.name):
                 self._run_async(held, start_by)
             else:
                 self.run_here(held)
@@ -138,9 +141,13 @@ class Slots:
 
     def run_here(self, held: RunningJob) -> None:
         """
-        Run a job in this thread.
+        Run a job in this thread, or wait here for its child process.
         """
-        if self._start(held):
+        if not self._start(held):
+            return
+        if self._children.is_isolated(held.delivery.name):
+            self._end(held, self._children.run(held))
+        else:
             self._end(held, run_delivery(self._app, held, timeouts=self._timeouts, loop=self._loop))
 
     def return_waiting(self) -> None:
@@ -180,6 +187,9 @@ class Slots:
         for _ in range(self._settings.concurrency):
             self._waiting.put(None)
 
+    def _is_stopping(self) -> bool:
+        return self._is_draining
+
     def _start(self, held: RunningJob) -> bool:
         """
         Note that a job starts. Returns False if it must not: then it is returned to the database.
@@ -189,6 +199,7 @@ class Slots:
             return False
         delivery = held.delivery
         held.started = self._last_start = time.monotonic()
+        held.is_stopping = self._is_stopping
         held.renew = self._renewer.renew_one
         if JobProgressed in self._listeners.kinds:
             held.emit_progress = self._listeners.progress_of(delivery, self._settings.name)

@@ -84,7 +84,9 @@ from sqlqueue._waiting.admission import acquire_slot
 from sqlqueue._worker import Summary, maintenance, outages, steering, wakeups
 from sqlqueue._worker import claimer as claiming
 from sqlqueue._worker import lease_renewer as renewing
-from sqlqueue._worker.claimer import Claimer, memory_in_use
+from sqlqueue._worker.claimer import Claimer
+from sqlqueue._worker.isolation.loading import QueueLoader
+from sqlqueue._worker.memory import memory_in_use
 from sqlqueue._worker.outages import LONGEST_OUTAGE
 from sqlqueue._worker.slots import MOST_PREFETCHED
 from sqlqueue._worker.supervisor import Supervisor
@@ -280,7 +282,9 @@ def claim_as_worker(
 
 def supervisor_for(queue: Queue, queues: Sequence[str] = ("default",), **options: Any) -> Supervisor:
     """The parts of a worker, none of which runs yet."""
-    return Supervisor(settings_of(Worker(queue, queues, **options)), parts_of(queue), LONGEST_OUTAGE)
+    return Supervisor(
+        settings_of(Worker(queue, queues, **options)), parts_of(queue), LONGEST_OUTAGE, find_loader=lambda: QueueLoader.of(queue, None)
+    )
 
 
 def scheduler_of(queue):
