@@ -83,6 +83,7 @@ class Pusher:
         self.headers: Headers = Headers(registry.header_readers)
         self.local_wakeups: LocalWakeups = LocalWakeups()
         self.registry = registry
+        self.has_pushed = False
         self._tables = tables
         self._listeners = listeners
         self._max_payload = max_payload
@@ -106,7 +107,10 @@ class Pusher:
     def _takes_any_session(self) -> bool:
         return bool(self._interceptors) and self._interceptors[-1].takes_any_session
 
-    def _recipient(self, session: object) -> Recipient | None:
+    def recipient(self, session: object) -> Recipient | None:
+        """
+        What takes the pushes of this session in a test. None for the database.
+        """
         return self._interceptors[-1].recipient(session) if self._interceptors else None
 
     def check_session(self, session: object, method: str) -> None:
@@ -160,7 +164,7 @@ class Pusher:
         Write one job.
         """
         job = self._prepare(job, {})
-        if (recipient := self._recipient(session)) is not None:
+        if (recipient := self.recipient(session)) is not None:
             return recipient.push(session, job)
         if isinstance(session, scoped_session):
             session = session()
@@ -188,7 +192,7 @@ class Pusher:
         """
         filled: dict[tuple[str, int], PushOptions] = {}
         jobs = [self._prepare(job, filled) for job in jobs]
-        if (recipient := self._recipient(session)) is not None:
+        if (recipient := self.recipient(session)) is not None:
             return sum(recipient.push(session, job).created for job in jobs)
         if isinstance(session, scoped_session):
             session = session()
@@ -212,7 +216,7 @@ class Pusher:
         """
         filled: dict[tuple[str, int], PushOptions] = {}
         workflows = [replace_jobs(workflow, lambda job: self._prepare(job, filled)) for workflow in workflows]
-        if (recipient := self._recipient(session)) is not None:
+        if (recipient := self.recipient(session)) is not None:
             pushed = [recipient.push_workflow(session, workflow) for workflow in workflows]
             return Written(len(pushed), pushed[-1] if pushed else None)
         if isinstance(session, scoped_session):
@@ -255,6 +259,12 @@ class Pusher:
                 return False
             return take_once(connection, self._tables, stored, kept_for)
 
+    def prepared(self, workflow: Workflow) -> Workflow:
+        """
+        Check a workflow that is stored to be pushed later, and fill in its headers.
+        """
+        return replace_jobs(workflow, partial(self._prepare, filled={}))
+
     def _prepare(self, job: BoundJob, filled: dict[tuple[str, int], PushOptions]) -> BoundJob:
         """
         Check a job before anything is sent, and fill in its headers.
@@ -284,6 +294,7 @@ class Pusher:
             jobs: those that were written or have replaced another job.
             created: those that were written, with their ids if these are known.
         """
+        self.has_pushed = True
         if JobPushed in self._listeners.kinds:
             self._emit_all(JobPushed, created)
         if opened is not None and jobs:
