@@ -4,13 +4,14 @@
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Sequence
 
 import click
 
 from .._consumer.deliveries import check_queues
 from .app import WrongUsage, main, open_queue, takes_database
-from .output import plural
+from .output import plural, printable
 
 
 @main.command()
@@ -27,8 +28,10 @@ def clear(queues: Sequence[str], force: bool) -> None:
     if not force:
         raise WrongUsage(f"clear deletes the waiting jobs of {', '.join(names)} for good: add --force if you want that")
     queue = open_queue()
+    with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in names:
         click.echo(f"{name}: {plural(queue.clear(name), 'job')} deleted")
+        _suggest(name, with_jobs, "has jobs")
 
 
 @main.command()
@@ -41,9 +44,11 @@ def pause(queues: Sequence[str]) -> None:
     Running jobs go on. This lasts until `resume`, also for workers that start later.
     """
     queue = open_queue()
+    with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in check_queues(queues):
         queue.pause(name)
         click.echo(f"{name} is paused: sqlqueue resume {name}")
+        _suggest(name, with_jobs, "has jobs")
 
 
 @main.command()
@@ -54,8 +59,10 @@ def resume(queues: Sequence[str]) -> None:
     End the pause of queues.
     """
     queue = open_queue()
+    paused = queue.paused()
     for name in check_queues(queues):
         click.echo(f"{name} {'goes on' if queue.resume(name) else 'is not paused'}")
+        _suggest(name, paused, "is paused")
 
 
 @main.command()
@@ -68,3 +75,13 @@ def restart() -> None:
     """
     open_queue().restart_workers()
     click.echo("all workers end when their running jobs have finished")
+
+
+def _suggest(name: str, known: Sequence[str], fact: str) -> None:
+    """
+    Any name is a valid queue, so a typing error would look like success.
+    """
+    spellings = {one.lower(): one for one in known}
+    if name not in known and (similar := difflib.get_close_matches(name.lower(), spellings, 1, cutoff=0.75)):
+        meant = spellings[similar[0]]
+        click.echo(printable(f"did you mean {meant}? {name} is another queue, and only {meant} {fact}"))
