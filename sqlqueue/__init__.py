@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ._jobs.serialization import Sensitive
     from ._jobs.workflows import Batch, Chain, batch, chain
     from ._queue import Queue
-    from ._schedules.statements import ScheduleInfo
+    from ._schedules.values import ScheduleInfo
     from ._worker import Worker
     from .errors import (
         ArgumentError,
@@ -120,7 +120,7 @@ _HOMES = {
     "._jobs.serialization": ("Sensitive",),
     "._jobs.workflows": ("Batch", "Chain", "batch", "chain"),
     "._queue": ("Queue",),
-    "._schedules.statements": ("ScheduleInfo",),
+    "._schedules.values": ("ScheduleInfo",),
     "._worker": ("Worker",),
     ".errors": (
         "ArgumentError",

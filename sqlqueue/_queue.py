@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, tzinfo
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
@@ -54,10 +54,12 @@ from ._jobs.options import (
 )
 from ._jobs.registry import Registry, check_event
 from ._jobs.session_types import AnySession
-from ._jobs.workflows import Batch, Chain, checked_part
+from ._jobs.workflows import Batch, Chain
 from ._producer.pusher import Pusher
-from ._schedules.rules import DeclaredSchedules, cron_schedule, interval_schedule
+from ._schedules.declared import DeclaredSchedules
+from ._schedules.rules import cron_rule, interval_rule
 from ._schedules.schedules import Schedules
+from ._schedules.values import Schedule, make_schedule
 from .errors import OptionError, RegistrationError
 from .events import Event
 
@@ -175,8 +177,8 @@ class Queue(QueueNames):
         self._registry.lifespan = lifespan
         self._database = QueueDatabase(tables, session_factory)
         self._consumer = Consumer(self._database, self._registry, self._listeners)
-        self._declared = DeclaredSchedules()
         self._pusher = Pusher(tables, self._registry, self._listeners, max_payload=max_payload)
+        self._declared = DeclaredSchedules(self._pusher)
         self._deliveries = Deliveries(self._database, self._consumer, self._registry, self._listeners)
         self._reports = Reports(self._database, self._registry)
         self._controls = Controls(self._database, self._registry, self._consumer.follow_up)
@@ -353,37 +355,52 @@ class Queue(QueueNames):
             if schedule is not None:
                 if job.signature.required:
                     raise RegistrationError(f"{known_as} needs arguments: use queue.schedule(…, {function.__name__}.bind(…))")
-                if isinstance(schedule, str):
-                    self._declared.add(cron_schedule(known_as, schedule, job.bind, timezone="UTC", catch_up=False))
-                else:
-                    self._declared.add(interval_schedule(known_as, schedule, job.bind, catch_up=False))
+                rule = cron_rule(known_as, schedule) if isinstance(schedule, str) else interval_rule(known_as, schedule)
+                self._declared.add(Schedule(known_as, rule, job.bind))
             return job
 
         return register if function is None else register(function)
 
     @overload
     def schedule(
-        self, name: str, cron: str, job: BoundJob | Chain | Batch, /, *, timezone: str = "UTC", catch_up: bool = False
+        self,
+        name: str,
+        cron: str,
+        job: BoundJob | Chain | Batch,
+        /,
+        *,
+        timezone: str | tzinfo | None = None,
+        catch_up: bool = False,
+        overlap: bool = True,
     ) -> None: ...
     @overload
-    def schedule(self, name: str, job: BoundJob | Chain | Batch, /, *, every: float | timedelta, catch_up: bool = False) -> None: ...
     def schedule(
-        self, name: str, /, *what: Any, every: float | timedelta | None = None, timezone: str = "UTC", catch_up: bool = False
+        self, name: str, job: BoundJob | Chain | Batch, /, *, every: float | timedelta | str, catch_up: bool = False, overlap: bool = True
+    ) -> None: ...
+    def schedule(
+        self,
+        name: str,
+        /,
+        *what: Any,
+        every: float | timedelta | str | None = None,
+        timezone: str | tzinfo | None = None,
+        catch_up: bool = False,
+        overlap: bool = True,
     ) -> None:
         """
         Push a job, a chain or a batch again and again.
 
-        The workers do it, each due time once for all of them together. Call this in a module that they import. `queue.schedules` pauses
-        schedules and shows them. The header `scheduled_at` has the due time.
+        The workers do it, each due time once for all of them together. Call this in a module that they import. At run time, use
+        `queue.schedules.set`. The header `scheduled_at` has the due time.
 
         Args:
             name: a name for people and for the database.
             what: a cron expression, and what to push. With `every`, only the latter.
-            every: an interval in seconds or as a timedelta, instead of a cron expression.
-            timezone: the time zone of the expression. When clocks are put forward, a time that does not exist is due right after the gap.
-                When they are put back, a time that comes twice is due once, unless the hour or the minute is `*`.
+            every: an interval instead of a cron expression: seconds, a timedelta, or a string such as "5m".
+            timezone: the time zone of the expression, as a name or a ZoneInfo. The default is UTC.
             catch_up: True to make up once for times at which no worker was there. Otherwise a time that passed more than five minutes ago
                 is skipped.
+            overlap: False to skip due times while the last job, chain or batch is unfinished.
 
         Raises:
             OptionError: the expression, the interval or the time zone is not valid.
@@ -394,13 +411,7 @@ class Queue(QueueNames):
             queue.schedule("sync", sync.bind(), every=timedelta(minutes=5))
             ```
         """
-        if len(what) != (2 if every is None else 1):
-            raise TypeError("schedule() takes a name, a cron expression and a job; or a name, a job and every=")
-        work = checked_part(what[-1], "what a schedule pushes")
-        if every is None:
-            self._declared.add(cron_schedule(name, what[0], lambda: work, timezone=timezone, catch_up=catch_up))
-        else:
-            self._declared.add(interval_schedule(name, every, lambda: work, catch_up=catch_up))
+        self._declared.add(make_schedule("schedule", name, what, every, timezone, catch_up=catch_up, overlap=overlap))
 
     def route(self, job: Job[..., Any] | str, **options: Unpack[JobOptionValues]) -> None:
         """

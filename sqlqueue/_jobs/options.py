@@ -64,7 +64,7 @@ INSTEAD = {
     "expires": "deadline",
     "max_retries": "max_attempts, which counts the first attempt too",
     "time_limit": "timeout",
-    **dict.fromkeys(("catch_up", "every", "timezone"), "queue.schedule(…), which takes it"),
+    **dict.fromkeys(("catch_up", "every", "overlap", "timezone"), "queue.schedule(…), which takes it"),
 }
 """
 Options that other queues have, or another method, and what to use for them.

@@ -1,115 +1,167 @@
 """
-Schedules as values: what is pushed again and again, and when.
+When a schedule is due: a cron expression in a time zone, or an interval.
 """
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+import inspect
+import warnings
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
-from zoneinfo import ZoneInfo
+from functools import lru_cache
 
 from cronsim import CronSim, CronSimError
 
 from .._jobs.backoff import seconds
-from .._jobs.options import check_job_name
-from .._jobs.workflows import Workflow
-from ..errors import OptionError, RegistrationError
+from .._jobs.parsing import parse_duration, parse_timezone
+from ..errors import OptionError
+from .cron import normalize, split_timezone, surprises
 
-__all__ = ["DeclaredSchedules", "Schedule", "cron_schedule", "interval_schedule"]
+__all__ = ["Rule", "cron_rule", "in_words", "interval_rule", "read_rule", "warn"]
 
 EPOCH = datetime(2000, 1, 1, tzinfo=UTC)
-LONGEST = 366 * 86_400
-RULE_LENGTH = 190
+MAX_INTERVAL = 366 * 86_400
+MAX_RULE_LENGTH = 190
 
 
 @dataclass(frozen=True, slots=True)
-class Schedule:
+class Rule:
     """
-    A schedule as the code declares it.
+    The due times of a schedule.
     """
 
-    name: str
-    rule: str
-    """When it is due, for people and for comparing it with what the database has."""
-    work: Callable[[], Workflow]
-    """Makes what is pushed."""
-    catch_up: bool
-    next_after: Callable[[datetime], datetime]
+    text: str
+    """As it is stored. `read_rule` reads it."""
+    words: str = field(compare=False)
+    next_after: Callable[[datetime], datetime] = field(compare=False)
     """The first due time after a moment."""
 
+    def last_between(self, due: datetime, until: datetime) -> datetime:
+        """
+        The last due time from `due` up to and including `until`. By bisection, as there may be millions.
+        """
+        while (following := self.next_after(due)) <= until:
+            middle = following + (until - following) / 2
+            due, until = (later, until) if (later := self.next_after(middle)) <= until else (following, middle)
+        return due
 
-def cron_schedule(name: str, cron: str, work: Callable[[], Workflow], *, timezone: str, catch_up: bool) -> Schedule:
+
+def cron_rule(name: str, cron: object, timezone: object = None) -> Rule:
     """
+    Read an expression as a user has written it, and warn if it looks like a mistake.
+
     Raises:
         OptionError: the expression or the time zone is not valid.
     """
-    zone = _zone(timezone)
-
-    def next_after(moment: datetime) -> datetime:
-        # In UTC: in the hour that comes twice when clocks are put back, the next time may look like an earlier one.
-        return next(due for found in CronSim(cron, moment.astimezone(zone)) if (due := found.astimezone(UTC)) > moment)
-
+    if not isinstance(cron, str):
+        raise OptionError(f"schedule {name}: a cron expression is a string, got {type(cron).__name__}; for an interval use every=")
+    expression, prefixed = split_timezone(cron)
+    zones = [parse_timezone(given) for given in (prefixed, timezone) if given is not None] or [UTC]
+    if str(zones[0]) != str(zones[-1]):
+        raise OptionError(f"schedule {name}: the expression says {zones[0]} and timezone= says {zones[-1]}: give one of the two")
+    _check_length(name, expression)
     try:
-        next_after(EPOCH)
-    except (CronSimError, StopIteration, AttributeError, TypeError) as error:
-        why = str(error) or "it is never due"
-        raise OptionError(f"schedule {name}: not a valid cron expression, as in '0 3 * * *': {why}") from None
-    return _checked(Schedule(name, f"{' '.join(cron.split())} {timezone}", work, catch_up, next_after))
+        rule = _cron(normalize(expression), zones[0])
+    except OptionError as error:
+        raise OptionError(f"schedule {name}: not a valid cron expression, as in '0 3 * * *': {error}") from None
+    _check_length(name, rule.text)
+    for surprise in surprises(expression):
+        times = [rule.next_after(EPOCH.replace(tzinfo=zones[0]) - timedelta(seconds=1))]
+        times += [second := rule.next_after(times[0]), rule.next_after(second)]
+        examples = ", ".join(f"{time.astimezone(zones[0]):%b %d %H:%M:%S}" for time in times)
+        warn(f"schedule {name}: {expression!r} is read as «{rule.words}» ({examples}, …): {surprise}")
+    return rule
 
 
-def interval_schedule(name: str, every: float | timedelta, work: Callable[[], Workflow], *, catch_up: bool) -> Schedule:
+def _check_length(name: str, text: str) -> None:
+    if len(text) > MAX_RULE_LENGTH:
+        raise OptionError(f"schedule {name}: the expression must have at most {MAX_RULE_LENGTH} characters with its time zone")
+
+
+def interval_rule(name: str, every: object, timezone: object = None) -> Rule:
     """
     Due at the multiples of an interval, so that it does not matter when a worker has started.
 
     Raises:
         OptionError: the interval is not between a second and a year.
     """
-    interval = timedelta(seconds=seconds(every, "every", minimum=1, maximum=LONGEST))
+    rule = _interval(every)
+    no_effect = f"schedule {name}: timezone= has no effect with every=, which counts in UTC; use a cron expression for local times"
+    try:
+        if timezone is not None and parse_timezone(timezone) is not UTC:
+            warn(no_effect)
+    except OptionError as error:  # release 0.2 accepted it
+        warn(f"{no_effect}. Besides, {error}")
+    return rule
+
+
+@lru_cache(maxsize=4096)
+def read_rule(text: str) -> Rule:
+    """
+    Raises:
+        OptionError: the text is damaged, or this system does not know its time zone.
+    """
+    expression, _, zone = str(text).rpartition(" ")
+    try:
+        return _interval(expression.removeprefix("every ")) if zone == "s" else _cron(expression, parse_timezone(zone))
+    except OptionError as error:
+        raise OptionError(f"its rule cannot be read: {error}") from None
+
+
+def in_words(text: str) -> str:
+    """
+    Explain a stored rule. Empty if it cannot be read.
+    """
+    try:
+        return read_rule(text).words
+    except OptionError:
+        return ""
+
+
+@lru_cache(maxsize=4096)
+def _cron(expression: str, zone: tzinfo) -> Rule:
+    def next_after(moment: datetime) -> datetime:
+        # In UTC: in the hour that comes twice when clocks are put back, the next time may look like an earlier one.
+        return next(due for found in CronSim(expression, moment.astimezone(zone)) if (due := found.astimezone(UTC)) > moment)
+
+    try:
+        next_after(EPOCH)
+    except (CronSimError, StopIteration, AssertionError, TypeError) as error:
+        raise OptionError(str(error) or "it is never due") from None
+    return Rule(f"{expression} {zone}", _explain(expression), next_after)
+
+
+def _explain(expression: str) -> str:
+    fields = expression.split()
+    for place, count in zip(range(len(fields) - 4, -1, -1), (24, 60, 60), strict=False):
+        start, _, step = fields[place].partition("/")
+        if start in ("*", "0") and step.isdigit() and count % int(step):  # cronsim would call */90 "every 90th minute"
+            fields[place] = ",".join(map(str, range(0, count, int(step))))
+    try:
+        return CronSim(" ".join(fields), EPOCH).explain()
+    except Exception:  # it runs some expressions that it cannot explain
+        return expression
+
+
+def _interval(every: object) -> Rule:
+    given = parse_duration(every, "every") if isinstance(every, str) else every
+    interval = timedelta(seconds=seconds(given, "every", minimum=1, maximum=MAX_INTERVAL))
+    length = interval.total_seconds()
 
     def next_after(moment: datetime) -> datetime:
         return EPOCH + ((moment - EPOCH) // interval + 1) * interval
 
-    return _checked(Schedule(name, f"every {interval.total_seconds():g} s", work, catch_up, next_after))
+    size, unit = next((one for one in ((86_400, "day"), (3600, "hour"), (60, "minute")) if length % one[0] == 0), (1, "second"))
+    number = f"{length:g}" if float(f"{length:g}") == length else f"{length:.15g}"  # the spelling of release 0.2, unless it rounds
+    return Rule(f"every {number} s", f"Every {unit}" if length == size else f"Every {length / size:.15g} {unit}s", next_after)
 
 
-def _checked(schedule: Schedule) -> Schedule:
-    check_job_name(schedule.name)
-    if type(schedule.catch_up) is not bool:
-        raise OptionError("catch_up must be True or False")
-    if len(schedule.rule) > RULE_LENGTH:
-        raise OptionError(f"schedule {schedule.name}: the expression must have at most {RULE_LENGTH} characters with its time zone")
-    return schedule
-
-
-def _zone(timezone: str) -> tzinfo:
-    if timezone == "UTC":
-        return UTC  # also where the system knows no time zones
-    try:
-        return ZoneInfo(timezone)
-    except (OSError, TypeError, ValueError, LookupError):
-        raise OptionError(
-            f"timezone must be a name such as Europe/Berlin that this system knows, got {timezone!r}; 'pip install tzdata' adds all names"
-        ) from None
-
-
-class DeclaredSchedules:
+def warn(message: str) -> None:
     """
-    The schedules in this process's code.
+    Warn at the line of the application that has called sqlqueue.
     """
-
-    def __init__(self) -> None:
-        self.by_name: Mapping[str, Schedule] = {}
-        self._lock = threading.Lock()
-
-    def add(self, schedule: Schedule) -> None:
-        """
-        Raises:
-            RegistrationError: another schedule has the name.
-        """
-        with self._lock:
-            known = self.by_name.get(schedule.name)
-            if known is not None and known.rule != schedule.rule:
-                raise RegistrationError(f"two schedules are named {schedule.name}: {known.rule}, and {schedule.rule}")
-            self.by_name = {**self.by_name, schedule.name: schedule}
+    frame, level = inspect.currentframe(), 1
+    while frame is not None and frame.f_globals.get("__name__", "").startswith("sqlqueue."):
+        frame, level = frame.f_back, level + 1
+    warnings.warn(message, stacklevel=level)

@@ -4,64 +4,179 @@ Lets a worker push the jobs of schedules when they are due.
 
 from __future__ import annotations
 
+import random
+import threading
 import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import cache, partial
+from typing import Any
 
-from .._database import first_line
+import sqlalchemy as sa
+
+from .._database import first_line, kind_of
 from .._database.queue_database import QueueDatabase
 from .._jobs.logs import log
 from .._producer.pusher import Pusher
-from .rules import DeclaredSchedules
-from .schedules import push_due
-from .statements import LIVE, declare, list_schedules, touch
+from .declared import DeclaredSchedules
+from .declared_rows import LIVE, announce, declare, find_conflicts, fire_declared, lock_row, read_clock, set_seen, write_notes
+from .firing import RETRY_AFTER, log_error, log_skips
+from .planning import Skip, plan
+from .stored_rows import GROUP_SIZE, clock_and_first_due, due_names, fire_due, record_error
+from .values import Schedule
 
 __all__ = ["Scheduler"]
 
 CONFIRM_EVERY = timedelta(seconds=30)
-PAUSE = 30.0
+HANDOVER = timedelta(seconds=5)
+"""After a worker has stopped, the others with its rule have this long to confirm it."""
+MAX_JITTER = 0.2
+LOG_EVERY = 60.0
 
 
 class Scheduler:
     """
-    Compares the schedules of this process's code with those in the database.
+    Fires the schedules of this process's code, and the stored ones.
 
-    During a deploy old and new code run side by side. If they disagree about a rule, that of the worker counts that has started last, as
+    During a deploy old and new code run side by side. If they disagree about a rule, that of the worker that started last is in force, as
     long as any worker has it in its code. Only workers that agree with the database push.
     """
 
     def __init__(self, database: QueueDatabase, pusher: Pusher, declared: DeclaredSchedules) -> None:
         self._database = database
+        self._tables = database.tables
         self._pusher = pusher
         self._declared = declared
-        self._has_started = False
-        self._not_before: dict[str, float] = {}
+        declared.has_worker = True
+        self._started: datetime | None = None
+        self._in_force_since: dict[str, datetime] = {}
+        """For each schedule that this worker has declared, when it last did."""
+        self._not_before: dict[str, datetime] = {}
         """When to try again to push, after an error."""
+        self._announced: datetime | None = None
+        self._conflicts: Mapping[str, str] = {}
+        self._clock_offset = 0.0
+        self._quiet_until = 0.0
 
-    def run(self, moment: datetime | None = None) -> None:
+    def run_until(self, stop: threading.Event) -> None:
+        """
+        Look just after each full second of the database's clock, which is when schedules fall due.
+        """
+        while not stop.wait(1 - (time.monotonic() + self._clock_offset) % 1 + random.random() * MAX_JITTER):
+            self.try_to_run(stop)
+        with suppress(Exception):  # the rules then expire by themselves
+            self.withdraw()
+
+    def try_to_run(self, stop: threading.Event) -> None:
+        """
+        `run`, with errors logged. The claimer reports an outage of the database.
+        """
+        try:
+            self.run(stop=stop)
+        except Exception as error:
+            if time.monotonic() >= self._quiet_until:
+                self._quiet_until = time.monotonic() + LOG_EVERY
+                is_outage = isinstance(error, sa.exc.DBAPIError) and kind_of(error).is_transient
+                (log.info if is_outage else log.warning)("schedules cannot be checked: %s", first_line(error))
+
+    def run(self, moment: datetime | None = None, stop: threading.Event | None = None) -> None:
         """
         Write down what is new, and push what is due.
 
         Args:
             moment: another time than the database's, for tests.
         """
-        if not (schedules := self._declared.by_name):
+        if schedules := list(self._declared.by_name.values()):
+            self._run_declared(schedules, moment)
+        # After the declared ones, which must go on while a worker lacks the privilege for this newer table.
+        clock, first_due = self._database.read(lambda connection: clock_and_first_due(connection, self._tables))
+        self._clock_offset, present = clock.timestamp() - time.monotonic(), moment or clock
+        self._started = self._started or present
+        if first_due is not None and first_due <= present:
+            while self._fire_stored(present) == GROUP_SIZE and not (stop and stop.is_set()):
+                pass
+
+    def withdraw(self, moment: datetime | None = None) -> None:
+        """
+        Let this worker's rules expire in a few seconds. Workers of release 0.2 understand that, too.
+        """
+        if schedules := list(self._declared.by_name.values()):
+            seen_at = (moment or self._database.now()) - LIVE + HANDOVER
+            self._database.write(lambda connection: set_seen(connection, self._tables, schedules, seen_at))
+
+    def _run_declared(self, schedules: Sequence[Schedule], moment: datetime | None) -> None:
+        def look(connection: sa.Connection) -> tuple[datetime, dict[str, sa.Row[Any]]]:
+            return moment or read_clock(connection), {row.name: row for row in connection.execute(sa.select(self._tables.schedules))}
+
+        present, rows = self._database.read(look)
+        ours = [one for one in schedules if one.name in rows and rows[one.name].rule == one.rule.text]
+        if stale := [one for one in ours if present - rows[one.name].seen_at > CONFIRM_EVERY]:
+            self._database.write(lambda connection: set_seen(connection, self._tables, stale, present))
+        jobs = cache(self._declared.jobs)
+        for schedule in schedules:
+            name, row, resumes = schedule.name, rows.get(schedule.name), schedule.name in self._in_force_since
+            if row is not None and row.rule == schedule.rule.text:
+                self._in_force_since.setdefault(name, present)
+                if row.next_at <= present:
+                    self._fire_declared(schedule, present)
+            elif row is None or not resumes or present - row.seen_at > LIVE:
+                change = partial(declare, tables=self._tables, schedule=schedule, job=jobs().get(name), moment=moment, resumes=resumes)
+                log_skips(name, self._database.write(change))
+                self._in_force_since[name] = present
+                if row is not None:
+                    log.info("schedule %s changes from %s to %s", name, row.rule, schedule.rule.text)
+                    self._fire_declared(schedule, present)
+        if self._announced is None or present - self._announced > CONFIRM_EVERY:
+            self._announce(jobs(), present)
+
+    def _fire_declared(self, schedule: Schedule, moment: datetime) -> None:
+        name, tables = schedule.name, self._tables
+
+        def push(connection: sa.Connection) -> Sequence[Skip]:
+            row = lock_row(connection, tables.schedules, name)
+            if row is None or row.next_at > moment or row.rule != schedule.rule.text:
+                return ()  # another worker was faster
+            planned = plan(schedule.rule, row.next_at, moment, self._in_force_since[name], paused=row.paused, catch_up=schedule.catch_up)
+            return fire_declared(connection, tables, self._pusher, schedule, row=row, plan=planned, moment=moment).skips
+
+        def note(connection: sa.Connection, error: str) -> None:
+            if (row := lock_row(connection, tables.schedules, name)) is not None and row.next_at <= moment:
+                write_notes(connection, tables, name, moment, error=error)
+
+        if moment < self._not_before.get(name, moment):
             return
-        database = self._database
-        present, rows = database.read(lambda connection: list_schedules(connection, database.tables))
-        moment, known, confirmed = moment or present, {row.name: row for row in rows}, []
-        for schedule in list(schedules.values()):
-            row = known.get(schedule.name)
-            if row is None or (row.rule != schedule.rule and (not self._has_started or moment - row.seen_at > LIVE)):
-                database.write(lambda connection, one=schedule: declare(connection, database.tables, one, moment))  # type: ignore[misc]
-            elif row.rule == schedule.rule:
-                if row.next_at <= moment and time.monotonic() >= self._not_before.get(schedule.name, 0.0):
-                    try:
-                        push_due(database, self._pusher, schedule, row.next_at, moment)
-                    except Exception as error:
-                        self._not_before[schedule.name] = time.monotonic() + PAUSE
-                        log.error("schedule %s cannot push its job, and tries again in %g s: %s", schedule.name, PAUSE, first_line(error))
-                if moment - row.seen_at > CONFIRM_EVERY:
-                    confirmed.append(schedule.name)
-        if confirmed:
-            database.write(lambda connection: touch(connection, database.tables, confirmed, moment))
-        self._has_started = True
+        try:
+            log_skips(name, self._database.write(push))
+        except Exception as error:
+            self._database.write(partial(note, error=first_line(error)))  # raises in an outage, which is not this schedule's fault
+            self._not_before[name] = moment + RETRY_AFTER
+            log_error(name, first_line(error))
+
+    def _fire_stored(self, moment: datetime, only: str | None = None) -> int:
+        """
+        Returns how many schedules were dealt with. If a group fails, its schedules are tried one by one to find the cause.
+        """
+        database, tables = self._database, self._tables
+        try:
+            firings, errors = database.write(
+                lambda connection: fire_due(connection, tables, self._pusher, moment, self._started, only=only)
+            )
+        except Exception as error:
+            if only is None:
+                names = database.read(lambda connection: due_names(connection, tables, moment))
+                return sum(self._fire_stored(moment, name) for name in names)
+            firings, errors = [], {only: first_line(error)}
+            database.write(lambda connection: record_error(connection, tables, only, errors[only], moment))
+        for firing in firings:
+            log_skips(firing.name, firing.skips)
+        for name, text in errors.items():
+            log_error(name, text)
+        return len(firings) + len(errors)
+
+    def _announce(self, jobs: Mapping[str, str], moment: datetime) -> None:
+        self._database.write(lambda connection: announce(connection, self._tables, jobs, moment))
+        conflicts = self._database.read(lambda connection: find_conflicts(connection, self._tables, jobs))
+        for name in sorted((conflicts.keys() & jobs.keys()) - self._conflicts.keys()):
+            log.warning("%s. Unless a deploy is replacing one by the other, give them different names", conflicts[name])
+        self._announced, self._conflicts = moment, conflicts

@@ -1,47 +1,184 @@
 """
-`queue.schedules`: look at schedules and steer them, and push what is due.
+`queue.schedules`: make schedules at run time, look at them and steer them.
 """
 
 from __future__ import annotations
 
 import builtins
-from datetime import datetime, timedelta
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from datetime import timedelta, tzinfo
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 
+from .._database import database_of
 from .._database.queue_database import QueueDatabase
+from .._database.schema import Query
+from .._database.sessions import producer_connection
+from .._database.versions import has_v2, require_v2
 from .._jobs.job import Pushed
-from .._jobs.logs import log
+from .._jobs.options import JOB_NAME, check_integer, check_job_name
+from .._jobs.parsing import parse_timezone
 from .._jobs.registry import Registry
-from .._jobs.workflows import with_headers
+from .._jobs.session_types import AnySession
+from .._jobs.workflows import Workflow
 from .._producer.pusher import Pusher
 from ..errors import OptionError
-from . import statements as store
-from .rules import DeclaredSchedules, Schedule
-from .statements import ScheduleInfo
+from .declared import DeclaredSchedules
+from .declared_rows import LIVE, fire_declared, forget_declared, list_declared, lock_row, read_clock, write_notes
+from .planning import PAUSED, Plan
+from .rules import read_rule
+from .stored_rows import encode, list_stored, run_stored, store
+from .values import ScheduleInfo, ScheduleRecorder, make_schedule
 
-__all__ = ["Schedules", "push_due"]
+if TYPE_CHECKING:
+    from .._jobs.session_types import AnyAsyncSession
 
-LATE = timedelta(minutes=5)
-"""A due time that passed before was slept through."""
+__all__ = ["Schedules"]
+
+MAX_LIMIT = 2**31 - 1
 
 
 class Schedules:
     """
-    List, pause, resume and run schedules. `queue.schedule(…)` declares them.
+    Store schedules at run time, and list, pause, resume and run them together with those that `queue.schedule(…)` declares.
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry, pusher: Pusher, declared: DeclaredSchedules) -> None:
         self._declared = declared
         self._database = database
+        self._tables = database.tables
         self._registry = registry
         self._pusher = pusher
 
-    def list(self) -> builtins.list[ScheduleInfo]:
+    def set(
+        self,
+        session: AnySession,
+        name: str,
+        /,
+        *what: str | Workflow,
+        every: float | timedelta | str | None = None,
+        timezone: str | tzinfo | None = None,
+        catch_up: bool = False,
+        overlap: bool = True,
+    ) -> None:
         """
-        All schedules that a worker has written down, by name.
+        Create or replace a stored schedule in the caller's transaction. It runs until it is deleted.
+
+        After the session it takes the arguments of `Queue.schedule`. A schedule that is replaced keeps its pause and its last run.
+
+        Raises:
+            OptionError: the name, the rule or the time zone is not valid, or the code declares a schedule with this name.
+            NotTransactional: this connection would not commit it together with your work.
+            UnusableDatabase: the tables have version 1.
+
+        Example:
+            ```python
+            queue.schedules.set(session, f"report:{customer.id}", "0 9 * * mon", report.bind(customer.id), timezone=customer.zone)
+            queue.schedules.set(session, "sync:7", sync.bind(7), every=300)
+            ```
         """
-        return self._database.read(lambda connection: store.list_schedules(connection, self._database.tables))[1]
+        self._pusher.check_session(session, "set")
+        zone = None if timezone is None else parse_timezone(timezone)
+        schedule = make_schedule("set", name, what, every, zone, catch_up=catch_up, overlap=overlap)
+        if name in self._declared.by_name:
+            raise OptionError(f"name: the code declares a schedule {name}, so a stored one needs another name")
+        work = self._pusher.prepared(schedule.work())
+        schedule = replace(schedule, work=lambda: work)
+        definition = encode(schedule)
+        if (recipient := self._pusher.recipient(session)) is None:
+            with self._writing(session, "set") as connection:
+                require_v2(connection, self._tables, "queue.schedules.set")
+                store(connection, self._tables, schedule, definition)
+        elif isinstance(recipient, ScheduleRecorder):
+            recipient.set_schedule(schedule)
+
+    async def set_async(
+        self,
+        session: AnyAsyncSession,
+        name: str,
+        /,
+        *what: str | Workflow,
+        every: float | timedelta | str | None = None,
+        timezone: str | tzinfo | None = None,
+        catch_up: bool = False,
+        overlap: bool = True,
+    ) -> None:
+        """
+        `set` for an AsyncSession or AsyncConnection.
+        """
+        await self._pusher.run_sync(
+            session, "set", lambda sync: self.set(sync, name, *what, every=every, timezone=timezone, catch_up=catch_up, overlap=overlap)
+        )
+
+    def delete(self, session: AnySession, name: str, /) -> bool:
+        """
+        Delete a stored schedule in the caller's transaction. Jobs that it has pushed stay. Returns False if there is none.
+        """
+        self._pusher.check_session(session, "delete")
+        check_job_name(name)
+        if (recipient := self._pusher.recipient(session)) is not None:
+            return isinstance(recipient, ScheduleRecorder) and recipient.delete_schedule(name)
+        with self._writing(session, "delete") as connection:
+            return self._delete_stored(connection, name)
+
+    async def delete_async(self, session: AnyAsyncSession, name: str, /) -> bool:
+        """
+        `delete` for an AsyncSession or AsyncConnection.
+        """
+        return await self._pusher.run_sync(session, "delete", lambda sync: self.delete(sync, name))
+
+    def get(self, name: str) -> ScheduleInfo | None:
+        """
+        The schedule with this name, if there is one.
+        """
+        if not _is_name(name):
+            return None
+        declared, stored = self._read(lambda query: query.where(self._tables.stored_schedules.c.name == name))
+        return next((one for one in (*declared, *stored) if one.name == name), None)
+
+    def list(self, *, search: str = "", failing: bool = False, limit: int | None = None, offset: int = 0) -> builtins.list[ScheduleInfo]:
+        """
+        The declared schedules that a worker has written down, then the stored ones, each by name.
+
+        Args:
+            search: only those with this in their name, in any letter case.
+            failing: only those that cannot push.
+            limit: at most so many.
+            offset: leave out so many at the start.
+        """
+        check_integer(offset, "offset", least=0, most=MAX_LIMIT)
+        count = MAX_LIMIT if limit is None else check_integer(limit, "limit", most=MAX_LIMIT)
+        if search and not _is_name(search):
+            return []
+        columns = self._tables.stored_schedules.c
+        wanted = [columns.name.icontains(search, autoescape=True)] if search else []
+        wanted += [columns.error.is_not(None)] if failing else []
+
+        def read(connection: sa.Connection) -> builtins.list[ScheduleInfo]:
+            declared = sorted(list_declared(connection, self._tables), key=lambda one: one.name)
+            declared = [one for one in declared if search.lower() in one.name.lower() and (one.error or not failing)]
+            first, skipped = declared[offset : offset + count], max(offset - len(declared), 0)
+            return first + list_stored(
+                connection,
+                self._tables,
+                lambda query: query.where(*wanted).order_by(columns.name).offset(skipped).limit(count - len(first)),
+            )
+
+        return self._database.read(read)
+
+    def upcoming(self, limit: int = 10) -> builtins.list[ScheduleInfo]:
+        """
+        The active schedules that are due soonest.
+        """
+        check_integer(limit, "limit", most=MAX_LIMIT)
+        columns = self._tables.stored_schedules.c
+        declared, stored = self._read(
+            lambda query: query.where(~columns.paused, columns.error.is_(None)).order_by(columns.available_at).limit(limit)
+        )
+        return sorted((one for one in (*declared, *stored) if one.state == "active"), key=lambda one: one.next_at)[:limit]
 
     def pause(self, name: str) -> bool:
         """
@@ -57,51 +194,89 @@ class Schedules:
 
     def run(self, name: str) -> Pushed:
         """
-        Push the job of a schedule now, also if it is paused. Its next time does not change.
+        Push the job of a schedule now, also if it is paused. Its next time does not change. Unique keys and `overlap=False` apply.
 
         Raises:
-            OptionError: the code of this process has no such schedule.
+            OptionError: it is neither stored nor in the code of this process.
         """
         self._registry.import_all()
-        if (schedule := self._declared.by_name.get(name)) is None:
-            raise OptionError(
-                f"the code of this process has no schedule {name}; it has: {', '.join(sorted(self._declared.by_name)) or 'none'}"
-            )
+        tables, declared = self._tables, self._declared.by_name
 
         def push(connection: sa.Connection) -> Pushed:
-            moment, _ = store.list_schedules(connection, self._database.tables)
-            pushed = _push(self._pusher, connection, schedule, moment)
-            if pushed.created and (row := store.lock_schedule(connection, self._database.tables, name)) is not None:
-                store.move_on(connection, self._database.tables, name, row.next_at, (moment, pushed.id))
-            return pushed
+            if (schedule := declared.get(name)) is not None:
+                row, moment = lock_row(connection, tables.schedules, name, wait=True), read_clock(connection)
+                plan = Plan((moment,), (), moment if row is None else row.next_at)
+                return fire_declared(connection, tables, self._pusher, schedule, row=row, plan=plan, moment=moment).result
+            if _is_name(name) and has_v2(connection, tables) and (row := lock_row(connection, tables.stored_schedules, name, wait=True)):
+                return run_stored(connection, tables, self._pusher, row).result
+            raise OptionError(f"the code of this process has no schedule {name}; it has: {', '.join(sorted(declared)) or 'none'}")
 
         return self._database.write(push)
 
+    def forget(self, name: str) -> bool:
+        """
+        Delete a stored schedule, or a declared one that is in no worker's code any more. Returns False if there is none.
+
+        Raises:
+            OptionError: a running worker declares it, and would write it again.
+        """
+
+        def forget(connection: sa.Connection) -> bool:
+            if self._delete_stored(connection, name):
+                return True
+            if (row := lock_row(connection, self._tables.schedules, name, wait=True)) is None:
+                return False
+            if read_clock(connection) - row.seen_at < LIVE:
+                raise OptionError(f"schedule {name} is in the code of a running worker: remove it there, or pause it")
+            forget_declared(connection, self._tables, name)
+            return True
+
+        return _is_name(name) and self._database.write(forget)
+
+    def _read(self, narrow: Callable[[Query], Query]) -> tuple[builtins.list[ScheduleInfo], builtins.list[ScheduleInfo]]:
+        tables = self._tables
+        return self._database.read(lambda connection: (list_declared(connection, tables), list_stored(connection, tables, narrow)))
+
+    def _delete_stored(self, connection: sa.Connection, name: str) -> bool:
+        table = self._tables.stored_schedules
+        return has_v2(connection, self._tables) and connection.execute(sa.delete(table).where(table.c.name == name)).rowcount > 0
+
     def _set_paused(self, name: str, *, paused: bool) -> bool:
-        return self._database.write(lambda connection: store.set_paused(connection, self._database.tables, name, paused=paused))
+        tables = self._tables
+
+        def change(connection: sa.Connection, table: sa.Table) -> bool:
+            if (row := lock_row(connection, table, name, wait=True)) is None:
+                return False
+            values: dict[str, Any] = {"paused": paused}
+            if row.paused and row.next_at <= (moment := read_clock(connection)):  # no worker has skipped these times yet
+                with suppress(OptionError):
+                    rule = read_rule(row.rule)
+                    values["next_at"], last = rule.next_after(moment), rule.last_between(row.next_at, moment)
+                    if table is tables.schedules:
+                        write_notes(connection, tables, name, moment, skipped_at=last.isoformat(), skip_reason=PAUSED)
+                    else:
+                        values |= {"available_at": values["next_at"], "skipped_at": last, "skip_reason": PAUSED}
+            connection.execute(sa.update(table).where(table.c.name == name).values(values))
+            return True
+
+        def change_both(connection: sa.Connection) -> bool:
+            return change(connection, tables.schedules) | (has_v2(connection, tables) and change(connection, tables.stored_schedules))
+
+        return _is_name(name) and self._database.write(change_both)
+
+    @contextmanager
+    def _writing(self, session: AnySession, method: str) -> Iterator[sa.Connection]:
+        connection = producer_connection(session, self._tables, method)
+        try:
+            with database_of(connection.dialect).writing(connection):
+                yield connection
+        except sa.exc.StatementError as error:
+            error.hide_parameters = True  # they hold the job's arguments
+            raise
 
 
-def push_due(database: QueueDatabase, pusher: Pusher, schedule: Schedule, due: datetime, moment: datetime) -> None:
+def _is_name(name: object) -> bool:
     """
-    Push the job of a schedule that was due, and move the schedule on in the same transaction. So it happens once, however many workers try.
+    No schedule has another name, and some databases refuse to compare with one.
     """
-
-    def push(connection: sa.Connection) -> None:
-        row = store.lock_schedule(connection, database.tables, schedule.name)
-        if row is None or row.next_at != due or row.rule != schedule.rule:
-            return  # another worker was faster
-        following = schedule.next_after(moment)
-        pushed = None
-        if not row.paused and (moment - due <= LATE or schedule.catch_up):
-            result = _push(pusher, connection, schedule, due)
-            pushed = (moment, result.id) if result.created else None  # else the job of last time still holds the unique key
-        elif not row.paused:
-            log.warning("schedule %s was due at %s, and no worker was there; the next time is %s", schedule.name, due, following)
-        store.move_on(connection, database.tables, row.name, following, pushed)
-
-    database.write(push)
-
-
-def _push(pusher: Pusher, connection: sa.Connection, schedule: Schedule, due: datetime) -> Pushed:
-    work = with_headers(schedule.work(), {"scheduled_at": due.isoformat()})
-    return pusher.push_workflows(connection, [work]).pushed or Pushed(0, created=False)
+    return isinstance(name, str) and JOB_NAME.fullmatch(name) is not None

@@ -20,6 +20,7 @@ from .._database import ErrorKind, database_of, first_line, kind_of, now, schema
 from .._database.schema import Tables
 from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._queue import Queue, parts_of
+from .._schedules.declared_rows import find_conflicts
 from .app import main, open_queue, setting, takes_database, user_code
 from .output import plural, printable
 
@@ -84,6 +85,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
     if isinstance(source, sa.Engine) and isinstance(source.pool, sa.QueuePool) and not source.dialect.is_async:
         yield from _examine_pool(source)
     yield from _examine_jobs(queue, moment)
+    yield from _examine_schedules(queue)
 
 
 def _examine_claims(connection: sa.Connection, tables: Tables) -> Iterator[Finding]:
@@ -148,3 +150,11 @@ def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
         for name in sorted(name for name in names if not parts_of(queue).registry.knows(name)):
             what = f"jobs named {name} wait, and the application has no such job"
             yield what, "import its module, as in Queue(imports=[…]), or give the job that has replaced it this name in aliases="
+
+
+def _examine_schedules(queue: Queue) -> Iterator[Finding]:
+    database, own = parts_of(queue).database, parts_of(queue).schedules.jobs()
+    for conflict in database.read(lambda connection: find_conflicts(connection, database.tables, own)).values():
+        yield conflict, "unless a deploy is replacing one by the other, give them different names"
+    for schedule in queue.schedules.list(failing=True, limit=10):
+        yield f"schedule {schedule.name} cannot push: {schedule.error}", "fix or forget it; to see all: sqlqueue schedules list --failing"

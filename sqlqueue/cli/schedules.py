@@ -1,46 +1,54 @@
 """
-The commands about schedules: `schedules list`, `pause`, `resume` and `run`.
+The commands about schedules: `schedules list`, `pause`, `resume`, `run` and `forget`.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import asdict
 
 import click
 
-from .._schedules.statements import ScheduleInfo
-from .app import Failure, main, open_queue, takes_database
-from .output import cut, format_time, print_json, print_lines, table, terminal_width
+from .._schedules.values import ScheduleInfo
+from .app import Failure, WrongUsage, main, open_queue, setting, takes_database
+from .output import format_time, print_json, print_lines, printable, table
 
 __all__ = ["schedules"]
 
+DEFAULT_LIMIT = 200
 WRITTEN_BY = "a worker writes those of your code when it starts"
 
 
 @main.group()
 def schedules() -> None:
     """
-    List, pause, resume and run schedules.
+    List, pause, resume, run and forget schedules.
     """
 
 
 @schedules.command("list")
+@click.option("--search", default="", metavar="TEXT", help="Only schedules with this text in their name.")
+@click.option("--failing", is_flag=True, help="Only schedules that cannot push their job.")
+@click.option("--limit", type=click.IntRange(min=1), help=f"Show at most this many.  [default: {DEFAULT_LIMIT}; all with --json]")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @takes_database
-def list_schedules(as_json: bool) -> None:
+def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool) -> None:
     """
-    List schedules, with their last and next times in UTC.
+    List schedules, with their last and next times in UTC, and what they have skipped.
     """
-    found = open_queue().schedules.list()
+    queue = open_queue()
     if as_json:
-        print_json([asdict(one) for one in found])
+        print_json([asdict(one) for one in queue.schedules.list(search=search, failing=failing, limit=limit)])
         return
-    rows = [
-        (one.name, one.rule, _state(one), format_time(one.last_at), one.last_job_id or "-", format_time(one.next_at) if _runs(one) else "-")
-        for one in found
-    ]
-    head, width = ("name", "due", "state", "last", "job", "next"), terminal_width()
-    print_lines(cut(line, width) for line in (table(head, rows) if rows else [f"no schedules: {WRITTEN_BY}"]))
+    limit = limit or DEFAULT_LIMIT
+    found = queue.schedules.list(search=search, failing=failing, limit=limit + 1)
+    if not found:
+        click.echo("no schedule matches" if search or failing else f"no schedules: {WRITTEN_BY}")
+        return
+    head, *lines = table(("name", "due", "state", "last", "job", "next", "in words"), [_cells(one) for one in found[:limit]])
+    print_lines([head, *(printable(text) for line, one in zip(lines, found, strict=False) for text in (line, *_remarks(one)))])
+    if len(found) > limit:
+        click.echo(f"these are the first {limit}: use --search or --limit to see others")
 
 
 @schedules.command()
@@ -74,15 +82,34 @@ def run(name: str) -> None:
     """
     Push the job of a schedule now. Its next time does not change.
 
-    This needs the application: --app.
+    A schedule that your code declares needs the application: --app.
     """
-    pushed = open_queue(needs_app=True).schedules.run(name)
-    click.echo(f"pushed {name} as job {pushed.id}" if pushed.created else f"nothing pushed: job {pushed.id} has the same key")
+    queue = open_queue()
+    if setting("app") is None and not ((found := queue.schedules.get(name)) and found.stored):
+        raise WrongUsage(f"no application, and no stored schedule {name}: name your Queue, as in --app shop.jobs:queue")
+    pushed = queue.schedules.run(name)
+    click.echo(f"pushed {name} as job {pushed.id}" if pushed.created else "nothing pushed: its last run is unfinished or its key is taken")
 
 
-def _runs(schedule: ScheduleInfo) -> bool:
-    return schedule.active and not schedule.paused
+@schedules.command()
+@click.argument("name")
+@takes_database
+def forget(name: str) -> None:
+    """
+    Delete a schedule that was made at run time, or that is no longer in your code.
+    """
+    if not open_queue().schedules.forget(name):
+        raise Failure(f"there is no schedule {name}")
+    click.echo(f"{name} is deleted")
 
 
-def _state(schedule: ScheduleInfo) -> str:
-    return "paused" if schedule.paused else "active" if schedule.active else "no worker has it"
+def _cells(one: ScheduleInfo) -> tuple[object, ...]:
+    next_at = format_time(one.next_at) if one.active and not one.paused else "-"
+    return one.name, one.rule, one.state, format_time(one.last_at), one.last_job_id or "-", next_at, one.description
+
+
+def _remarks(schedule: ScheduleInfo) -> Iterator[str]:
+    if schedule.error:
+        yield f"    cannot push: {schedule.error}"
+    if schedule.skipped_at:
+        yield f"    skipped {format_time(schedule.skipped_at)}: {schedule.skip_reason}"

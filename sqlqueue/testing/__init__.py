@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from ._clock import Clock
     from ._drain import Death, Drained, drain, drain_async, worker_dies
-    from ._fake import Pushes, fake
+    from ._fake import Pushes, RecordedSchedule, fake
     from ._inline import InlineRuns, inline
     from ._records import Arguments, JobRun, PushedJob
 
@@ -26,6 +26,7 @@ __all__ = [
     "JobRun",
     "PushedJob",
     "Pushes",
+    "RecordedSchedule",
     "drain",
     "drain_async",
     "fake",

@@ -8,7 +8,7 @@ import itertools
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 from .._database.sessions import sync_session
@@ -19,9 +19,10 @@ from .._jobs.serialization import from_json
 from .._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
 from .._producer.after_commit import follow_transaction
 from .._queue import Queue, parts_of
+from .._schedules.values import Schedule
 from ._records import PushedJob, Recorded, arguments_of
 
-__all__ = ["IDS", "Pushes", "fake"]
+__all__ = ["IDS", "Pushes", "RecordedSchedule", "fake"]
 
 IDS = itertools.count(1)
 MOST_LISTED = 20
@@ -29,6 +30,20 @@ SHOWN = ("queue", "priority", "delay", "available_at", "max_attempts", "unique",
 
 Predicate = Callable[[Any], object]
 AnyJob = Job[..., Any] | Chain | Batch | str
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedSchedule:
+    """
+    What `queue.schedules.set` was given.
+    """
+
+    rule: str
+    """As in "0 9 * * mon Europe/Berlin" or "every 300 s"."""
+    jobs: tuple[PushedJob, ...]
+    """Its job, or all jobs of its chain or batch."""
+    catch_up: bool
+    overlap: bool
 
 
 class Pushes(Recorded[PushedJob]):
@@ -43,6 +58,10 @@ class Pushes(Recorded[PushedJob]):
     def __init__(self, registry: Registry) -> None:
         super().__init__()
         self._registry = registry
+        self.schedules: dict[str, RecordedSchedule] = {}
+        """The schedules that were set and not deleted again, by name."""
+        self.deleted_schedules: list[str] = []
+        """The names that `queue.schedules.delete` was called with."""
         self._guard = threading.Lock()
         self._keys: dict[str, int] = {}
         self._once_keys: list[str] = []
@@ -92,6 +111,20 @@ class Pushes(Recorded[PushedJob]):
         self._workflows.append((_without_options(workflow), self._records[first:]))
         return Pushed(next(IDS), created=True) if isinstance(workflow, Batch) or not pushed else pushed[0]
 
+    def set_schedule(self, schedule: Schedule, /) -> None:
+        """
+        Record `queue.schedules.set`. The queue calls this.
+        """
+        jobs = tuple(self._record(0, job) for job in jobs_in(schedule.work()))
+        self.schedules[schedule.name] = RecordedSchedule(schedule.rule.text, jobs, schedule.catch_up, schedule.overlap)
+
+    def delete_schedule(self, name: str, /) -> bool:
+        """
+        Record `queue.schedules.delete`. The queue calls this.
+        """
+        self.deleted_schedules.append(name)
+        return self.schedules.pop(name, None) is not None
+
     def _record(self, id: int, job: BoundJob) -> PushedJob:
         options: dict[str, Any] = {name: getattr(job.options, name) for name in PushOptions.__dataclass_fields__}
         options |= {"delay": job.options.delay or 0.0, "headers": dict(job.options.headers or {})}
@@ -126,11 +159,13 @@ class Pushes(Recorded[PushedJob]):
 
     def clear(self) -> None:
         """
-        Forget all pushes so far, their unique keys, and the keys of `queue.once`.
+        Forget all pushes and schedules so far, unique keys, and the keys of `queue.once`.
         """
         with self._guard:
             self._records.clear()
             self._workflows.clear()
+            self.schedules.clear()
+            self.deleted_schedules.clear()
             self._keys.clear()
             self._once_keys.clear()
 

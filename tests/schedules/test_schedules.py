@@ -4,12 +4,11 @@ Schedules: each due time pushes one job, whoever is there, and whatever the cloc
 
 from __future__ import annotations
 
-import dataclasses
 import json
 import multiprocessing
 from collections import Counter
 from datetime import UTC, datetime, timedelta
-from typing import Any, NoReturn
+from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -18,21 +17,27 @@ from sqlalchemy import Engine
 from sqlqueue import JobContext, OptionError, Queue, RegistrationError, batch, chain
 from sqlqueue.testing import Clock
 from tests.cli.test_cli import done, refused
-from tests.support.internals import cron_schedule, maintenance, registry_of, scheduler_of
+from tests.support.internals import cron_rule, scheduler_of
 from tests.support.producers import name_of, run_schedules
 from tests.support.rows import jobs_in
 from tests.support.servers import Database
 from tests.support.workers import eventually, working
 
-
-@pytest.fixture(autouse=True)
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(maintenance, "SCHEDULES", 0.02)
+START = datetime(2040, 1, 2, tzinfo=UTC)
+"""A Monday. Ahead of the database's clock, so that nothing falls due by itself."""
 
 
-def look(queue: Queue) -> None:
-    """What each worker does once a second."""
-    scheduler_of(queue).run()
+def at(**offset: float) -> datetime:
+    return START + timedelta(**offset)
+
+
+def look(queue: Queue, **offset: float) -> None:
+    """What a worker does when it starts at this time."""
+    scheduler_of(queue).run(at(**offset))
+
+
+def pushed_times(queue: Queue, observer: Engine) -> list[datetime]:
+    return [datetime.fromisoformat(json.loads(row["headers"])["scheduled_at"]) for row in jobs_in(observer, queue).values()]
 
 
 def waiting(queue: Queue, observer: Engine) -> list[str]:
@@ -97,7 +102,7 @@ def test_what_a_schedule_cannot_be(queue: Queue) -> None:
     job: Any = queue.job(name="a")(lambda: None)
     with pytest.raises(OptionError, match="schedule s: not a valid cron expression, as in '0 3 \\* \\* \\*': Bad minute"):
         queue.schedule("s", "99 * * * *", job.bind())
-    with pytest.raises(OptionError, match="timezone must be a name such as Europe/Berlin that this system knows, got 'Mars'"):
+    with pytest.raises(OptionError, match="timezone must be a name such as Europe/Berlin, got 'Mars'"):
         queue.schedule("s", "0 3 * * *", job.bind(), timezone="Mars")
     with pytest.raises(OptionError, match="every must be"):
         queue.schedule("s", job.bind(), every=0.1)
@@ -115,11 +120,10 @@ def test_what_a_schedule_cannot_be(queue: Queue) -> None:
         queue.schedule("s", "0 4 * * *", job.bind())
 
 
-def test_the_next_time_is_always_later(queue: Queue) -> None:
+def test_the_next_time_is_always_later() -> None:
     """Also in the hour that comes twice, where a local time may look like an earlier one."""
     rules = ("30 2 * * *", "*/20 * * * *", "0,58 2 * * *", "15 * * * *")
-    work = queue.job(name="a")(lambda: None).bind
-    schedules = [cron_schedule("s", rule, work, timezone="Europe/Berlin", catch_up=False) for rule in rules]
+    schedules = [cron_rule("s", rule, "Europe/Berlin") for rule in rules]
     for minute in range(0, 8 * 60, 7):
         moment = datetime(2026, 10, 24, 22, tzinfo=UTC) + timedelta(minutes=minute)
         for schedule in schedules:
@@ -167,7 +171,7 @@ def nights(zone: str, start: datetime, days: int) -> list[datetime]:
 
 def test_a_schedule_of_which_the_code_has_gone_stops_and_keeps_its_pause(queue: Queue, engine: Engine, observer: Engine) -> None:
     queue.schedule("old", queue.job(name="a")(lambda: None).bind(), every=60)
-    look(queue)
+    scheduler_of(queue).run()
     assert queue.schedules.pause("old")
     Clock(queue).advance(minutes=5)
     other = Queue(engine)
@@ -182,17 +186,16 @@ def test_old_and_new_code_do_not_fight(queue: Queue, engine: Engine, observer: E
     old.schedule("s", old.job(name="old")(lambda: None).bind(), every=60)
     new.schedule("s", new.job(name="new")(lambda: None).bind(), every=90)
     first, second = scheduler_of(old), scheduler_of(new)
-    first.run()
-    second.run()  # it has started last
-    first.run()
+    first.run(START)
+    second.run(START)  # it has started last
+    first.run(START)
     assert queue.schedules.list()[0].rule == "every 90 s"
-    Clock(queue).advance(seconds=91)
-    first.run()
+    due = queue.schedules.list()[0].next_at
+    first.run(due)
     assert waiting(queue, observer) == []
-    second.run()
+    second.run(due)
     assert waiting(queue, observer) == ["new"]
-    Clock(queue).advance(minutes=3)  # the workers with the new code have gone, as the deploy was rolled back
-    first.run()
+    first.run(due + timedelta(minutes=3))  # the workers with the new code have gone, as the deploy was rolled back
     assert queue.schedules.list()[0].rule == "every 60 s"
 
 
@@ -212,36 +215,19 @@ def test_a_schedule_that_cannot_push_says_so_and_lets_the_others_run(
     queue: Queue, observer: Engine, caplog: pytest.LogCaptureFixture
 ) -> None:
     job = queue.job(name="a")(lambda: None)
-    queue.schedule("bad", job.options(headers={"a": "b"}).bind(), every=60)
+    queue.schedule("bad", queue.job(name="large")(lambda text: None).bind("x" * 20_000_000), every=60)
     queue.schedule("good", job.bind(), every=60)
     scheduler = scheduler_of(queue)
-    scheduler.run()
+    scheduler.run(START)
     Clock(queue).advance(minutes=1)
-
-    def fail() -> NoReturn:
-        raise ZeroDivisionError
-
-    broken = dataclasses.replace(registry_of(queue).schedules["bad"], work=fail)
-    registry_of(queue).schedules = {**registry_of(queue).schedules, "bad": broken}
     for _ in range(3):
-        scheduler.run()
+        scheduler.run(START)
     assert waiting(queue, observer) == ["a"]
     assert caplog.text.count("schedule bad cannot push its job, and tries again in 30 s") == 1
+    assert [(one.name, "max_payload" in one.error) for one in queue.schedules.list(failing=True)] == [("bad", True)]
 
 
-# --- late, paused, by hand ----------------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(("away", "catch_up", "runs"), [(2, False, 1), (20, False, 0), (20, True, 1)])
-def test_a_time_that_nobody_was_there_for_is_skipped_or_made_up_for_once(
-    queue: Queue, observer: Engine, away: int, catch_up: bool, runs: int
-) -> None:
-    queue.schedule("s", queue.job(name="a")(lambda: None).bind(), every=60, catch_up=catch_up)
-    look(queue)
-    Clock(queue).advance(minutes=away + 1)
-    look(queue)
-    look(queue)
-    assert len(waiting(queue, observer)) == runs
+# --- paused, by hand ----------------------------------------------------------------------------------------------------
 
 
 def test_schedules_are_paused_resumed_and_run_from_the_command_line(
@@ -259,8 +245,10 @@ def test_schedules_are_paused_resumed_and_run_from_the_command_line(
     Clock(queue).advance(hours=25)
     look(queue)
     assert waiting(queue, observer) == []
-    head, line = done("schedules", "list", *url).splitlines()
-    assert head.split() == ["name", "due", "state", "last", "job", "next"]
+    head, line, remark = done("schedules", "list", *url).splitlines()
+    assert head.split() == ["name", "due", "state", "last", "job", "next", "in", "words"]
+    assert line.endswith("At 03:00 every day")
+    assert remark.endswith("it was paused")
     assert line.split()[:8] == ["clean", "0", "3", "*", "*", "*", "UTC", "paused"]
     assert done("schedules", "run", "clean", "--app", "nightly:queue", *url).startswith("pushed clean as job ")
     assert waiting(queue, observer) == ["clean"]

@@ -59,6 +59,7 @@ from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.runner import run_delivery
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
+from sqlqueue._jobs import parsing
 from sqlqueue._jobs import serialization as _serialization
 from sqlqueue._jobs.backoff import Backoff, delay_after, seconds
 from sqlqueue._jobs.context import RunningJob, running_job
@@ -75,7 +76,7 @@ from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
-from sqlqueue._schedules.rules import cron_schedule
+from sqlqueue._schedules.rules import cron_rule
 from sqlqueue._schedules.scheduler import Scheduler
 from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
@@ -171,7 +172,7 @@ __all__ = [
     "consumer_of",
     "consumer_url",
     "context_with",
-    "cron_schedule",
+    "cron_rule",
     "database_engines",
     "database_label",
     "database_of",
@@ -197,6 +198,7 @@ __all__ = [
     "one_line",
     "operations",
     "outages",
+    "parsing",
     "quarantine_of",
     "register_worker",
     "registry_of",

@@ -1,0 +1,92 @@
+"""
+Turns cron expressions, as people and other schedulers write them, into what cronsim reads.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from .._jobs.parsing import MONTHS, tidy
+from ..errors import OptionError
+
+__all__ = ["normalize", "split_timezone", "surprises"]
+
+NICKNAMES = {
+    "yearly": "0 0 1 1 *",
+    "annually": "0 0 1 1 *",
+    "monthly": "0 0 1 * *",
+    "weekly": "0 0 * * 0",
+    "daily": "0 0 * * *",
+    "midnight": "0 0 * * *",
+    "hourly": "0 * * * *",
+    "minutely": "* * * * *",
+}
+DAYS = ("sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday")
+FIELDS = (("second", 0, 60), ("minute", 0, 60), ("hour", 0, 24), ("day", 1, 31), ("month", 1, 12), ("weekday", 0, 7))
+"""The name of each, its first value, and how many values it has."""
+WORDS = {"month": MONTHS, "weekday": DAYS}
+
+
+def split_timezone(text: str) -> tuple[str, str | None]:
+    """
+    The expression, and the zone of its `CRON_TZ=` or `TZ=` prefix.
+    """
+    text = tidy(text)
+    prefix = re.fullmatch(r"(?i)(?:CRON_)?TZ ?= ?(\S+) (.*)", text)
+    return (prefix[2], prefix[1]) if prefix else (text, None)
+
+
+def normalize(expression: str) -> str:
+    """
+    What cronsim accepts stays as it is: workers of different releases compare rules as strings.
+
+    Raises:
+        OptionError: an unknown nickname, or the wrong number of fields.
+    """
+    if (nickname := expression.lower().removeprefix("@")) in NICKNAMES:
+        return NICKNAMES[nickname]
+    if expression.startswith("@"):
+        raise OptionError(f"the nicknames are @{', @'.join(NICKNAMES)}; for an interval use every=")
+    fields = _split(expression)
+    if len(fields) not in (5, 6):
+        raise OptionError(f"it needs 5 fields (minute, hour, day, month, weekday), and has {len(fields)}")
+    if len(fields) == 6 and "?" in (fields[2], fields[4]):
+        raise OptionError("its last field looks like a year: leave that out")
+    if len(fields) == 6 and fields[3] == "?" and fields[5][0].isdigit():
+        raise OptionError("with seconds and ?, weekday 1 is Sunday in some schedulers and Monday in others: use names, as in mon")
+    pairs = zip(fields, FIELDS[-len(fields) :], strict=True)
+    return " ".join(",".join(_normalize_term(term, *kind) for term in field.split(",")) for field, kind in pairs)
+
+
+def _split(expression: str) -> list[str]:
+    return re.sub(r" ?([,-]) ?", r"\1", expression).split()
+
+
+def _normalize_term(term: str, field: str, first: int, count: int) -> str:
+    if term == "?" and field in ("day", "weekday"):
+        return "*"
+    words = WORDS.get(field, ())
+    term = re.sub(r"[A-Za-z]{4,}", lambda found: next((one[:3] for one in words if f"{one}s".startswith(found[0].lower())), found[0]), term)
+    if not words or not (span := re.fullmatch(r"(\w+)-(\w+)", term.lower())):
+        return term
+    numbers = {spelling: number for number, word in enumerate(words, first) for spelling in (word[:3], str(number))}
+    start, end = numbers.get(span[1]), numbers.get(span[2])
+    if start is None or end is None or start <= end:
+        return term
+    return ",".join(words[(number - first) % count][:3] for number in range(start, end + count + 1))  # sat-sun, nov-feb
+
+
+def surprises(expression: str) -> Iterator[str]:
+    """
+    Reasons why a valid expression may not mean what its author thinks.
+    """
+    fields = _split(expression)
+    if len(fields) == 6 and fields[0].isdigit() and fields[1] != "*" and fields[5] == "*" and "?" not in fields:
+        yield "with six fields, the first is the second and not the minute"
+    for field, (name, _, count) in zip(fields, FIELDS[-len(fields) :], strict=True):
+        if (found := re.fullmatch(r"[*0]/(\d+)", field)) is None:
+            continue
+        step = int(found[1])
+        if step > count or (count % step and name in ("second", "minute", "hour")):
+            yield f"{field} starts over when the {name}s do, so it is not every {step} {name}s; for an interval use every="

@@ -1,0 +1,76 @@
+"""
+The schedules in this process's code.
+"""
+
+from __future__ import annotations
+
+import inspect
+import threading
+import traceback
+from collections.abc import Mapping
+from contextlib import suppress
+from types import FrameType
+
+from .._producer.pusher import Pusher
+from ..errors import RegistrationError
+from .rules import warn
+from .values import Schedule, describe_work
+
+__all__ = ["DeclaredSchedules"]
+
+
+class DeclaredSchedules:
+    """
+    What `queue.schedule` and `@queue.job(schedule=…)` have declared.
+    """
+
+    def __init__(self, pusher: Pusher) -> None:
+        self.by_name: Mapping[str, Schedule] = {}
+        self.has_worker = False
+        """A worker was started in this process. It picks up what is declared later, too."""
+        self._pusher = pusher
+        self._lock = threading.Lock()
+
+    def add(self, schedule: Schedule) -> None:
+        """
+        Raises:
+            RegistrationError: another schedule has the name.
+        """
+        with self._lock:
+            known = self.by_name.get(schedule.name)
+            if known is not None and known.rule != schedule.rule:
+                raise RegistrationError(f"two schedules are named {schedule.name}: {known.rule.text}, and {schedule.rule.text}")
+            self.by_name = {**self.by_name, schedule.name: schedule}
+        if known is None and self._is_late():
+            warn(
+                f"schedule {schedule.name} was declared after start-up, so workers in other processes will never run it: declare it in "
+                "a module that they import, or store it with queue.schedules.set(session, …)"
+            )
+
+    def jobs(self) -> dict[str, str]:
+        """
+        What each of them pushes, by its name.
+        """
+        jobs = {}
+        for name, schedule in self.by_name.items():
+            with suppress(Exception):  # reported when it is due
+                jobs[name] = describe_work(schedule.work())
+        return jobs
+
+    def _is_late(self) -> bool:
+        """
+        Guess whether the caller is code that a starting worker does not run. Application factories declare in functions, too.
+        """
+        frames = [frame for frame, _ in traceback.walk_stack(inspect.currentframe())]
+        if any(frame.f_code.co_filename.startswith("<frozen importlib") for frame in frames):
+            return False
+        if any(_serves_a_request(frame) for frame in frames):
+            return True
+        return not self.has_worker and (self._pusher.has_pushed or threading.current_thread() is not threading.main_thread())
+
+
+def _serves_a_request(frame: FrameType) -> bool:
+    parameters = set(frame.f_code.co_varnames[: frame.f_code.co_argcount])
+    if {"scope", "receive", "send"} <= parameters:  # ASGI
+        return isinstance(scope := frame.f_locals.get("scope"), dict) and scope.get("type") != "lifespan"
+    return "start_response" in parameters  # WSGI

@@ -1,0 +1,218 @@
+"""
+The rows of declared schedules. Workers of release 0.2 share them, and fire under the same lock.
+
+What the table of version 1 has no column for is kept as JSON in the controls table, so both versions take the same path.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import database_of, now
+from .._database.controls import remove_control
+from .._database.schema import Tables, in_utc
+from .._producer.pusher import Pusher
+from .firing import Firing, LastRun, fire
+from .planning import Plan, Skip, hand_over
+from .rules import in_words
+from .values import Schedule, ScheduleInfo, describe_work
+
+__all__ = [
+    "LIVE",
+    "announce",
+    "declare",
+    "delete_old_schedules",
+    "find_conflicts",
+    "fire_declared",
+    "forget_declared",
+    "list_declared",
+    "lock_row",
+    "read_clock",
+    "set_seen",
+    "write_notes",
+]
+
+LIVE = timedelta(minutes=2)
+"""A schedule that no worker has confirmed for this time is in nobody's code."""
+KEPT_FOR = timedelta(days=30)
+"""How long such a schedule is kept, with its pause."""
+NOTES, APPLICATION = "schedule:", "declares:"
+
+
+def read_clock(connection: sa.Connection) -> datetime:
+    """
+    The database's time.
+    """
+    moment: datetime = connection.execute(sa.select(now())).scalar_one()
+    return moment
+
+
+def lock_row(connection: sa.Connection, table: sa.Table, name: str, *, wait: bool = False) -> sa.Row[Any] | None:
+    """
+    Lock a schedule until the transaction ends. None if it is gone or, without `wait`, locked.
+    """
+    return connection.execute(database_of(connection.dialect).lock(sa.select(table).where(table.c.name == name), wait=wait)).one_or_none()
+
+
+def list_declared(connection: sa.Connection, tables: Tables) -> list[ScheduleInfo]:
+    """
+    All declared schedules that a worker has written down.
+    """
+    controls, moment, found = tables.controls.c, read_clock(connection), []
+    texts = {row.name: row.value for row in connection.execute(sa.select(tables.controls).where(controls.name.like(f"{NOTES}%")))}
+    for row in connection.execute(sa.select(tables.schedules)).mappings():
+        notes = _decode(texts.get(_key(NOTES, row["name"])))
+        shown: dict[str, Any] = {name: notes.get(name) for name in ("job", "skip_reason", "error")}
+        shown["skipped_at"] = in_utc(notes["skipped_at"]) if "skipped_at" in notes else None
+        found.append(ScheduleInfo(**row, active=moment - row["seen_at"] < LIVE, description=in_words(row["rule"]), **shown))
+    return found
+
+
+def declare(
+    connection: sa.Connection, tables: Tables, schedule: Schedule, job: str | None, moment: datetime | None, *, resumes: bool
+) -> Sequence[Skip]:
+    """
+    Write down a new schedule, or make its rule the one in force. Returns the times that the other rule leaves unpushed.
+
+    Args:
+        resumes: this worker has run it before another rule took over.
+    """
+    table, name, rule = tables.schedules, schedule.name, schedule.rule
+    row = lock_row(connection, table, name, wait=True)
+    moment = moment or read_clock(connection)  # after the lock, or a time that has just been pushed could be due again
+    values: dict[str, Any] = {"rule": rule.text, "next_at": rule.next_after(moment), "seen_at": moment}
+    if row is None:
+        if database_of(connection.dialect).insert_if_absent(connection, table, {"name": name, "paused": False, **values}):
+            _write(connection, tables, _key(NOTES, name), {"job": job}, moment)
+        return ()
+    if row.rule == rule.text or (resumes and moment - row.seen_at <= LIVE):
+        return ()
+    notes, noted_at = _read_notes(connection, tables, name)
+    if resumes or notes.get("replaced") == rule.text:
+        # A rollback. The rule's times count from the last run, skip or change of rule, so that none falls between the two rules.
+        values["next_at"] = rule.next_after(max((time for time in (row.last_at, noted_at) if time is not None), default=row.seen_at))
+    values["next_at"], skips = hand_over(row.rule, row.next_at, values["next_at"], moment)
+    connection.execute(sa.update(table).where(table.c.name == name).values(values))
+    write_notes(connection, tables, name, moment, job=job, replaced=row.rule, **_skip_notes(skips))
+    return skips
+
+
+def fire_declared(
+    connection: sa.Connection, tables: Tables, pusher: Pusher, schedule: Schedule, *, row: sa.Row[Any] | None, plan: Plan, moment: datetime
+) -> Firing:
+    """
+    Carry out a plan, and move the locked row on in the same transaction. So it happens once, however many workers try.
+    """
+    notes, _ = _read_notes(connection, tables, schedule.name)
+    last = LastRun(None if row is None else row.last_job_id, bool(notes.get("is_batch")))
+    firing = Firing(schedule.name, schedule.work(), schedule.overlap, plan, last)
+    fire(connection, tables, pusher, [firing])
+    if row is None:
+        return firing
+    values = {"next_at": plan.next_at, **({"last_at": moment, "last_job_id": firing.last.id} if firing.has_pushed else {})}
+    connection.execute(sa.update(tables.schedules).where(tables.schedules.c.name == row.name).values(values))
+    changes: dict[str, Any] = {"job": describe_work(firing.work), "is_batch": firing.last.is_batch or None, "error": None}
+    if firing.skips or any(notes.get(name) != value for name, value in changes.items()):
+        write_notes(connection, tables, row.name, moment, **changes, **_skip_notes(firing.skips))
+    return firing
+
+
+def set_seen(connection: sa.Connection, tables: Tables, schedules: Sequence[Schedule], moment: datetime) -> None:
+    """
+    Say when these rules were last in the code of a running worker.
+    """
+    table = tables.schedules
+    statement = sa.update(table).where(table.c.name == sa.bindparam("schedule"), table.c.rule == sa.bindparam("text"))
+    rows = [{"schedule": one.name, "text": one.rule.text} for one in sorted(schedules, key=lambda one: one.name)]
+    connection.execute(statement.values(seen_at=moment), rows)
+
+
+def forget_declared(connection: sa.Connection, tables: Tables, name: str) -> None:
+    """
+    Delete a locked row with its notes.
+    """
+    connection.execute(sa.delete(tables.schedules).where(tables.schedules.c.name == name))
+    remove_control(connection, tables, _key(NOTES, name))
+
+
+def delete_old_schedules(connection: sa.Connection, tables: Tables) -> None:
+    """
+    Delete schedules that have been in nobody's code for a month, and the announcements of applications that have stopped.
+    """
+    schedules, controls, moment = tables.schedules.c, tables.controls.c, read_clock(connection)
+    for name in connection.scalars(sa.select(schedules.name).where(schedules.seen_at < moment - KEPT_FOR)).all():
+        if (row := lock_row(connection, tables.schedules, name)) is not None and row.seen_at < moment - KEPT_FOR:
+            forget_declared(connection, tables, name)
+    stopped = sa.select(controls.name).where(controls.name.like(f"{APPLICATION}%"), controls.created_at < moment - LIVE)
+    for name in connection.scalars(stopped).all():
+        remove_control(connection, tables, name)
+
+
+# --- two applications with the same name for a schedule
+
+
+def announce(connection: sa.Connection, tables: Tables, jobs: Mapping[str, str], moment: datetime) -> None:
+    """
+    Say what the schedules of this code push. All workers with the same code share one row.
+    """
+    _write(connection, tables, _key(APPLICATION, json.dumps(jobs, sort_keys=True)), jobs, moment)
+
+
+def find_conflicts(connection: sa.Connection, tables: Tables, own: Mapping[str, str]) -> dict[str, str]:
+    """
+    Describe each schedule that pushes different jobs in `own` and the code of recent workers.
+    """
+    controls, jobs = tables.controls.c, defaultdict(set)
+    recent = sa.select(controls.value).where(controls.name.like(f"{APPLICATION}%"), controls.created_at > read_clock(connection) - LIVE)
+    for announced in (own, *map(_decode, connection.scalars(recent))):
+        for name, job in announced.items():
+            jobs[name].add(str(job))
+    return {
+        name: f"schedule {name} is declared with different jobs, and each due time goes to only one of them: {'; '.join(sorted(found))}"
+        for name, found in sorted(jobs.items())
+        if len(found) > 1
+    }
+
+
+# --- notes
+
+
+def write_notes(connection: sa.Connection, tables: Tables, name: str, moment: datetime, **changes: object) -> None:
+    """
+    Change the notes of a locked schedule. None removes one.
+    """
+    notes = _read_notes(connection, tables, name)[0] | changes
+    _write(connection, tables, _key(NOTES, name), {key: value for key, value in notes.items() if value is not None}, moment)
+
+
+def _skip_notes(skips: Sequence[Skip]) -> dict[str, str]:
+    return {"skipped_at": max(skips).last.isoformat(), "skip_reason": max(skips).reason} if skips else {}
+
+
+def _read_notes(connection: sa.Connection, tables: Tables, name: str) -> tuple[dict[str, Any], datetime | None]:
+    row = connection.execute(sa.select(tables.controls).where(tables.controls.c.name == _key(NOTES, name))).one_or_none()
+    return ({}, None) if row is None else (_decode(row.value), row.created_at)
+
+
+def _write(connection: sa.Connection, tables: Tables, key: str, content: Mapping[str, object], moment: datetime) -> None:
+    controls, values = tables.controls, {"value": json.dumps(content), "created_at": moment}
+    if not database_of(connection.dialect).insert_or_lock(connection, controls, {"name": key, **values}):
+        connection.execute(sa.update(controls).where(controls.c.name == key).values(values))
+
+
+def _key(kind: str, text: str) -> str:
+    return kind + hashlib.sha256(text.encode()).hexdigest()[:32]  # a schedule's name alone can fill the column
+
+
+def _decode(text: str | None) -> dict[str, Any]:
+    with suppress(TypeError, ValueError):
+        return {**json.loads(text or "")}
+    return {}

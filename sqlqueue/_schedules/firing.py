@@ -1,0 +1,155 @@
+"""
+Pushes the runs of schedules whose rows the caller has locked. The same for declared and stored schedules.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from .._database import database_of
+from .._database.schema import Tables
+from .._jobs.job import BoundJob, Pushed
+from .._jobs.logs import log
+from .._jobs.workflows import Batch, Chain, Workflow, starting, with_headers
+from .._producer.pusher import Pusher
+from .planning import PAUSED, Plan, Skip
+
+__all__ = ["RETRY_AFTER", "Firing", "LastRun", "fire", "log_error", "log_skips"]
+
+RETRY_AFTER = timedelta(seconds=30)
+UNFINISHED, KEY_TAKEN = "its last run had not finished", "an earlier job held the unique key"
+
+
+class LastRun(NamedTuple):
+    """
+    What a schedule has pushed last.
+    """
+
+    id: int | None
+    is_batch: bool
+
+
+@dataclass(slots=True)
+class Firing:
+    """
+    A schedule that is due. `fire` fills in what became of it.
+    """
+
+    name: str
+    work: Workflow
+    overlap: bool
+    plan: Plan
+    last: LastRun
+    has_pushed: bool = False
+    skips: tuple[Skip, ...] = ()
+    obstacle: int | None = None
+    """The job or batch that was in the way, if known."""
+
+    @property
+    def result(self) -> Pushed:
+        return Pushed((self.last.id if self.has_pushed else self.obstacle) or 0, created=self.has_pushed)
+
+    def skip(self, due: datetime, reason: str, obstacle: int | None) -> None:
+        self.skips, self.obstacle = (*self.skips, Skip(due, due, reason)), obstacle
+
+
+def fire(connection: sa.Connection, tables: Tables, pusher: Pusher, firings: Sequence[Firing]) -> None:
+    """
+    Push the planned times of at most 500 schedules.
+    """
+    for firing in firings:
+        firing.skips = firing.plan.skips
+    for turn in range(max((len(firing.plan.times) for firing in firings), default=0)):
+        due = [(firing, firing.plan.times[turn]) for firing in firings if turn < len(firing.plan.times)]
+        unfinished = _unfinished(connection, tables, [firing.last for firing, _ in due if not firing.overlap])
+        stamps = {time: time.isoformat() for time in {time for _, time in due}}
+        jobs = []
+        for firing, time in due:
+            if not firing.overlap and firing.last in unfinished:
+                firing.skip(time, UNFINISHED, firing.last.id)
+                continue
+            work = with_headers(firing.work, {"schedule": firing.name, "scheduled_at": stamps[time]})
+            if isinstance(work, Chain) and not firing.overlap:
+                work = Batch((work,), firing.name)  # each link has a new id, and only a batch knows when the last has ended
+            if isinstance(work.links[0] if isinstance(work, Chain) else work, BoundJob):
+                jobs.append((firing, time, work))
+            elif (id := _push_batch(connection, pusher, work)) is None:
+                firing.skip(time, KEY_TAKEN, None)
+            else:
+                firing.last, firing.has_pushed = LastRun(id, is_batch=True), True
+        if jobs:
+            _push_jobs(connection, tables, pusher, jobs)
+
+
+def _unfinished(connection: sa.Connection, tables: Tables, runs: Sequence[LastRun]) -> set[LastRun]:
+    among, jobs, batches = database_of(connection.dialect).among, tables.jobs.c, tables.batches.c
+    found: set[LastRun] = set()
+    for is_batch in {run.is_batch for run in runs}:
+        query = sa.select(batches.id).where(batches.finished_at.is_(None)) if is_batch else sa.select(jobs.id)
+        if ids := [run.id for run in runs if run.is_batch == is_batch and run.id is not None]:
+            found |= {LastRun(id, is_batch) for id in connection.scalars(query.where(among(query.selected_columns.id)), {"ids": ids})}
+    return found
+
+
+def _push_batch(connection: sa.Connection, pusher: Pusher, work: Workflow) -> int | None:
+    """
+    Returns None if the keys of all its members are taken. It would be empty then, and succeed at once.
+    """
+    members = list(starting(work))
+    if not members or not all(job.options.unique for job in members):
+        pushed = pusher.push_workflows(connection, [work]).pushed
+        return None if pushed is None else pushed.id
+    # Not begin_nested(): a push refuses that on SQLite's stock driver, where drain() may run.
+    database_of(connection.dialect).begin(connection)
+    connection.exec_driver_sql("SAVEPOINT sqlqueue_schedule")
+    written = pusher.push_workflows(connection, [work])
+    is_empty = pusher.recipient(connection) is None and not any(job.options.unique for job, _ in written.created)
+    if is_empty:
+        connection.exec_driver_sql("ROLLBACK TO SAVEPOINT sqlqueue_schedule")
+    connection.exec_driver_sql("RELEASE SAVEPOINT sqlqueue_schedule")
+    return None if is_empty or written.pushed is None else written.pushed.id
+
+
+def _push_jobs(connection: sa.Connection, tables: Tables, pusher: Pusher, runs: Sequence[tuple[Firing, datetime, Workflow]]) -> None:
+    works, holder = [work for _, _, work in runs], None
+    ids: dict[str, int] = {}
+    if len(runs) > 1:
+        # A bulk insert returns no ids, so the new jobs are found by their header.
+        jobs = tables.jobs.c
+        highest = connection.scalar(sa.select(sa.func.max(jobs.id))) or 0
+        pusher.push_workflows(connection, works)
+        query = sa.select(jobs.id, jobs.headers).where(jobs.id > highest, jobs.headers.is_not(None)).order_by(jobs.id)
+        for id, headers in connection.execute(query).all():
+            with suppress(KeyError, TypeError, ValueError):  # somebody else's job
+                ids[json.loads(headers)["schedule"]] = id
+    elif (pushed := pusher.push_workflows(connection, works).pushed) is not None:
+        ids, holder = {runs[0][0].name: pushed.id} if pushed.created else {}, pushed.id
+    for firing, time, _ in runs:
+        if firing.name in ids:
+            firing.last, firing.has_pushed = LastRun(ids[firing.name], is_batch=False), True
+        else:
+            firing.skip(time, KEY_TAKEN, holder)
+
+
+def log_skips(name: str, skips: Iterable[Skip]) -> None:
+    """
+    Write a line for each range of skipped times.
+    """
+    for first, last, reason in skips:
+        times = first.isoformat() if first == last else f"{first.isoformat()} to {last.isoformat()}"
+        log.log(logging.INFO if reason == PAUSED else logging.WARNING, "schedule %s skipped %s: %s", name, times, reason)
+
+
+def log_error(name: str, error: str) -> None:
+    """
+    Say that a schedule has failed to push.
+    """
+    log.error("schedule %s cannot push its job, and tries again in %g s: %s", name, RETRY_AFTER.total_seconds(), error)

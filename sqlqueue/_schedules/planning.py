@@ -1,0 +1,82 @@
+"""
+Decides which of a schedule's past due times are pushed, and which are skipped.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from ..errors import OptionError
+from .rules import Rule, read_rule
+
+__all__ = ["PAUSED", "Plan", "Skip", "hand_over", "plan"]
+
+MAX_LATENESS = timedelta(minutes=5)
+MAX_BACKLOG = timedelta(minutes=1)
+"""A running worker that was held up pushes each due time of this period."""
+
+PAUSED, MISSED, REPLACED = "it was paused", "no worker was there in time", "its rule was replaced"
+
+
+class Skip(NamedTuple):
+    """
+    The due times from `first` to `last` push nothing.
+    """
+
+    first: datetime
+    last: datetime
+    reason: str
+
+
+class Plan(NamedTuple):
+    """
+    Each due time before `next_at` is in `times` or in one of `skips`.
+    """
+
+    times: tuple[datetime, ...]
+    skips: tuple[Skip, ...]
+    next_at: datetime
+
+
+def plan(rule: Rule, due: datetime, moment: datetime, started: datetime, *, paused: bool, catch_up: bool) -> Plan:
+    """
+    Push every time that the worker was there for. If there is none, one run stands for all that were missed.
+
+    Args:
+        due: the first due time that nobody has dealt with. Not after `moment`.
+        started: since when this worker runs the schedule.
+    """
+    last, next_at = rule.last_between(due, moment), rule.next_after(moment)
+    if paused:
+        return Plan((), (Skip(due, last, PAUSED),), next_at)
+    if moment - last > MAX_LATENESS:
+        if catch_up:
+            return Plan((due,), (Skip(rule.next_after(due), last, MISSED),) if due < last else (), next_at)
+        return Plan((), (Skip(due, last, MISSED),), next_at)
+    since = max(started, moment - MAX_BACKLOG)
+    times = [due if due > since else min(rule.next_after(since), last)]
+    while times[-1] < last:
+        times.append(rule.next_after(times[-1]))
+    skips = (Skip(due, rule.last_between(due, times[0] - timedelta.resolution), MISSED),) if due < times[0] else ()
+    return Plan(tuple(times), skips, next_at)
+
+
+def hand_over(old_rule: str, due: datetime, first: datetime, moment: datetime) -> tuple[datetime, tuple[Skip, ...]]:
+    """
+    The next due time after a change of rule, and what is skipped. The latest time that is due by the old rule is still to be pushed.
+
+    Args:
+        due: the next time by the old rule.
+        first: the next time by the new one. After a rollback it may have passed, and then takes the place of the old rule's.
+    """
+    if due > moment:
+        return first, ()
+    try:
+        rule = read_rule(old_rule)
+    except OptionError:
+        return min(due, first), ()
+    last = rule.last_between(due, moment)
+    if first <= moment:
+        return first, (Skip(due, last, REPLACED),)
+    return last, (Skip(due, rule.last_between(due, last - timedelta.resolution), MISSED),) if due < last else ()

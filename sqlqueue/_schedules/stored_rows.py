@@ -1,0 +1,234 @@
+"""
+The rows of schedules made at run time. Each holds what it pushes, so any worker can fire it without the application's code.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import cache
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import database_of, first_line, now
+from .._database.schema import Query, Tables, built_once
+from .._database.versions import has_v2
+from .._jobs.job import BoundJob
+from .._jobs.options import Key, check_job_name
+from .._jobs.workflows import Workflow, pack, replace_jobs, unpack
+from .._producer.pusher import Pusher
+from ..errors import ArgumentError, OptionError
+from .declared_rows import read_clock
+from .firing import RETRY_AFTER, Firing, LastRun, fire
+from .planning import Plan, hand_over, plan
+from .rules import in_words, read_rule
+from .values import Schedule, ScheduleInfo, describe_work
+
+__all__ = [
+    "GROUP_SIZE",
+    "clock_and_first_due",
+    "due_names",
+    "encode",
+    "fire_all_once",
+    "fire_due",
+    "list_stored",
+    "record_error",
+    "run_stored",
+    "store",
+]
+
+GROUP_SIZE = 500
+MAX_BYTES = 256 * 1024
+TRACE_HEADERS = ("traceparent", "tracestate")
+"""Not stored: every future run would join the trace of the request that made the schedule."""
+
+
+def encode(schedule: Schedule) -> dict[str, Any]:
+    """
+    The columns that define a schedule.
+
+    Raises:
+        OptionError: a job has a fixed time.
+        ArgumentError: it is too large.
+    """
+    unique: list[list[Any] | None] = []  # `pack` leaves these options out
+
+    def visit(job: BoundJob) -> BoundJob:
+        options, key = job.options, job.options.unique
+        if options.available_at is not None or isinstance(options.deadline, datetime):
+            raise OptionError("available_at, deadline: a fixed time does not suit a job that repeats; use delay or a deadline in seconds")
+        unique.append([{"key": key.text} if isinstance(key, Key) else key, options.unique_until, options.unique_for] if key else None)
+        headers = {name: value for name, value in (options.headers or {}).items() if name not in TRACE_HEADERS}
+        return replace(job, options=replace(options, headers=headers or None))
+
+    work = replace_jobs(schedule.work(), visit)
+    payload, unique_options = pack(work), json.dumps(unique) if any(unique) else None
+    if (size := len(payload) + len(unique_options or "")) > MAX_BYTES:
+        raise ArgumentError(f"schedule {schedule.name} takes {size} bytes, more than {MAX_BYTES}: schedule a job that pushes the work")
+    flags = {"catch_up": schedule.catch_up, "overlap": schedule.overlap}
+    return {"rule": schedule.rule.text, "job": describe_work(work), "payload": payload, "unique_options": unique_options, **flags}
+
+
+def _decode(payload: str, unique_options: str | None, pusher: Pusher) -> Workflow:
+    try:
+        work = unpack(payload)
+        if unique_options is None:
+            return work
+        unique = json.loads(unique_options)[::-1]
+
+        def restore(job: BoundJob) -> BoundJob:
+            key, until, kept_for = unique.pop() or (None, None, None)
+            key = Key(key["key"]) if isinstance(key, dict) else key
+            return replace(job, pusher=pusher, options=replace(job.options, unique=key, unique_until=until, unique_for=kept_for))
+
+        return replace_jobs(work, restore)
+    except (AttributeError, LookupError, TypeError, ValueError):
+        raise ArgumentError("its stored job cannot be read") from None
+
+
+def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definition: Mapping[str, Any]) -> None:
+    """
+    Create or change a schedule. It keeps its pause, its last run, and a due time that still waits for a worker.
+    """
+    table, moment = tables.stored_schedules, read_clock(connection)
+    first = schedule.rule.next_after(moment)
+    values = {**definition, "set_at": moment, "error": None, "next_at": first, "available_at": first}
+    database = database_of(connection.dialect)
+    current = database.lock(sa.select(table.c.rule, table.c.next_at).where(table.c.name == schedule.name), wait=True)
+    while not database.insert_or_lock(connection, table, {"name": schedule.name, "paused": False, **values}):
+        if (row := connection.execute(current).one_or_none()) is None:
+            continue  # deleted between the two statements
+        next_at = row.next_at
+        if row.rule != schedule.rule.text:
+            moment = read_clock(connection)  # again: a worker may have pushed `first` while this waited for the lock
+            next_at, skips = hand_over(row.rule, row.next_at, schedule.rule.next_after(moment), moment)
+            values |= {"skipped_at": skips[0].last, "skip_reason": skips[0].reason} if skips else {}
+        connection.execute(sa.update(table).where(table.c.name == schedule.name), values | {"next_at": next_at, "available_at": next_at})
+        return
+
+
+def list_stored(connection: sa.Connection, tables: Tables, narrow: Callable[[Query], Query]) -> list[ScheduleInfo]:
+    """
+    The stored schedules that a query finds. None on version 1.
+    """
+    if not has_v2(connection, tables):
+        return []
+    columns = tables.stored_schedules.c
+    shown = columns["name", "rule", "job", "paused", "next_at", "last_at", "last_job_id", "skipped_at", "skip_reason", "error"]
+    rows = connection.execute(narrow(sa.select(*shown, columns.set_at.label("seen_at")))).mappings()
+    return [ScheduleInfo(**row, active=True, stored=True, description=in_words(row["rule"])) for row in rows]
+
+
+def clock_and_first_due(connection: sa.Connection, tables: Tables) -> tuple[datetime, datetime | None]:
+    """
+    All that an idle worker asks: one index seek, however many schedules there are.
+    """
+    if not has_v2(connection, tables):
+        return read_clock(connection), None
+    clock, first_due = connection.execute(_clock_and_first_due(tables)).one()
+    return clock, first_due
+
+
+@built_once
+def _clock_and_first_due(tables: Tables) -> Query:
+    return sa.select(now(), sa.func.min(tables.stored_schedules.c.available_at))
+
+
+def due_names(connection: sa.Connection, tables: Tables, moment: datetime) -> Sequence[str]:
+    """
+    The names of the next group of due schedules.
+    """
+    columns = tables.stored_schedules.c
+    query = sa.select(columns.name).where(columns.available_at <= moment)
+    return connection.scalars(query.order_by(columns.available_at).limit(GROUP_SIZE)).all()
+
+
+def fire_due(
+    connection: sa.Connection, tables: Tables, pusher: Pusher, moment: datetime, started: datetime | None, *, only: str | None = None
+) -> tuple[list[Firing], dict[str, str]]:
+    """
+    Fire a group of due schedules that nobody has locked. Returns them, and the errors of those that cannot be read.
+
+    Args:
+        started: when this worker started. None pushes each schedule once, however late it is.
+    """
+
+    @cache
+    def plan_for(rule: str, due: datetime, paused: bool, catch_up: bool) -> Plan:
+        return plan(read_rule(rule), min(due, moment), moment, started or moment, paused=paused, catch_up=catch_up or started is None)
+
+    columns = tables.stored_schedules.c
+    needed = columns[
+        "name", "payload", "unique_options", "overlap", "last_job_id", "last_is_batch", "rule", "next_at", "paused", "catch_up"
+    ]
+    query = sa.select(*needed).where(columns.available_at <= moment)
+    query = query.order_by(columns.available_at).limit(GROUP_SIZE) if only is None else query.where(columns.name == only)
+    firings, errors = [], {}
+    for name, payload, unique, overlap, last_id, is_batch, *timing in connection.execute(database_of(connection.dialect).lock(query)).all():
+        try:
+            firings.append(Firing(name, _decode(payload, unique, pusher), overlap, plan_for(*timing), LastRun(last_id, bool(is_batch))))
+        except Exception as error:
+            errors[name] = first_line(error)
+            record_error(connection, tables, name, errors[name], moment)
+    fire(connection, tables, pusher, firings)
+    _move_on(connection, tables, firings, moment)
+    return firings, errors
+
+
+def fire_all_once(connection: sa.Connection, tables: Tables, pusher: Pusher) -> None:
+    """
+    Push each due schedule once, for `drain()`.
+    """
+    moment, first_due = clock_and_first_due(connection, tables)
+    while first_due is not None and first_due <= moment and any(fire_due(connection, tables, pusher, moment, None)):
+        pass
+
+
+def run_stored(connection: sa.Connection, tables: Tables, pusher: Pusher, row: sa.Row[Any]) -> Firing:
+    """
+    Push a locked schedule now. Its next time stays.
+    """
+    moment, work = read_clock(connection), _decode(row.payload, row.unique_options, pusher)
+    firing = Firing(row.name, work, row.overlap, Plan((moment,), (), row.next_at), LastRun(row.last_job_id, bool(row.last_is_batch)))
+    fire(connection, tables, pusher, [firing])
+    _move_on(connection, tables, [firing], moment)
+    return firing
+
+
+def record_error(connection: sa.Connection, tables: Tables, name: str, error: str, moment: datetime) -> None:
+    """
+    Move a schedule out of the others' way for a while. It keeps its due time.
+    """
+    table = tables.stored_schedules
+    values = {"error": database_of(connection.dialect).storable(connection, error), "available_at": moment + RETRY_AFTER}
+    connection.execute(sa.update(table).where(table.c.name == name, table.c.available_at <= moment).values(values))
+
+
+def _move_on(connection: sa.Connection, tables: Tables, firings: Sequence[Firing], moment: datetime) -> None:
+    """
+    One UPDATE for all schedules with the same outcome: PyMySQL would send an executemany row by row.
+    """
+    table, groups = tables.stored_schedules, defaultdict(list)
+    for firing in firings:
+        groups[firing.plan.next_at, firing.has_pushed, firing.last.is_batch, max(firing.skips, default=None)].append(firing)
+    statement = sa.update(table).where(database_of(connection.dialect).among(table.c.name))
+    for (next_at, has_pushed, is_batch, skip), group in groups.items():
+        values: dict[str, Any] = {"next_at": next_at, "available_at": next_at, "error": None}
+        if skip is not None:
+            values |= {"skipped_at": skip.last, "skip_reason": skip.reason}
+        if has_pushed:
+            values |= {"last_at": moment, "last_is_batch": is_batch, "last_job_id": _last_ids(group)}
+        options = {"compiled_cache": None} if len(group) > 1 else {}  # its text never comes again
+        connection.execute(statement.values(values), {"ids": [firing.name for firing in group]}, execution_options=options)
+
+
+def _last_ids(group: Sequence[Firing]) -> object:
+    if len(group) == 1:
+        return group[0].last.id
+    # Checked names and numbers are written into the statement: a thousand parameters take longer than the rest of the firing.
+    cases = " ".join(f"WHEN '{check_job_name(firing.name)}' THEN {firing.last.id:d}" for firing in group)
+    return sa.literal_column(f"CASE name {cases} END")
