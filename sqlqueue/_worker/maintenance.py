@@ -18,8 +18,7 @@ from .._database.controls import delete_old_controls
 from .._database.queue_database import QueueDatabase
 from .._finished.statistics import write_tallies
 from .._jobs.logs import log
-from .._schedules.scheduler import Scheduler
-from .._schedules.statements import delete_old_schedules
+from .._schedules.declared_rows import delete_old_schedules
 from .._unique.freeing import LONGEST_AGO
 from .._waiting.cancelled import delete_ended_leases
 from .._workflows.batches import delete_old_batches
@@ -32,7 +31,7 @@ from .wakeups import ChangeListener
 
 __all__ = ["Maintenance"]
 
-STEERING, SCHEDULES, HEARTBEAT, CLEANING = 1.0, 1.0, 10.0, 60.0  # seconds between two runs of a task
+STEERING, HEARTBEAT, CLEANING = 1.0, 10.0, 60.0  # seconds between two runs of a task
 REPAIR = 1.0
 STATISTICS, PRUNING = 10.0, 10.0
 STEP_PAUSE = 0.02  # between two steps of a task, so that others get at SQLite's write lock
@@ -53,7 +52,6 @@ class Maintenance:
         *,
         database: QueueDatabase,
         consumer: Consumer,
-        scheduler: Scheduler,
         in_flight: InFlight,
         listener: ChangeListener,
         steering: Steering,
@@ -70,7 +68,6 @@ class Maintenance:
         self._steering: Task = ("steering", STEERING, steering.run)
         self._tasks: list[Task] = [
             ("heartbeat", HEARTBEAT, self._write_heartbeat),
-            ("schedules", SCHEDULES, scheduler.run),
             ("expired keys", CLEANING, self._delete_expired_keys),
             ("dead workers", CLEANING, lambda: self._write(delete_dead_workers)),
             ("repair", REPAIR, Repairer(consumer, listener.wakeup.set).run),

@@ -98,12 +98,11 @@ class Supervisor:
         self._timeouts = Timeouts(self._note_stuck)
         self._listener = ChangeListener(settings, database=database, consumer=consumer, outages=self.outages)
         self._steering = Steering(database, consumer, self.in_flight, restart=self._restart, wake=self._listener.wakeup.set)
-        scheduler = Scheduler(database, parts.pusher, parts.schedules)
+        self._scheduler = Scheduler(database, parts.pusher, parts.schedules)
         self._maintenance = Maintenance(
             settings,
             database=database,
             consumer=consumer,
-            scheduler=scheduler,
             in_flight=self.in_flight,
             listener=self._listener,
             steering=self._steering,
@@ -148,6 +147,7 @@ class Supervisor:
         self._settling = self._thread("settle", lambda: self._settler.run(self._closing))
         self._renewing = self._thread("renew", lambda: self._renewer.run(self._closing))
         self._maintaining = self._thread("maintain", lambda: self._maintenance.run(self._closing))
+        self._scheduling = self._thread("schedule", lambda: self._scheduler.run_until(self._closing))
         self._running = [self._thread(f"slot-{number + 1}", self._slots.run) for number in range(settings.concurrency)]
 
     def run(self) -> bool:
@@ -245,6 +245,8 @@ class Supervisor:
                 self._maintenance.register()
                 self._look_at_controls()
                 self._maintaining.start()
+                self._scheduler.try_to_run(self.stopping)  # before the first claim, which may be the last with stop_when_empty
+                self._scheduling.start()
                 wakeups = self._local_wakeups
                 with wakeups.subscribe(settings.queues, self._listener.wakeup.set) if settings.notify else contextlib.nullcontext():
                     limit = self._claimer.run(self.stopping)
@@ -335,7 +337,7 @@ class Supervisor:
         # After the settler has ended: the cancellation of a job that must not be repeated would be settled as a retry.
         self._loop.close(GRACE)
         self._children.close()
-        for thread in (self._claiming, self._renewing, self._maintaining, *(self._running if is_clean else ())):
+        for thread in (self._claiming, self._renewing, self._maintaining, self._scheduling, *(self._running if is_clean else ())):
             if thread.ident is not None:  # it was started
                 thread.join(max(until - time.monotonic(), 0.0))
 
