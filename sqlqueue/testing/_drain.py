@@ -44,6 +44,7 @@ from .._jobs.session_types import AnySession
 from .._lifecycle.follow_up import find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp, Transition
 from .._queue import Queue, parts_of
+from .._schedules.stored_rows import fire_all_once
 from ..errors import LockTimeout, OptionError
 from ..events import JobProcessing
 from ._joined_sessions import joined_to
@@ -119,6 +120,11 @@ def drain(
     if limit is not None:
         check_integer(limit, "limit")
     with transactions_on(queue, on, "drain") as transactions:
+        fire = partial(fire_all_once, tables=parts_of(queue).database.tables, pusher=parts_of(queue).pusher)
+        if transactions.joined is None:
+            transactions.run(fire)
+        else:
+            fire(transactions.joined)  # not in a savepoint, where a push is refused on SQLite's stock driver
         return _Worker(queue, transactions, names, seconds).drain(limit)
 
 
