@@ -5,27 +5,36 @@ Copies a queue from one database to another.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from itertools import accumulate
 from typing import Any
 
 import sqlalchemy as sa
 
 from .._database import database_of
-from .._database.controls import PAUSE, list_controls, set_control
+from .._database.controls import RESTART, list_controls, set_control
+from .._database.id_counters import last_id, raise_last_id
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
+from .._database.versions import existing_columns, require_v2
 from ..errors import SqlQueueError
 from .workers import list_workers
 
 __all__ = ["copy_queue"]
 
-GROUP = 1000
+MAX_ROWS = 1000
+MAX_BYTES = 4 * 1024 * 1024
 MARK, COMPLETE = "copied_from", "complete"
+LAST_BATCH_ID = "last_batch_id"
+OWN_CONTROLS = ("schema_version", MARK, RESTART, LAST_BATCH_ID)
+
+Columns = Sequence[sa.Column[Any]]
 
 
 def copy_queue(source: QueueDatabase, target: QueueDatabase, tables: Tables, tell: Callable[[int, int], object]) -> dict[str, int]:
     """
-    Copy jobs, failed jobs, unique keys, batches, schedules and pauses. Returns how many rows of each table the target has then.
+    Copy everything but the list of workers. Returns how many rows of each table the target has then.
 
     Each group of rows is one transaction, in the order of the keys. So after an interruption the next call goes on where this one was.
 
@@ -33,63 +42,104 @@ def copy_queue(source: QueueDatabase, target: QueueDatabase, tables: Tables, tel
         tell: called with how many rows are copied, and how many there are.
 
     Raises:
-        SqlQueueError: a worker uses one of the databases, the target has jobs of its own, or the copy is complete already.
+        SqlQueueError: a worker uses one of the databases, the target has jobs of its own or older tables, or the copy is complete already.
     """
     for database, role in ((source, "source"), (target, "target")):
         if any(worker.alive for worker in database.read(lambda connection: list_workers(connection, tables))):
             raise SqlQueueError(f"a worker uses the {role}: stop all workers first, and wait a minute if one was killed")
-    copied = (tables.jobs, tables.failed, tables.keys, tables.turns, tables.batches, tables.batch_changes, tables.schedules)
-    name = hashlib.sha256(str(source.engine.url).encode()).hexdigest()
-    mark = target.read(lambda connection: list_controls(connection, tables)).get(MARK)
+    copied = source.read(lambda connection: _data_columns(connection, tables))
+    if tables.finished in copied:
+        target.read(lambda connection: require_v2(connection, tables, "the target"))
+    target.write(lambda connection: _begin(connection, tables, hashlib.sha256(str(source.engine.url).encode()).hexdigest()))
+    wanted, done = {table: source.read(partial(_count, table=table)) for table in copied}, 0
+    for table, columns in copied.items():
+        last, before = target.read(partial(_progress, table=table))
+        done += before
+        while rows := source.read(partial(_read_group, columns=columns, after=last)):
+            done += target.write(partial(_insert, table=table, rows=rows))
+            last = rows[-1][_key(table).name]
+            tell(done, sum(wanted.values()))
+        if (count := target.read(partial(_count, table=table))) != wanted[table]:
+            there = f"{wanted[table]} rows in the source and {count} in the target"
+            raise SqlQueueError(f"{table.name} has {there}: somebody has used one of them meanwhile")
+    query = sa.select(tables.controls).where(tables.controls.c.name.not_in(OWN_CONTROLS))
+    controls = source.read(lambda connection: connection.execute(query).mappings().all())
+    last_ids = source.read(lambda connection: _last_ids(connection, tables))
+    target.write(lambda connection: _finish(connection, tables, controls, last_ids))
+    return {table.name: count for table, count in wanted.items()}
+
+
+def _data_columns(connection: sa.Connection, tables: Tables) -> dict[sa.Table, Columns]:
+    existing = existing_columns(connection, tables)
+    return {table: columns for table, columns in existing.items() if table not in (tables.workers, tables.controls)}
+
+
+def _begin(connection: sa.Connection, tables: Tables, source: str) -> None:
+    mark = list_controls(connection, tables).get(MARK)
     if mark == COMPLETE:
         raise SqlQueueError("a queue was copied to the target already: its jobs may have run there, and would run again")
-    is_empty = target.read(lambda connection: not any(_count(connection, table) for table in copied))
-    if mark != name and not is_empty:
+    if mark == source:
+        return
+    used = {table for table in _data_columns(connection, tables) if _count(connection, table)}
+    if used - {tables.history, tables.job_stats}:
         raise SqlQueueError("the target has jobs of its own: only an empty queue can take those of another one")
-    target.write(lambda connection: set_control(connection, tables, MARK, name))
-    for control in source.read(lambda connection: list_controls(connection, tables)):
-        if control.startswith(PAUSE):
-            target.write(lambda connection, control=control: set_control(connection, tables, control))  # type: ignore[misc]
-    wanted = {table: source.read(lambda connection, table=table: _count(connection, table)) for table in copied}  # type: ignore[misc]
-    counts: dict[str, int] = {}
-    for table in copied:
-        for rows in _groups(source, target, table):
-            target.write(lambda connection, table=table, rows=rows: _insert(connection, table, rows))  # type: ignore[misc]
-            done = target.read(lambda connection, table=table: _count(connection, table))  # type: ignore[misc]
-            tell(sum(counts.values()) + done, sum(wanted.values()))
-        counts[table.name] = target.read(lambda connection, table=table: _count(connection, table))  # type: ignore[misc]
-        if counts[table.name] != wanted[table]:
-            there = f"{wanted[table]} rows in the source and {counts[table.name]} in the target"
-            raise SqlQueueError(f"{table.name} has {there}: somebody has used one of them meanwhile")
-    target.write(lambda connection: _finish(connection, tables))
-    return counts
+    for table in used:  # the statistics of a trial run
+        connection.execute(sa.delete(table))
+    set_control(connection, tables, MARK, source)
 
 
-def _finish(connection: sa.Connection, tables: Tables) -> None:
-    database_of(connection.dialect).continue_ids(connection, tables)
+def _finish(connection: sa.Connection, tables: Tables, controls: Sequence[sa.RowMapping], last_ids: Mapping[sa.Table, int]) -> None:
+    _insert(connection, tables.controls, controls)
+    for table, id in last_ids.items():
+        raise_last_id(connection, table, id)
+    if (highest := last_ids[tables.batches]) > _last_ids(connection, tables)[tables.batches]:  # SQLite has no counter for batches
+        set_control(connection, tables, LAST_BATCH_ID, str(highest))
     set_control(connection, tables, MARK, COMPLETE)
 
 
-def _groups(source: QueueDatabase, target: QueueDatabase, table: sa.Table) -> Iterator[list[dict[str, Any]]]:
+def _last_ids(connection: sa.Connection, tables: Tables) -> dict[sa.Table, int]:
     """
-    The rows of the source in the order of their keys, from the first one on that the target may not have.
+    The highest id that each table has used. References count, too: an earlier copy or release may have left a counter too low.
     """
-    (key,) = table.primary_key.columns
-    last = None
-    if isinstance(key.type, sa.Integer | sa.BigInteger):  # texts are sorted differently by each database
-        last = target.read(lambda connection: connection.scalar(sa.select(sa.func.max(key))))
-    while True:
-        query = sa.select(table).order_by(key).limit(GROUP)
-        query = query if last is None else query.where(key > last)
-        rows = source.read(lambda connection, query=query: [dict(row) for row in connection.execute(query).mappings()])  # type: ignore[misc]
-        if not rows:
-            return
-        yield rows
-        last = rows[-1][key.name]
+    existing = existing_columns(connection, tables)
+    found = {table: last_id(connection, table) for table in existing if table.autoincrement_column is not None}
+    references = {
+        tables.jobs: (tables.failed.c.id, tables.finished.c.id, tables.keys.c.job_id),
+        tables.batches: (tables.failed.c.batch_id, tables.finished.c.batch_id),
+    }
+    for table, columns in references.items():
+        highest = [connection.scalar(sa.select(sa.func.max(column))) for column in columns if column.table in existing]
+        found[table] = max(id for id in (found[table], *highest) if isinstance(id, int))
+    found[tables.batches] = max(found[tables.batches], int(list_controls(connection, tables).get(LAST_BATCH_ID) or 0))
+    return found
 
 
-def _insert(connection: sa.Connection, table: sa.Table, rows: list[dict[str, Any]]) -> None:
-    (key,) = table.primary_key.columns
+def _progress(connection: sa.Connection, table: sa.Table) -> tuple[Any, int]:
+    """
+    The key after which to go on, and how many rows are there. Tables with string keys start over, as each database sorts them differently.
+    """
+    key = _key(table)
+    return connection.scalar(sa.select(sa.func.max(key))) if isinstance(key.type, sa.Integer) else None, _count(connection, table)
+
+
+def _read_group(connection: sa.Connection, columns: Columns, after: Any) -> Sequence[sa.RowMapping]:
+    """
+    The next rows, at least one. Their sizes are read first, so that large payloads do not fill the memory.
+    """
+    key = _key(columns[0].table)
+    lengths = [sa.func.coalesce(sa.func.length(column), 0) for column in columns if isinstance(column.type, sa.Text)]
+    query = sa.select(*columns).where(sa.true() if after is None else key > after).order_by(key)
+    # Few first: measuring a thousand large rows for each group would read the table hundreds of times.
+    for limit in (10, 100, MAX_ROWS):
+        sizes = connection.execute(query.with_only_columns(key, *lengths).limit(limit)).all()
+        fitting = sum(total <= MAX_BYTES for total in accumulate(sum(row[1:]) for row in sizes))
+        if fitting < limit:
+            break
+    return connection.execute(query.limit(max(fitting, 1))).mappings().all()
+
+
+def _insert(connection: sa.Connection, table: sa.Table, rows: Sequence[sa.RowMapping]) -> int:
+    key = _key(table)
     there = set(connection.scalars(sa.select(key).where(key.in_([row[key.name] for row in rows]))))
     database = database_of(connection.dialect)
     missing = [
@@ -99,6 +149,12 @@ def _insert(connection: sa.Connection, table: sa.Table, rows: list[dict[str, Any
     ]
     if missing:
         connection.execute(sa.insert(table), missing)
+    return len(missing)
+
+
+def _key(table: sa.Table) -> sa.Column[Any]:
+    (key,) = table.primary_key.columns
+    return key
 
 
 def _count(connection: sa.Connection, table: sa.Table) -> int:

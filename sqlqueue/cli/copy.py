@@ -20,7 +20,7 @@ __all__ = ["copy"]
 @takes_database
 def copy(source: str, target: str) -> None:
     """
-    Copy a queue to another database: jobs, failed jobs, unique keys, batches and schedules.
+    Copy a queue to another database: waiting, failed and finished jobs, keys, batches, schedules and statistics.
 
     Stop workers and everything that pushes first. After an interruption, run the same command again: it goes on where it was. env:NAME
     takes a URL from an environment variable.

@@ -16,6 +16,8 @@ import sqlalchemy as sa
 from sqlqueue import Fail, Queue, batch, chain
 from tests.cli.test_cli import done, refused
 from tests.cli.test_cli_work import environment, program
+from tests.migrations.test_install import run_script
+from tests.migrations.test_version_2 import create_version_1
 from tests.support.internals import tables_of
 from tests.support.servers import Database
 from tests.support.workers import eventually
@@ -64,6 +66,9 @@ def fill(queue: Queue, count: int) -> None:
 
 def test_a_copied_queue_goes_on_where_the_old_one_was(old: Queue, url: str, fresh_database: Database) -> None:
     fill(old, 50)
+    with old.begin() as session:
+        old.schedules.set(session, "report", "@yearly", old.job(name="report")(lambda: None).bind())
+    run_script(url, """UPDATE sqlqueue_jobs SET checkpoint = '7', errors = '[]'""")
     target = fresh_database.url
     done("migrate", "--url", target)
     said = done("copy", url, target)
@@ -100,3 +105,54 @@ def test_a_target_with_jobs_of_its_own_is_refused(url: str, queue: Queue, databa
     with queue.begin() as session:
         queue.push_named(session, "a", {})
     assert refused(1, "copy", url, database.url) == ("the target has jobs of its own: only an empty queue can take those of another one")
+
+
+def use_ids(url):
+    """Returns the ids of a job and a batch, of which nothing is left."""
+    with Queue(url) as queue:
+        job = queue.job(name="a")(lambda: None)
+        with queue.begin() as session:
+            batch_id, job_id = batch([job.bind()]).push(session).id, job.push(session).id
+        queue.drain().assert_all_done()
+        assert queue.batches.forget(batch_id)
+    return job_id, batch_id
+
+
+def test_no_id_is_used_again_after_copies_from_version_1_on(fresh_database, tmp_path):
+    first, second, third = create_version_1(f"sqlite:///{tmp_path}/first.db"), fresh_database.url, f"sqlite:///{tmp_path}/third.db"
+    used = [use_ids(first), use_ids(first)]
+    for source, target in ((first, second), (second, third)):
+        done("migrate", "--url", target)
+        done("copy", source, target)
+        used.append(use_ids(target))
+    for ids in zip(*used, strict=True):
+        assert list(ids) == sorted(set(ids))
+
+
+def test_version_1_is_copied_whole_and_cannot_take_version_2(url, old, tmp_path):
+    first, second = (create_version_1(f"sqlite:///{tmp_path}/{name}.db") for name in ("first", "second"))
+    assert refused(1, "copy", url, first).startswith("the target needs version 2 of the tables")
+    with Queue(first) as queue:
+        fill(queue, 1)
+    done("copy", first, second)
+    done("copy", second, url)
+    done("migrate", "--url", first)
+    assert rows(old, first) == rows(old, url)
+
+
+def test_large_payloads_are_copied_a_few_at_a_time(url, old, tmp_path):
+    with old.begin() as session:
+        old.push_many(session, [old.job(name="a")(lambda text: None).bind("x" * 200_000)] * 50)
+    done("migrate", "--url", target := f"sqlite:///{tmp_path}/new.db")
+    groups = []
+
+    def count(connection, cursor, statement, parameters, *_):
+        if statement.startswith("INSERT INTO sqlqueue_jobs"):
+            groups.append(len(parameters))
+
+    sa.event.listen(sa.Engine, "before_cursor_execute", count)
+    try:
+        done("copy", url, target)
+    finally:
+        sa.event.remove(sa.Engine, "before_cursor_execute", count)
+    assert groups == [20, 20, 10]
