@@ -1,18 +1,22 @@
 """
 How long `sqlqueue migrate` takes on the tables of each release, with a million jobs: `python -m benchmarks.upgrade [DATABASE…]`.
+
+Where a release can keep running, it also measures the longest push during the migration.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
-import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
 import sqlalchemy as sa
 
+from sqlqueue import Queue
 from tests.compatibility.releases import RELEASES, TODAY, Release, build
 from tests.support.servers import NAMES
 
@@ -29,27 +33,47 @@ with queue.begin() as session:
 """
 
 
-def measure(release: Release, url: str) -> float:
+def measure(release: Release, url: str, doublings: int) -> str:
     release.python("-c", CREATE, url=url)
     with sa.create_engine(url, poolclass=sa.NullPool).begin() as connection:
         jobs = sa.Table("sqlqueue_jobs", sa.MetaData(), autoload_with=connection)
         columns = [column for column in jobs.c if column.name != "id"]
-        for _ in range(DOUBLINGS):
+        for _ in range(doublings):
             connection.execute(jobs.insert().from_select(columns, sa.select(*columns)))
+    with Queue(url) as queue, ThreadPoolExecutor() as pool:
+        stays_up, pushes = release.name != "0.1", []
+        if stays_up:
+            time_push(queue)  # connects
+        began, migration = time.monotonic(), pool.submit(TODAY.sqlqueue, "migrate", url=url)
+        while stays_up and not migration.done():
+            pushes.append(time_push(queue))
+            time.sleep(0.005)
+        migration.result()
+        return f"{time.monotonic() - began:.1f} s" + (f", longest push {max(pushes) * 1000:.0f} ms" if pushes else "")
+
+
+def time_push(queue: Queue) -> float:
     began = time.monotonic()
-    TODAY.sqlqueue("migrate", url=url)
+    with queue.begin() as session:
+        queue.push_named(session, "shop.jobs.send_receipt", {"order_id": 2})
     return time.monotonic() - began
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("databases", nargs="*", default=NAMES)
+    parser.add_argument("--release", choices=RELEASES)
+    parser.add_argument("--doublings", type=int, default=DOUBLINGS, help="the number of jobs is 2 to this power")
+    options = parser.parse_args()
     with closing(BenchServers(os.environ)) as servers:
-        for version in RELEASES:
+        for version in [options.release] if options.release else RELEASES:
             with tempfile.TemporaryDirectory() as folder:
                 release = build(version, Path(folder))
-                for name in sys.argv[1:] or NAMES:
+                for name in options.databases:
                     server = servers.get(name)
                     database = server.database(Path(folder)) if server.url is None else server.create_database()
-                    print(f"{name}, from {version}, {2**DOUBLINGS:,} jobs: {measure(release, database.url):.1f} s", flush=True)
+                    result = measure(release, database.url, options.doublings)
+                    print(f"{name}, from {version}, {2**options.doublings:,} jobs: {result}", flush=True)
                     if server.url is not None:
                         server.drop_database(database)
 
