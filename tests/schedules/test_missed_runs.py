@@ -19,6 +19,7 @@ def application(engine, *cron, job="a", **options):
 
 
 @pytest.mark.parametrize("end", ["stopped", "killed", "replaced"])
+@pytest.mark.databases("sqlite")
 def test_the_old_rule_resumes_after_a_canary_and_its_run_happens(queue, engine, observer, end):
     old, canary = scheduler_of(application(engine, "0 3 * * *")), scheduler_of(application(engine, "0 4 * * *"))
     old.run(at(hours=2))
@@ -34,6 +35,7 @@ def test_the_old_rule_resumes_after_a_canary_and_its_run_happens(queue, engine, 
     assert pushed_times(queue, observer) == [at(hours=3)]
 
 
+@pytest.mark.databases("sqlite")
 def test_a_time_that_the_canary_has_pushed_is_not_pushed_again(queue, engine, observer):
     old, canary = scheduler_of(application(engine, "0 3 * * *", catch_up=True)), scheduler_of(application(engine, "0 3,4 * * *"))
     old.run(at(hours=2))
@@ -43,6 +45,7 @@ def test_a_time_that_the_canary_has_pushed_is_not_pushed_again(queue, engine, ob
     assert pushed_times(queue, observer) == [at(hours=3)]
 
 
+@pytest.mark.databases("sqlite")
 def test_the_new_rule_stays_while_another_worker_has_it(queue, engine):
     old, first, second = (scheduler_of(application(engine, rule)) for rule in ("0 3 * * *", "0 4 * * *", "0 4 * * *"))
     for worker in (old, first, second):
@@ -76,6 +79,7 @@ def test_a_worker_that_stops_when_empty_runs_what_is_due_and_hands_its_rule_over
         ("0 * * * *", True, 190, [60], 180),
     ],
 )
+@pytest.mark.databases("sqlite")
 def test_one_run_stands_for_the_times_that_nobody_was_there_for(queue, observer, caplog, *, cron, catch_up, back, pushed, skipped):
     queue.schedule("s", cron, queue.job(name="a")(lambda: None).bind(), catch_up=catch_up)
     look(queue)
@@ -86,6 +90,7 @@ def test_one_run_stands_for_the_times_that_nobody_was_there_for(queue, observer,
     assert caplog.text.count("no worker was there in time") == bool(skipped)
 
 
+@pytest.mark.databases("sqlite")
 def test_a_running_worker_that_is_held_up_loses_no_tick(queue, engine, observer):
     worker = scheduler_of(application(engine, every=1))
     for seconds in (0, 0.9, 2.1, 3.3, 20, 40):
@@ -144,6 +149,7 @@ def test_without_overlap_a_run_waits_for_the_whole_of_the_last(queue, database, 
     assert len(queue.drain()) == size
 
 
+@pytest.mark.databases("sqlite")
 def test_a_chain_that_has_failed_does_not_hold_up_the_next_run(queue, add):
     @queue.job(name="a")
     def fail():

@@ -61,6 +61,7 @@ def test_the_async_forms(queue, engine, report, driver):
     assert [(one.name, one.rule) for one in queue.schedules.list()] == [("a", "0 0 * * * Asia/Tokyo")]
 
 
+@ANY_DATABASE
 def test_a_running_worker_picks_up_stored_and_late_declared_schedules(queue):
     seen = set()
     note = queue.job(name="note")(lambda what: seen.add(what))
@@ -93,16 +94,16 @@ def test_setting_it_again_keeps_its_pause_and_a_time_that_is_due(queue, report):
     assert (queue.schedules.get("s").paused, queue.schedules.get("s").next_at.month) == (True, 7)
 
 
-@pytest.mark.slow
-def test_workers_share_many_due_schedules_and_each_knows_its_job(queue, observer, report):
+@pytest.mark.parametrize("count", [20, pytest.param(1600, marks=[pytest.mark.slow, pytest.mark.nightly])])
+def test_workers_share_many_due_schedules_and_each_knows_its_job(queue, observer, report, count):
     with queue.begin() as session:
-        for number in range(600):
-            queue.schedules.set(session, f"s:{number}", "@daily", report.options(unique=number % 100 == 0).bind(number), overlap=False)
+        for number in range(count):
+            queue.schedules.set(session, f"s:{number}", "@daily", report.options(unique=number % 10 == 0).bind(number), overlap=False)
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda _: look(queue), range(3)))
     look(queue, days=1)
     jobs = {id: f"s:{json.loads(row['payload'])['customer']}" for id, row in jobs_in(observer, queue).items()}
-    assert pushed_times(queue, observer) == [at()] * 600
+    assert pushed_times(queue, observer) == [at()] * count
     assert {one.last_job_id: one.name for one in queue.schedules.list()} == jobs
 
 
