@@ -30,6 +30,7 @@ from .sqlite import SQLite
 __all__ = ["PRODUCER_WAIT", "consumer_engine", "consumer_url", "database_label", "database_of", "missing_file", "producer_engine"]
 
 DATABASES: dict[str, Database] = {"postgresql": PostgreSQL(), "mysql": MySQL(), "mariadb": MySQL(), "sqlite": SQLite()}
+SCHEMES = {"postgres": "postgresql", "pgsql": "postgresql", "postgis": "postgresql", "mysql2": "mysql", "sqlite3": "sqlite"}
 PRODUCER_WAIT = 30  # seconds. On SQLite the write lock goes to one of those that wait, not to the first.
 SHORT_PAUSE = 0.05  # seconds in which no server is restarted
 RETURNED = "sqlqueue_returned"
@@ -72,10 +73,11 @@ def consumer_url(url: str | URL) -> URL:
         OptionError: not a URL of a database that sqlqueue serves, or an in-memory SQLite, which no worker could share.
     """
     try:
-        parsed = make_url(url)
+        parsed = make_url(_unwrapped(url) if isinstance(url, str) else url)
     except sa.exc.ArgumentError:
         raise OptionError("url: this is not a database URL; it looks like postgresql://user:password@host/database") from None
-    backend = "postgresql" if parsed.drivername == "postgres" else parsed.get_backend_name()
+    scheme = parsed.get_backend_name().lower()
+    backend = SCHEMES.get(scheme, scheme)
     if backend not in DATABASES:
         raise OptionError(f"url: {parsed.drivername} is not supported; use postgresql, mysql, mariadb or sqlite")
     try:
@@ -92,6 +94,14 @@ def consumer_url(url: str | URL) -> URL:
         raise OptionError("url: an in-memory SQLite database cannot be shared with a worker; name a file, as in sqlite:///queue.db")
     # Absolute: the engine is made when it is first needed, and a daemon or a handler may have changed the folder by then.
     return parsed if file.startswith("file:") else parsed.set(database=os.path.abspath(file))
+
+
+def _unwrapped(url: str) -> str:
+    """
+    Without the line break of a secrets file, and the quotes that `docker run --env-file` keeps.
+    """
+    url = url.strip()
+    return url[1:-1] if url[:1] + url[-1:] in ('""', "''") else url
 
 
 def consumer_engine(source: URL | Engine) -> Engine:

@@ -30,6 +30,14 @@ SHARED = (
 )
 """libpq's parameters that are kept from asyncpg and pg8000, beside those that begin with `ssl`."""
 PSYCOPG_ONLY = ("autocommit", "context", "row_factory", "cursor_factory", "connection_factory", "async", "async_")
+OF_OTHER_CLIENTS = ("pgbouncer", "connection_limit", "pool_timeout", "supa", "schema")
+"""Options that hosting providers add to URLs for other libraries."""
+SSL_MODES = {
+    **dict.fromkeys(("true", "1", "required", "no-verify"), "require"),  # libpq itself reads ssl=true so
+    **dict.fromkeys(("false", "0", "disabled"), "disable"),
+    "preferred": "prefer",
+    "verify-identity": "verify-full",
+}
 SSL_REQUEST = struct.pack("!ii", 8, 80877103)
 
 
@@ -37,7 +45,17 @@ def query_for_libpq(driver: str, query: Mapping[str, Any]) -> dict[str, Any]:
     """
     Translate the options of a URL.
     """
-    return _translate(driver, query) if driver in ("asyncpg", "pg8000") else dict(query)
+    options = {"sslmode" if re.fullmatch(r"(?i)ssl[-_]?mode", name) else name: value for name, value in query.items()}
+    if driver in ("asyncpg", "pg8000"):
+        options = _translate(driver, options)
+    elif "ssl" in options:
+        options.setdefault("sslmode", options.pop("ssl"))
+    if isinstance(mode := options.get("sslmode"), str):
+        mode = mode.lower().replace("_", "-")
+        options["sslmode"] = SSL_MODES.get(mode, mode)
+    if options.get("schema", "public") != "public":
+        raise Untranslatable("schema is not an option of the driver: use Queue(schema=…) or --schema")
+    return {name: value for name, value in options.items() if name not in OF_OTHER_CLIENTS}
 
 
 @contextmanager

@@ -4,6 +4,7 @@ Translates the connection arguments of other MySQL drivers for PyMySQL.
 
 from __future__ import annotations
 
+import re
 import ssl
 from collections.abc import Mapping
 from typing import Any
@@ -20,18 +21,53 @@ SHARED = (
     *("ssl_verify_cert", "ssl_verify_identity"),
 )
 TLS_OPTIONS = {"ca", "capath", "cert", "key", "password", "cipher", "check_hostname", "verify_mode"}
+TLS_SWITCHES = ("sslmode", "sslaccept", "ssl", "tls", "usessl", "requiressl")
+"""What other clients call the option, without case and separators. The first that a URL has counts."""
+TLS_MODES = {
+    spelling: mode
+    for mode, spellings in {
+        "DISABLED": "disabled disable",
+        "PREFERRED": "preferred prefer false 0 no off",
+        "REQUIRED": "required require skipverify acceptinvalidcerts rejectunauthorizedfalse",
+        "VERIFY_CA": "verifyca",
+        "VERIFY_IDENTITY": "verifyidentity verifyfull strict true 1 yes on rejectunauthorizedtrue",
+    }.items()
+    for spelling in spellings.split()
+}
 
 
 def query_for_pymysql(driver: str, query: Mapping[str, Any]) -> dict[str, Any]:
     """
     Translate the options of a URL.
     """
-    options = dict(query)
+    options = {name.replace("-", "_") if name.startswith("ssl-") else name: value for name, value in query.items()}
+    options.pop("reconnect", None)  # for Ruby's driver; the queue always reconnects
     if driver in ("asyncmy", "aiomysql"):
         is_on = str(options.pop("ssl", "false")).lower() not in ("false", "0")
         if (is_on or options.keys() & {f"ssl_{name}" for name in TLS_OPTIONS}) and not options.keys() & {"ssl_ca", "ssl_capath"}:
             options |= {f"ssl_{name}": path for name, path in _system_authorities().items()}
-    return options
+    switches = {_squeezed(name): str(options.pop(name)) for name in list(options) if _squeezed(name) in TLS_SWITCHES}
+    switch = next((name for name in TLS_SWITCHES if switches.get(name)), None)
+    return options if switch is None else _with_tls_mode(options, switch, switches[switch])
+
+
+def _with_tls_mode(options: dict[str, Any], switch: str, value: str) -> dict[str, Any]:
+    mode = TLS_MODES.get(_squeezed(value))
+    if mode is None:
+        raise Untranslatable(f"{switch} must be true, false or one of {', '.join(dict.fromkeys(TLS_MODES.values()))}")
+    if mode == "PREFERRED":
+        return options
+    if mode == "DISABLED":
+        return options | {"ssl_disabled": "true"}
+    # With one of these PyMySQL would drop the CA, and with it the check of the host name.
+    identity, certificate = (_squeezed(str(options.pop(f"ssl_verify_{name}", ""))) in ("true", "1") for name in ("identity", "cert"))
+    if (mode != "REQUIRED" or identity or certificate) and not options.keys() & {"ssl_ca", "ssl_capath"}:
+        options |= {f"ssl_{name}": path for name, path in _system_authorities().items()}
+    return {"ssl_check_hostname": "true" if mode == "VERIFY_IDENTITY" or identity else "false"} | options
+
+
+def _squeezed(text: str) -> str:
+    return re.sub(r"[^a-z0-9]", "", text.lower())
 
 
 def for_pymysql(driver: str, given: Mapping[str, Any]) -> dict[str, Any]:

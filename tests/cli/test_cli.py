@@ -331,7 +331,7 @@ def test_a_wrong_password_is_told_in_one_line(directory: Path, database: Databas
 
 @pytest.mark.databases("mysql", "mariadb")
 def test_an_option_that_the_driver_does_not_know_is_wrong_usage(directory: Path, database: Database) -> None:
-    url = make_url(database.url).update_query_dict({"sslmode": "require"}).render_as_string(hide_password=False)
+    url = make_url(database.url).update_query_dict({"colour": "blue"}).render_as_string(hide_password=False)
     assert "the driver does not take these options" in refused(2, "status", "--url", url)
 
 

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
-from sqlqueue import NotConfigured, Queue, UnusableDatabase, Worker
+from sqlqueue import NotConfigured, OptionError, Queue, UnusableDatabase, Worker
 from tests.support.configured_servers import server_with
 from tests.support.servers import PASSWORD
 from tests.support.workers import PATIENCE, run_beside
@@ -264,3 +264,25 @@ async def test_async_sessions_of_a_url_are_verified(url, server):
     await connect("ca.pem")
     with pytest.raises((DBAPIError, ssl.SSLError), match="certificate"):
         await connect("other.pem")
+
+
+@MYSQL
+def test_mysql_urls_as_hosting_providers_print_them(url):
+    for query in ("ssl-mode=REQUIRED", "ssl_mode=required&reconnect=true", "ssl=true&ssl-ca=ca.pem"):
+        assert_connects(url.set(drivername="mysql").update_query_string(query))
+    for query in ("ssl=true", "sslaccept=strict", 'ssl={"rejectUnauthorized":true}', "ssl-mode=VERIFY_CA&ssl_ca=other.pem"):
+        assert_distrusts(url.update_query_string(query))
+    assert_connects(url.set(host="localhost").update_query_string("sslMode=VERIFY_CA&ssl_ca=ca.pem"))
+    assert_distrusts(url.set(host="localhost").update_query_string("sslMode=VERIFY_IDENTITY&ssl_ca=ca.pem"))
+    with pytest.raises(OptionError, match="sslmode must be true, false or one of DISABLED"):
+        Queue(url.update_query_string("ssl-mode=REQIRED"))
+
+
+@POSTGRESQL
+def test_postgresql_urls_as_hosting_providers_print_them(url):
+    plain = url.set(drivername="postgres").render_as_string(hide_password=False)
+    for query in ("ssl=true", "ssl-mode=REQUIRED", "sslmode=require&pgbouncer=true&schema=public"):
+        assert_connects(f'"{plain}?{query}"\n')
+    assert_distrusts(url.update_query_string("ssl=true&ssl_mode=VERIFY_CA&sslrootcert=other.pem"))
+    with pytest.raises(OptionError, match="--schema"):
+        Queue(f"{plain}?schema=shop")
