@@ -55,7 +55,7 @@ def test_missing_and_old_tables_are_found(fresh_database: Database) -> None:
     with engine.begin() as connection:
         connection.exec_driver_sql("UPDATE sqlqueue_controls SET value = '0' WHERE name = 'schema_version'")
     engine.dispose()
-    assert "the tables have version 0, and this release needs 1" in findings(fresh_database)
+    assert "the tables have version 0, and this release needs 2" in findings(fresh_database)
 
 
 def test_a_missing_index_is_found_with_the_statement_that_creates_it(fresh_database: Database) -> None:

@@ -72,6 +72,7 @@ def test_jobs_run_fail_and_are_retried_on_version_1_and_after_the_migration(url,
             assert "divide" in done("failed", "list", "--url", url)
             done("failed", "retry", id, "--url", url)
             done("jobs", "cancel", id, "--url", url)
+            done("failed", "forget", id, "--url", url)
             assert (queue.find(), queue.failed.count()) == ([], 0)
 
         use()
