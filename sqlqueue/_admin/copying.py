@@ -18,6 +18,7 @@ from .._database.id_counters import last_id, raise_last_id
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import existing_columns, require_v2
+from .._workflows.batches import LAST_BATCH_ID
 from ..errors import SqlQueueError
 from .workers import list_workers
 
@@ -26,7 +27,6 @@ __all__ = ["copy_queue"]
 MAX_ROWS = 1000
 MAX_BYTES = 4 * 1024 * 1024
 MARK, COMPLETE = "copied_from", "complete"
-LAST_BATCH_ID = "last_batch_id"
 OWN_CONTROLS = ("schema_version", MARK, RESTART, LAST_BATCH_ID)
 
 Columns = Sequence[sa.Column[Any]]

@@ -346,11 +346,6 @@ class Database(ABC):
         """
         return 250 * 2**20, "a worker has to hold them in memory"
 
-    def continue_ids(self, connection: sa.Connection, tables: Tables) -> None:  # noqa: B027  # most do so by themselves
-        """
-        Let new rows have higher ids than those that were inserted with theirs.
-        """
-
     def version_problem(self, dialect: sa.Dialect) -> str | None:
         """
         Say so if the server is too old in a way that a failing statement would not reveal.

@@ -145,14 +145,6 @@ class PostgreSQL(Database):
     def among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
         return column == sa.any_(sa.bindparam("ids", type_=sa.ARRAY(column.type)))
 
-    def continue_ids(self, connection: sa.Connection, tables: Tables) -> None:
-        used: dict[sa.Table, tuple[sa.Column[Any], ...]] = {tables.jobs: (tables.jobs.c.id, tables.failed.c.id, tables.keys.c.job_id)}
-        used |= {table: (table.c.id,) for table in (tables.batches, tables.batch_changes)}
-        for table, columns in used.items():
-            name = table_name(connection, table)
-            highest = sa.func.greatest(*(sa.func.coalesce(sa.select(sa.func.max(column)).scalar_subquery(), 1) for column in columns))
-            connection.execute(sa.select(sa.func.setval(sa.func.pg_get_serial_sequence(name, "id"), highest)))
-
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         level = connection.exec_driver_sql("SELECT reset_val FROM pg_settings WHERE name = 'default_transaction_isolation'").scalar()
         if level == "serializable":
