@@ -369,7 +369,7 @@ class Queue(QueueNames):
         job: BoundJob | Chain | Batch,
         /,
         *,
-        timezone: str | tzinfo | None = None,
+        timezone: str | tzinfo = "UTC",
         catch_up: bool = False,
         overlap: bool = True,
     ) -> None: ...
@@ -383,7 +383,7 @@ class Queue(QueueNames):
         /,
         *what: Any,
         every: float | timedelta | str | None = None,
-        timezone: str | tzinfo | None = None,
+        timezone: str | tzinfo = "UTC",
         catch_up: bool = False,
         overlap: bool = True,
     ) -> None:
@@ -397,7 +397,7 @@ class Queue(QueueNames):
             name: a name for people and for the database.
             what: a cron expression, and what to push. With `every`, only the latter.
             every: an interval instead of a cron expression: seconds, a timedelta, or a string such as "5m".
-            timezone: the time zone of the expression, as a name or a ZoneInfo. The default is UTC.
+            timezone: the time zone of the expression, as a name or a ZoneInfo.
             catch_up: True to make up once for times at which no worker was there. Otherwise a time that passed more than five minutes ago
                 is skipped.
             overlap: False to skip due times while the last job, chain or batch is unfinished.
@@ -411,7 +411,8 @@ class Queue(QueueNames):
             queue.schedule("sync", sync.bind(), every=timedelta(minutes=5))
             ```
         """
-        self._declared.add(make_schedule("schedule", name, what, every, timezone, catch_up=catch_up, overlap=overlap))
+        zone = None if timezone == "UTC" else timezone  # the default yields to a CRON_TZ= prefix
+        self._declared.add(make_schedule("schedule", name, what, every, zone, catch_up=catch_up, overlap=overlap))
 
     def route(self, job: Job[..., Any] | str, **options: Unpack[JobOptionValues]) -> None:
         """

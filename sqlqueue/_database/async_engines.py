@@ -10,13 +10,13 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 from sqlalchemy import Dialect, event, util
-from sqlalchemy.engine import URL, Engine, make_url
+from sqlalchemy.engine import URL, Engine
 from sqlalchemy.pool import AsyncAdaptedQueuePool, QueuePool
 
 from ..errors import NotConfigured
 from .base import CONNECT_TIMEOUT
 from .connecting import connect_to_url
-from .engines import PRODUCER_WAIT, consumer_url, database_of
+from .engines import PRODUCER_WAIT, consumer_url, database_of, read_url
 from .failover import follow_failovers
 from .postgresql import prepare_nothing_behind_a_pooler
 
@@ -35,7 +35,7 @@ class OwnAsyncEngines:
     """
 
     def __init__(self, url: str | URL) -> None:
-        self._given = make_url(url)
+        self._given = read_url(url)
         self._normalized = consumer_url(url)
         self._engines: dict[asyncio.AbstractEventLoop, tuple[AsyncEngine, AsyncIterator[AsyncEngine]]] = {}
 

@@ -27,7 +27,16 @@ from .mysql import MySQL
 from .postgresql import PostgreSQL, prepare_nothing_behind_a_pooler
 from .sqlite import SQLite
 
-__all__ = ["PRODUCER_WAIT", "consumer_engine", "consumer_url", "database_label", "database_of", "missing_file", "producer_engine"]
+__all__ = [
+    "PRODUCER_WAIT",
+    "consumer_engine",
+    "consumer_url",
+    "database_label",
+    "database_of",
+    "missing_file",
+    "producer_engine",
+    "read_url",
+]
 
 DATABASES: dict[str, Database] = {"postgresql": PostgreSQL(), "mysql": MySQL(), "mariadb": MySQL(), "sqlite": SQLite()}
 SCHEMES = {"postgres": "postgresql", "pgsql": "postgresql", "postgis": "postgresql", "mysql2": "mysql", "sqlite3": "sqlite"}
@@ -73,7 +82,7 @@ def consumer_url(url: str | URL) -> URL:
         OptionError: not a URL of a database that sqlqueue serves, or an in-memory SQLite, which no worker could share.
     """
     try:
-        parsed = make_url(_unwrapped(url) if isinstance(url, str) else url)
+        parsed = read_url(url)
     except sa.exc.ArgumentError:
         raise OptionError("url: this is not a database URL; it looks like postgresql://user:password@host/database") from None
     scheme = parsed.get_backend_name().lower()
@@ -96,12 +105,14 @@ def consumer_url(url: str | URL) -> URL:
     return parsed if file.startswith("file:") else parsed.set(database=os.path.abspath(file))
 
 
-def _unwrapped(url: str) -> str:
+def read_url(url: str | URL) -> URL:
     """
-    Without the line break of a secrets file, and the quotes that `docker run --env-file` keeps.
+    Parse a URL, without the line break of a secrets file or the quotes that `docker run --env-file` keeps.
     """
-    url = url.strip()
-    return url[1:-1] if url[:1] + url[-1:] in ('""', "''") else url
+    if isinstance(url, str):
+        url = url.strip()
+        url = url[1:-1] if url[:1] + url[-1:] in ('""', "''") else url
+    return make_url(url)
 
 
 def consumer_engine(source: URL | Engine) -> Engine:

@@ -20,7 +20,8 @@ from ..errors import OptionError
 __all__ = ["MONTHS", "parse_duration", "parse_size", "parse_timestamp", "parse_timezone", "tidy"]
 
 MAX_LENGTH = 100
-NUMBER = r"(?:\d+(?:[.,]\d+)?|\.\d+)"
+GROUPED = r"(?:\d{1,3}(?:,\d{3})+\.\d+|\d{1,3}(?:\.\d{3})+,\d+|\d{1,3}(?: \d{3})+(?:[.,]\d+)?)"
+NUMBER = rf"(?:{GROUPED}|\d+(?:[.,]\d+)?|\.\d+)"
 SECONDS_PER_UNIT = {
     spelling: seconds
     for seconds, spellings in {
@@ -99,7 +100,7 @@ def parse_size(text: str, name: str, *, unit: int = 1) -> int:
 def _number(text: str, name: str) -> float:
     if re.fullmatch(r"[1-9]\d{0,2},\d{3}", text):
         raise OptionError(f"{name}: the comma could separate thousands or decimals; write 1500 or 1.5")
-    return float(text.replace(",", "."))
+    return float(re.sub(r" |[.,](?=.*[.,])", "", text).replace(",", "."))
 
 
 def _short(text: str, name: str) -> str:
@@ -154,6 +155,8 @@ def _date(text: str, name: str, today: date) -> date | None:
         year, month, day = max(numbers), named[0], min(numbers)
     elif len(words[0]) == 4:
         year, month, day = numbers
+    elif "." in text and numbers[1] <= 12:  # with dots the day comes first
+        day, month, year = numbers
     else:
         year, month, day = numbers[2], min(numbers[:2]), max(numbers[:2])
         if month < day <= 12:

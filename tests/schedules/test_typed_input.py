@@ -106,6 +106,7 @@ def test_an_interval_with_a_time_zone_warns(zone, said):
 def test_durations():
     for typed in ("5400", "5.4e3", "90m", "1h30m", "1H 30M", "1.5h", "1,5 hours", "1 hour and 30 minutes", "1:30:00", "PT1H30M"):
         assert rule_of(every=typed) == "every 5400 s"
+    assert {rule_of(every=typed) for typed in ("1,500.5", "1.500,5", "1\xa0500,5 s")} == {"every 1500.5 s"}
     assert rule_of(every=1_234_567) == "every 1234567 s"
     refusals = {"1M": "minutes or months", "1:30": "hours and minutes", "1,500": "comma", "1y": "no fixed length", "nan": "between"}
     for typed, cause in (refusals | dict.fromkeys(("", "1h30", "-5m", "soon"), "such as 30s")).items():
@@ -122,6 +123,7 @@ def test_sizes():
 def test_timestamps():
     noon = ("1h", "60 minutes ago", "2026-01-31T13:00+01:00", "2026-01-31 12:00 UTC", "31.01.2026 12:00", "Jan 31st, 2026 12:00 PM")
     assert {parsing.parse_timestamp(typed, "since", now=NOW) for typed in (*noon, "today 21:00 Asia/Tokyo")} == {NOW.replace(hour=12)}
+    assert parsing.parse_timestamp("03.02.2026", "since").month == 2
     for typed, cause in {"01/02/2026": "could come first", "5": "how long ago", "9" * 30 + "d": "must be", "2026-02-30": "must be"}.items():
         with pytest.raises(OptionError, match=f"since.*{cause}"):
             parsing.parse_timestamp(typed, "since")
