@@ -33,8 +33,19 @@ from ._database.sessions import session_first
 from ._deprecated import QueueNames
 from ._finished.statistics import JobStats
 from ._jobs.backoff import Backoff, seconds
+from ._jobs.chunked import ChunkedJob
 from ._jobs.context import JobContext, Middleware
-from ._jobs.decorators import JobDecorator, Plain, S, SubscriberDecorator, TakesContextAndValue, TakesValue, Unclear, V_contra
+from ._jobs.decorators import (
+    ChunkedDecorator,
+    JobDecorator,
+    Plain,
+    S,
+    SubscriberDecorator,
+    TakesContextAndValue,
+    TakesValue,
+    Unclear,
+    V_contra,
+)
 from ._jobs.delivery import Delivery
 from ._jobs.event_bus import Listeners, plain_function
 from ._jobs.headers import Headers
@@ -347,9 +358,7 @@ class Queue(QueueNames):
         row, code = read_options(options)
 
         def register(function: Callable[..., Any]) -> Job[..., Any]:
-            if isinstance(function, Job):
-                raise OptionError(f"{function.name} is a job already")
-            known_as = check_job_name(name) if name is not None else check_job_name(default_name(function))
+            known_as = _name_of(function, name)
             job: Job[..., Any] = JobFunction(self._pusher, function, known_as, row, code)
             self._registry.add(job)
             if schedule is not None:
@@ -360,6 +369,40 @@ class Queue(QueueNames):
             return job
 
         return register if function is None else register(function)
+
+    def chunked(self, *, size: int = 100, name: str | None = None, **options: Unpack[JobOptionValues]) -> ChunkedDecorator:
+        """
+        Register a function that takes a list of items. A push writes one item as a job of its own, and a worker passes up to `size` due
+        ones in one call. It does not wait for a full chunk.
+
+        A context and a session may come first, as for `job`. If a call fails, the worker repeats it with fewer items to find the bad ones.
+
+        Args:
+            size: the most items in one call, 1 to 1000. A chunk also ends at 4 MiB.
+            name: as for `job`.
+            options: as for `job`, except `limit`, `limit_key`, `middleware` and `isolated`. `timeout` is for one call.
+
+        Raises:
+            RegistrationError: the function does not take one list, or JSON cannot carry its items.
+            OptionError: an option is not valid here.
+
+        Example:
+            ```python
+            @queue.chunked(size=200)
+            def record_views(session: Session, views: list[View]) -> None:
+                session.execute(insert(PageView), [asdict(view) for view in views])
+
+            record_views.push(session, View(page="/"))
+            ```
+        """
+        row, code = read_options(options)
+
+        def register(function: Callable[..., Any]) -> Any:
+            job = ChunkedJob(self._pusher, function, _name_of(function, name), row, code, size=size)
+            self._registry.add(job)
+            return job
+
+        return register
 
     @overload
     def schedule(
@@ -991,6 +1034,12 @@ def parts_of(queue: Queue) -> QueueParts:
     For the layers above the queue, which hand its parts to their own. Not an attribute, so that editors do not offer it to users.
     """
     return queue._parts  # noqa: SLF001  # see above
+
+
+def _name_of(function: Callable[..., Any], given: str | None) -> str:
+    if isinstance(function, Job):
+        raise OptionError(f"{function.name} is a job already")
+    return check_job_name(default_name(function) if given is None else given)
 
 
 def _kit() -> Any:

@@ -7,6 +7,7 @@ from __future__ import annotations
 import itertools
 import secrets
 import time
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any
 
@@ -14,6 +15,7 @@ from .._database import ClaimFilter
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
+from .chunking import Chunker
 from .judging import Quarantine
 from .lanes import KnownLanes
 from .leases import ClaimedRow, Lane, Lease, lease_due, put_back
@@ -23,6 +25,7 @@ from .screening import Candidate, Screening
 __all__ = ["WAITING_LEASE", "Claim"]
 
 
+MAX_JOBS_PER_CLAIM = 1000
 MAX_LOOKAHEAD_BYTES = 16 * 2**20
 MAX_ROWS_PER_STATEMENT = 999  # MariaDB makes a table of a longer list of ids, and reads all jobs for it.
 ROUNDS = 20  # a lane full of jobs that must not run does not keep a claim from the other lanes
@@ -50,6 +53,7 @@ class Claim:
         self._token = secrets.token_hex(16)
         self._transition = transition
         self._request = request
+        self._has_lookahead = lookahead > 0
         self._wanted = request.limit + request.prefetch + lookahead
         # Rows up to here are leased whether or not they may wait in memory.
         self._unfiltered = self._wanted if lookahead else request.limit
@@ -106,7 +110,22 @@ class Claim:
         self._candidates += screening.screen(lane, rows, lease)
         if len(rows) == count and not (fresh_only or screening.has_quarantined):
             self.passed.append((known, (lane, prefetch), (rows[-1].due, rows[-1].id)))
+        if len(rows) == count and self._request.chunk_sizes:
+            self._fill_chunks(lane, rows, fresh_only=fresh_only, prefetch=prefetch)
         return len(rows) == count
+
+    def _fill_chunks(self, lane: Lane, rows: Sequence[ClaimedRow], **filters: bool) -> None:
+        """
+        Lease a chunk for each of these rows that has a chunked handler, as far as one claim may.
+        """
+        sizes = self._request.chunk_sizes
+        for name, count in Counter(row.name for row in rows if row.name in sizes).items():
+            room = min(MAX_JOBS_PER_CLAIM, self._request.max_jobs) - len(self._candidates) + count
+            whole_chunks = min(count, room // sizes[name]) * sizes[name]
+            if (more := (whole_chunks or room) - count) > 0:
+                self._candidates += self.screening.screen(
+                    lane, *self._lease(lane, more, name=name, after=(rows[-1].due, rows[-1].id), **filters)
+                )
 
     def take_successors(self, lanes: Iterable[Lane]) -> None:
         """
@@ -135,22 +154,50 @@ class Claim:
         self._candidates.sort()
         if request.find_limits is not None:
             request.find_limits([one.delivery for one in self._candidates])
-        gated = {one.id: one for one in self._candidates if one.delivery.ordered_by is not None or one.delivery.limits}
-        admission.lock([one.delivery for one in gated.values()])
-        for one in self._candidates:
-            if one.id in gated and admission.park_if_blocked(one.delivery):
-                self._parked.append(one)
-            elif len(self.deliveries) < request.limit + request.prefetch * one.delivery.may_wait:
-                self.deliveries.append(one.delivery)
-                if one.delivery.limits:
-                    admission.admit(one.delivery)
-            else:
-                self._surplus.append(one)
+        gated = [one.delivery for one in self._candidates if one.delivery.ordered_by is not None or one.delivery.limits]
+        admission.lock(gated)
+        if gated or self._has_lookahead or request.chunk_sizes:
+            self._choose()
+        else:
+            self.deliveries = [one.delivery for one in self._candidates]
         if self._surplus:
             put_back(self._transition.connection, self._transition.tables, [(one.row, None) for one in self._surplus])
             self.passed.clear()
         if request.starting:
             self._free_keys_at_start()
+
+    def _choose(self) -> None:
+        """
+        Sort the candidates into deliveries, parked jobs and surplus.
+        """
+        request, admission = self._request, self._transition.admission
+        chunker = Chunker(self._transition, request, self._candidates, self._take_by_id)
+        max_jobs = min(request.max_jobs, max(MAX_JOBS_PER_CLAIM, self._wanted))
+        runs = 0  # single jobs and chunks
+        left_out: set[int] = set()
+        for one in self._candidates:  # grows by the followers that chunks lease
+            delivery, room = one.delivery, max_jobs - len(self.deliveries)
+            if one.id in chunker.joined:
+                continue
+            joins = chunker.has_room_for(one)
+            if admission.park_if_blocked(delivery):
+                self._parked.append(one)
+                left_out.add(one.id)
+            elif room <= 0 or not (joins or runs < request.limit + request.prefetch * delivery.may_wait):
+                self._surplus.append(one)
+                left_out.add(one.id)
+            else:
+                is_chunked = delivery.name in request.chunk_sizes
+                taken = chunker.add(one, starts_at_once=runs < request.limit, room=room, decided=left_out) if is_chunked else [one]
+                self.deliveries += [member.delivery for member in taken]
+                admission.admit(delivery)
+                runs += not joins
+
+    def _take_by_id(self, lane: Lane, ids: list[int]) -> list[Candidate]:
+        found = self.screening.screen(lane, *self._lease(lane, len(ids), ids=ids))
+        self._transition.admission.lock([one.delivery for one in found])  # a push may have given one another key meanwhile
+        self._candidates += found
+        return found
 
     def _free_keys_at_start(self) -> None:
         starting = {one.id: one for one in self.deliveries if one.until_started}

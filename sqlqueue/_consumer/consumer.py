@@ -261,7 +261,9 @@ class Consumer:
         place = next((one for one in known.lanes if (one.queue, one.priority) == lane), None) if known else None
         mark = known.mark(place, True) if known and place else None
         lease = Lease(secrets.token_hex(16), request.worker, request.lease, time.monotonic())
-        wanted = ClaimFilter(*lane, request.limit, mark, prefetch=True, never_rerun=request.never_rerun, plain=True)
+        wanted = ClaimFilter(
+            *lane, request.limit, mark, prefetch=True, never_rerun={*request.never_rerun, *request.chunk_sizes}, plain=True
+        )
         try:
             rows = lease_due(connection, self._tables, lease, wanted)
         except Exception as error:

@@ -4,8 +4,9 @@ What a claim asks for.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Sequence
-from dataclasses import dataclass
+import sys
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from .._jobs.delivery import Delivery
 from .judging import Quarantine
@@ -43,3 +44,7 @@ class ClaimRequest:
     """Called with the queue and the name of each job that was moved to the failed table."""
     find_limits: Callable[[Sequence[Delivery]], None] | None = None
     """Sets `limits` of the jobs that have some. Without it the claim knows no limits."""
+    chunk_sizes: Mapping[str, int] = field(default_factory=dict)
+    """By job name. A chunk counts as one for `limit` and `prefetch`."""
+    max_jobs: int = sys.maxsize
+    """However they are chunked."""

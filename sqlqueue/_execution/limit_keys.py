@@ -33,6 +33,8 @@ def find_limits(registry: Registry, deliveries: Sequence[Delivery]) -> None:
 
 
 def _limiting_layers(registry: Registry, name: str, queue: str) -> list[ConcurrencyLimit]:
+    if name in registry.chunk_sizes:
+        return []
     options = registry.code(name)
     layers = (*registry.middleware, *registry.queue_middleware.get(queue, ()), *(options.middleware or ()))
     # A key function may read what a header reader sets, and a subclass may do anything.

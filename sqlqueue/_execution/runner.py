@@ -22,6 +22,7 @@ from .._database.invalidation import release_locks
 from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
 from .._jobs.backoff import delay_after, seconds
+from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import CallNext, Layer, RunningJob, make_current
 from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
@@ -188,6 +189,8 @@ class _Run:
         self._options = app.registry.code(running.delivery.name)
         self._timeouts = timeouts
         self._caught = caught
+        self._chunked: ChunkedJob | None = None
+        self._deliveries = [running.delivery]
         self._watch: Watch | None = None
         self._is_sensitive = False
         self._is_committed = False
@@ -200,10 +203,14 @@ class _Run:
         running, database = self._running, self._database
         job = self._registry.find(self._delivery.name)
         signature = job.signature
-        arguments = signature.decode(self._delivery.payload)
+        if isinstance(job, ChunkedJob):
+            self._chunked, self._deliveries = job, [member.delivery for member in running.members or [running]]
+            arguments = job.decode_items([delivery.payload for delivery in self._deliveries])
+        else:
+            arguments = signature.decode(self._delivery.payload)
         # Not before: an error about arguments that do not fit may be recorded, as it quotes no values.
         self._is_sensitive = bool(signature.sensitive)
-        running.arguments = partial(signature.complete, arguments)
+        running.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
         running.store = running.store or database.store
         if self._registry.keeps_jobs and self._registry.retention(self._delivery.name):
             self._delivery.started = time.monotonic()
@@ -229,6 +236,10 @@ class _Run:
         The middleware around the handler, the outermost first.
         """
         options = self._options
+        until_started = any(one.until_started for one in self._deliveries) if self._chunked else self._delivery.until_started
+        innermost = (free_key_at_start,) if until_started else ()
+        if self._chunked and not self._chunked.uses_middleware:
+            return innermost
         of_queue = self._registry.queue_middleware.get(self._delivery.queue, ())
         return (
             *self._registry.header_readers,
@@ -237,7 +248,7 @@ class _Run:
             *self._registry.middleware,
             *of_queue,
             *(options.middleware or ()),
-            *([free_key_at_start] if self._delivery.until_started else ()),
+            *innermost,
         )
 
     def _call(self, handler: Callable[..., Any]) -> Any:
@@ -273,7 +284,7 @@ class _Run:
                         session.sync.invalidate()
 
         self._running.complete = partial(
-            complete_in_handler, tables=self._database.tables, registry=self._registry, deliveries=[self._delivery]
+            complete_in_handler, tables=self._database.tables, registry=self._registry, deliveries=self._deliveries
         )
         result = in_session(self._database, self._running, kind, work)
         self._is_committed = True
@@ -283,7 +294,9 @@ class _Run:
         raise_outcome(result)
         if self._running.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
             raise Release
-        if result is not None and (delivery := self._delivery).started is not None:
+        if self._chunked:  # its return value is no result of any one job
+            self._running.item_outcomes = result if type(result) is ItemOutcomes else None
+        elif result is not None and (delivery := self._delivery).started is not None:
             delivery.result, delivery.result_error = encode_result(self._registry.find(delivery.name).signature, result)
         return result
 

@@ -23,7 +23,7 @@ from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release
-from .._lifecycle.in_handler import lock_delivery, needs_lock
+from .._lifecycle.in_handler import lock_deliveries, lock_delivery, needs_lock
 from ..errors import NotTransactional
 from .greenlets import await_only
 from .handler_sessions import HandlerSession, SessionType, open_session
@@ -72,6 +72,7 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
             raise NotStarted("its deadline passed before there was one")
         if running.is_withdrawn:
             raise NotStarted("its queue was paused or its batch stopped before there was one")
+        lock_deliveries(connection, tables, [member.delivery for member in running.members[1:] if is_locked])
         running.on_connected()
         if isinstance(session, Session):
             _ended_by_handler[session] = False

@@ -7,7 +7,7 @@ from __future__ import annotations
 import contextvars
 import math
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from types import MappingProxyType
@@ -17,7 +17,7 @@ from .logs import log
 
 if TYPE_CHECKING:
     from .delivery import Delivery
-    from .outcomes import Outcome
+    from .outcomes import Discard, Fail, Outcome, Release
 
 __all__ = [
     "CANCELLED",
@@ -119,6 +119,10 @@ class RunningJob:
     """Whether its worker is shutting down."""
     on_change: Callable[[], object] | None = None
     """In a child process: reports this state to the worker, before a step that the child may not survive."""
+    members: Sequence[RunningJob] = ()
+    """The jobs whose items the present call of a chunked handler gets, this one first."""
+    item_outcomes: Mapping[int, Release | Fail | Discard] | None = None
+    """What that call has said about single items."""
     ignores_limits: bool = False
     """Rate limits, concurrency limits and circuit breakers let it pass, as in `queue.inline()`."""
     has_place: bool = False

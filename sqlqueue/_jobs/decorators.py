@@ -26,7 +26,17 @@ from .job import JobFunction
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 
-__all__ = ["JobDecorator", "Plain", "S", "SubscriberDecorator", "TakesContextAndValue", "TakesValue", "Unclear", "V_contra"]
+__all__ = [
+    "ChunkedDecorator",
+    "JobDecorator",
+    "Plain",
+    "S",
+    "SubscriberDecorator",
+    "TakesContextAndValue",
+    "TakesValue",
+    "Unclear",
+    "V_contra",
+]
 
 P = ParamSpec("P")
 E = TypeVar("E")
@@ -97,6 +107,21 @@ class JobDecorator(Protocol):
     def __call__(self, function: Callable[Concatenate[JobContext, P], R_co], /) -> JobFunction[P, R_co, P]: ...
     @overload
     def __call__(self, function: Callable[P, R_co], /) -> JobFunction[P, R_co, P]: ...
+
+
+class ChunkedDecorator(Protocol):
+    """
+    `@queue.chunked(…)`: a push takes one item of the handler's list.
+    """
+
+    @overload
+    def __call__(self, function: Callable[[list[E]], R], /) -> JobFunction[[E], R, [list[E]]]: ...
+    @overload
+    def __call__(self, function: Callable[[JobContext, list[E]], R], /) -> JobFunction[[E], R, [list[E]]]: ...
+    @overload
+    def __call__(self, function: Callable[[S, list[E]], R], /) -> JobFunction[[E], R, [S, list[E]]]: ...
+    @overload
+    def __call__(self, function: Callable[[JobContext, S, list[E]], R], /) -> JobFunction[[E], R, [S, list[E]]]: ...
 
 
 class SubscriberDecorator(Generic[E]):

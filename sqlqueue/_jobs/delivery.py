@@ -76,6 +76,10 @@ class Delivery:
     """The limit that had no slot for it when it started. Its settlement parks it."""
     wait_reason: str | None = field(default=None, repr=False, compare=False)
     """Which middleware has released it."""
+    chunk: int | None = field(default=None, repr=False, compare=False)
+    """The id of the first job of its chunk."""
+    payload_text: str = field(default="", repr=False, compare=False)
+    """Of a job in a chunk, which may be read more than once."""
     handovers_began: float | None = field(default=None, repr=False, compare=False)
     """If a settlement has leased it: when the first of its predecessors was claimed."""
     started: float | None = field(default=None, repr=False, compare=False)

@@ -114,10 +114,12 @@ class Job(Generic[P, R_co]):
         ```
     """
 
+    _signature_type: type[Signature] = Signature
+
     def __init__(self, pusher: PushTarget, function: Callable[..., R_co], name: str, row: PushOptions, code: HandlerOptions) -> None:
         self.name = name
         self.function = function
-        self.signature: Signature = Signature(function, context_type=JobContext)
+        self.signature: Signature = self._signature_type(function, context_type=JobContext)
         self.code = code
         self.decorated = row
         self._pusher = pusher

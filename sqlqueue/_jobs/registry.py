@@ -15,6 +15,7 @@ from ..errors import OptionError, RegistrationError, UnknownJob
 from .annotations import UnsupportedAnnotation, is_event_class
 from .argument_keys import arguments_key
 from .backoff import Backoff
+from .chunked import ChunkedJob
 from .context import Layer
 from .job import Job
 from .middleware import is_async_layer
@@ -71,6 +72,8 @@ class Registry:
         self._late_checks: list[Callable[[], None]] = []
         self.lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None
         """What is open while async handlers run."""
+        self.chunk_sizes: Mapping[str, int] = {}
+        """Of the chunked handlers, by their present and former names."""
         self.header_readers: list[Layer] = []
         """The outermost middleware, from the deprecated `queue.headers.read`."""
 
@@ -107,6 +110,7 @@ class Registry:
         Replace jobs and routes, if they fit together.
         """
         renamed: dict[str, str] = {}
+        chunk_sizes: dict[str, int] = {}
         for name, job in jobs.items():
             code = _merge(routes, job, name)
             for alias in code.aliases or ():
@@ -115,9 +119,12 @@ class Registry:
                     raise RegistrationError(f"{name}: the alias {alias} is the name of {'itself' if owner == name else f'the job {owner}'}")
             for known_as in (name, *(code.aliases or ())):
                 merged = _merge(routes, job, known_as, name)
+                if isinstance(job, ChunkedJob):
+                    job.check_options(merged)
+                    chunk_sizes[known_as] = job.size
                 if merged.limit_key is not None and merged.limit is None:
                     raise OptionError(f"limit_key: {known_as} has no limit; say with limit how many may run at once")
-        self._jobs, self._routes, self._renamed = jobs, routes, renamed
+        self._jobs, self._routes, self._renamed, self.chunk_sizes = jobs, routes, renamed, chunk_sizes
         self._handler_options = {}
         self.keeps_jobs |= any(job.code.keep for job in jobs.values()) or any(code.keep for _, code in routes.values())
 

@@ -201,6 +201,7 @@ class Signature:
             if _is_session(kind):
                 self.session_type, is_certain = kind, is_known
                 del arguments[0]
+        arguments = self._arguments(arguments)
         serializers = {parameter.name: self._serializer(parameter, is_final=is_final) for parameter in arguments}
         if None in serializers.values() or not (is_certain or is_final):
             return
@@ -215,6 +216,15 @@ class Signature:
         self._defaults = {one.name: one.default for one in arguments if one.default is not Parameter.empty}
         self._sensitive = frozenset(name for name, serializer in self._serializers.items() if serializer.is_sensitive)
         self.is_resolved = True
+
+    def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:
+        """
+        What a push takes, given the parameters after the context and the session.
+        """
+        return parameters
+
+    def _annotation_of(self, parameter: Parameter) -> Any:
+        return self._evaluate(parameter)
 
     def _read_parameters(self) -> list[Parameter]:
         try:
@@ -243,7 +253,7 @@ class Signature:
             raise RegistrationError(f"{self._name}: parameter {parameter.name!r} is positional-only; arguments travel by name")
         place = f"{self._name}: parameter {parameter.name!r}"
         try:
-            annotation = self._evaluate(parameter)
+            annotation = self._annotation_of(parameter)
             if unwrap(annotation) is self._context_type:
                 raise UnsupportedAnnotation("the context must be the first parameter, taken by position")
             if _is_session(unwrap(annotation)):

@@ -19,7 +19,7 @@ from .._unique.freeing import FreedKeys, free_key_waiting
 from ..errors import ArgumentError, StaleDelivery
 from .transition import Transition
 
-__all__ = ["complete_in_handler", "lock_delivery", "needs_lock"]
+__all__ = ["complete_in_handler", "lock_deliveries", "lock_delivery", "needs_lock"]
 
 
 def needs_lock(connection: sa.Connection) -> bool:

@@ -137,7 +137,7 @@ class Claimer:
         """
         How many jobs this worker has. Those that others wait for count until they are settled: a claim would only park their successors.
         """
-        return len(self._in_flight) - self._settler.blocked if self._is_gated else self._slots.busy
+        return self._slots.busy + (self._settler.unwritten if self._is_gated else 0)
 
     def _wait(self, demand: Demand, now: float) -> None:
         """
@@ -159,7 +159,14 @@ class Claimer:
         Claim once. Returns False if the worker has to stop because the queue is empty.
         """
         try:
-            claimed = self.claim(demand.free, demand.wanted - demand.free, self._stop, announced=not self._is_full, best_effort=True)
+            claimed = self.claim(
+                demand.free,
+                demand.wanted - demand.free,
+                self._stop,
+                announced=not self._is_full,
+                best_effort=True,
+                max_jobs=self._jobs_left(),
+            )
             if not claimed and self._settings.stop_when_empty and self._is_empty():
                 return False
         except DATABASE_ERRORS as error:
@@ -175,7 +182,7 @@ class Claimer:
         now = time.monotonic()
         if claimed:
             self._last_found = now
-            self._is_gated = any(held.delivery.ordered_by is not None or held.delivery.limits for held in claimed)
+            self._is_gated = any(one.ordered_by is not None or one.limits for held in claimed if (one := held.delivery).chunk is None)
         if demand.free:
             # Prefetching passes over jobs that may not wait. So there has to be a claim without it now and then, and as long as such
             # claims bring any of them nothing overtakes the others.
@@ -187,18 +194,16 @@ class Claimer:
         if self._listener.polled(bool(claimed)) or self._consumer.lookahead:
             self._next_poll = now
 
-    def claim(
-        self, free: int, prefetch: int, stop: threading.Event, *, announced: bool = False, best_effort: bool = False
-    ) -> list[RunningJob]:
+    def claim(self, free: int, prefetch: int, stop: threading.Event, *, announced: bool = False, **options: Any) -> list[RunningJob]:
         """
         Claim jobs for free slots, and others that are going to wait for one.
 
         Args:
             announced: try first what a notification has named. After a full claim there may be more urgent jobs.
-            best_effort: the caller claims again soon, so this claim may miss a due job.
+            options: of the `ClaimRequest`.
         """
         self._emit(WorkerLooping, free=free)
-        request = self._request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), best_effort=best_effort)
+        request = self._request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), **options)
         with self._outages.asking():
             deliveries = self._listener.claim(request if announced else None) or self._consumer.claim(request)
         return self._hold(deliveries, stop)
@@ -226,6 +231,7 @@ class Claimer:
             count_failed=self._in_flight.count_failed,
             find_limits=partial(find_limits, self._registry),
             held=self._in_flight,
+            chunk_sizes=self._registry.chunk_sizes,
             **options,
         )
 
@@ -239,10 +245,13 @@ class Claimer:
                 self._in_flight.count(Status.RETURNED, len(results.settled))
             return []
         claimed: list[RunningJob] = []
+        held_up: set[str | None] = set()
         for delivery in deliveries:
             held = RunningJob(delivery, delivery.claimed_at, delivery.lease_seconds)
             earlier = self._in_flight.get(delivery.id)
-            if earlier is not None and earlier.outcome is None:  # it was lost, but its handler goes on
+            # It was lost, but its handler goes on. The jobs behind it in its chunk must not overtake it.
+            if (earlier is not None and earlier.outcome is None) or (held_up and delivery.ordered_by in held_up):
+                held_up |= {delivery.ordered_by} - {None}
                 held.outcome = Outcome(Status.RELEASED, STILL_RUNS_DELAY)
                 self._settler.put(held)
             else:

@@ -78,6 +78,7 @@ class Settler:
         self._batches: set[int] = set()
         """Batches that have to count."""
         self._fold_at = self._fold_by = 0.0
+        self._writing = 0
         self._is_paced = True
         """False while other jobs may be parked behind those that end."""
         self.handover: Handover | None = None
@@ -90,11 +91,11 @@ class Settler:
         return self._ended.qsize() + len(self._again) + len(self._batches)
 
     @property
-    def blocked(self) -> int:
+    def unwritten(self) -> int:
         """
-        How many settlements have to be tried again, as others have locked their rows.
+        How many jobs are about to be settled. Not those whose rows others have locked, which may take long.
         """
-        return len(self._again)
+        return self._ended.qsize() + self._writing
 
     def put(self, held: RunningJob) -> None:
         """
@@ -139,6 +140,7 @@ class Settler:
             until = time.monotonic() + LINGER
             while held is not None:
                 group.append(held)
+                self._writing += 1
                 if len(group) >= most:
                     return True
                 lingers = not self._is_paced and len(group) < len(self._in_flight)
@@ -170,11 +172,13 @@ class Settler:
         except DATABASE_ERRORS as error:
             self._listeners.emit(SettlementFailed, worker=self._settings.name, queues=tuple(self._settings.queues), jobs=len(settlements))
             if error_kind(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
+                self._writing = 0
                 self._outages.failed(error)
                 return group
             if len(group) > 1:  # something in it cannot be written: find it, so that it does not take the others with it
                 return [again for held in group for again in self._settle([held])]
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
+        self._writing = 0
         if results.batches:
             self._fold_later(results.batches, at_once=any(one.outcome.status is Status.FAILED for one in settlements))
         for held in group:

@@ -10,9 +10,11 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from queue import Empty
 from typing import Any
 
+from .._execution.chunks import into_runs, run_chunk
 from .._execution.event_loop import HandlerLoop, current_task_canceller
 from .._execution.loop_pools import use_separate_pools
 from .._execution.runner import Application, emit_attempted, is_async, run_delivery, run_delivery_async
@@ -69,8 +71,8 @@ class Slots:
         self._wakeup = wakeup
         self._fail = fail
         self._guard = threading.Lock()
-        self._waiting: stdlib_queue.SimpleQueue[tuple[RunningJob, float] | None] = stdlib_queue.SimpleQueue()
-        """Jobs, and the time by which each has to start."""
+        self._waiting: stdlib_queue.SimpleQueue[tuple[list[RunningJob], float] | None] = stdlib_queue.SimpleQueue()
+        """Single jobs and chunks, and the time by which each has to start."""
         self._total_put = 0
         self._claims: deque[tuple[float, int]] = deque()
         """For each recent claim that time, and `_total_put` after it. A SimpleQueue cannot be inspected."""
@@ -78,7 +80,7 @@ class Slots:
         """How many jobs had run when one last waited too long."""
         self._last_async_start = 0.0
         self.busy = 0
-        """How many jobs wait for a slot or have one."""
+        """How many single jobs and chunks wait for a slot or have one."""
         self.given = 0
         """How many jobs have been put here and were not returned."""
         self.wake_at = -1
@@ -111,12 +113,13 @@ class Slots:
         """
         self._last_start = time.monotonic()  # the slots were not slow while they had nothing to start
         start_by = self._last_start + MAX_WAIT  # not counted from the claim: on a slow database nothing would ever start
+        runs = into_runs(jobs)
         with self._guard:
-            self.busy += len(jobs)
+            self.busy += len(runs)
             self.given += len(jobs)
-            for held in jobs:
-                self._waiting.put((held, start_by))
-            self._total_put += len(jobs)
+            for run in runs:
+                self._waiting.put((run, start_by))
+            self._total_put += len(runs)
             self._claims.append((start_by, self._total_put))
 
     def run(self) -> None:
@@ -125,10 +128,13 @@ class Slots:
         """
         use_separate_pools()  # a plain handler may call asyncio.run()
         while (waiting := self._waiting.get()) is not None:
-            held, start_by = waiting
+            jobs, start_by = waiting
+            held = jobs[0]
             if time.monotonic() > start_by:
                 self._runs_at_overdue = self.given - self.busy
-                self._end(held, RETURNED)
+                self._return(jobs)
+            elif held.delivery.chunk is not None:
+                self._run_chunk(jobs)
             elif is_async(self._app.registry, held.delivery.name) and not self._children.is_isolated(held.delivery.name):
                 self._run_async(held, start_by)
             else:
@@ -143,12 +149,40 @@ class Slots:
         """
         Run a job in this thread, or wait here for its child process.
         """
-        if not self._start(held):
+        if held.delivery.chunk is not None:
+            self._run_chunk([held])
+        elif not self._start(held):
             return
-        if self._children.is_isolated(held.delivery.name):
+        elif self._children.is_isolated(held.delivery.name):
             self._end(held, self._children.run(held))
         else:
             self._end(held, run_delivery(self._app, held, timeouts=self._timeouts, loop=self._loop))
+
+    def _run_chunk(self, jobs: list[RunningJob]) -> None:
+        """
+        A chunk keeps its slot until all its calls have ended, also if its handler is async.
+        """
+        if self._is_draining:
+            self._return(jobs)
+            return
+        for held in jobs:
+            self._note_start(held)
+        for held, outcome in zip(jobs, run_chunk(self._app.registry, jobs, self._call_and_wait), strict=True):
+            self._end(held, outcome)
+
+    def _call_and_wait(self, held: RunningJob) -> Outcome:
+        loop = self._loop
+        if not is_async(self._app.registry, held.delivery.name):
+            return run_delivery(self._app, held, timeouts=self._timeouts, loop=loop)
+        outcomes, ended = list[Outcome](), threading.Event()
+        options: Any = {"timeouts": self._timeouts, "lifespan": loop.lifespan, "in_thread": loop.blocking_calls.run}
+        loop.start(partial(run_delivery_async, self._app, held, ended=outcomes.append, **options), lambda task: ended.set())
+        ended.wait()
+        return outcomes[0] if outcomes else RETURNED
+
+    def _return(self, jobs: list[RunningJob]) -> None:
+        for held in jobs:
+            self._end(held, RETURNED)
 
     def return_waiting(self) -> None:
         """
@@ -158,7 +192,7 @@ class Slots:
             while (waiting := self._waiting.get_nowait()) is not None:
                 with self._guard:
                     self.busy -= 1
-                self._end(waiting[0], RETURNED)
+                self._return(waiting[0])
             self._waiting.put(None)  # which asks a slot to end
 
     def return_overdue(self) -> None:
@@ -197,6 +231,10 @@ class Slots:
         if self._is_draining or not held.may_start:
             self._end(held, RETURNED)
             return False
+        self._note_start(held)
+        return True
+
+    def _note_start(self, held: RunningJob) -> None:
         delivery = held.delivery
         held.started = self._last_start = time.monotonic()
         held.is_stopping = self._is_stopping
@@ -208,7 +246,6 @@ class Slots:
             attempt = f"attempt {delivery.attempt} of {delivery.max_attempts}"
             log.warning("job %d (%s) was held by %s%s, runs again as %s", *held.label, delivery.reclaimed_from, until, attempt)
         self._listeners.emit(JobProcessing, delivery, worker=self._settings.name)
-        return True
 
     def _end(self, held: RunningJob, outcome: Outcome, share: float = 1.0) -> None:
         """

@@ -177,7 +177,7 @@ class Supervisor:
         claimed: list[RunningJob] = []
         if self._start_up():
             self._look_at_controls()
-            claimed = self._claimer.claim(1, 0, self.stopping)
+            claimed = self._claimer.claim(1, 0, self.stopping, max_jobs=1)
             self._emit(WorkerStopping, reason="once")
         self._settling.start()
         self._renewing.start()

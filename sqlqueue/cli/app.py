@@ -29,6 +29,7 @@ from .output import printable
 __all__ = [
     "Decorator",
     "Failure",
+    "Program",
     "WrongUsage",
     "configure",
     "find_queue",

@@ -14,7 +14,7 @@ from .._jobs.parsing import parse_duration, parse_size, parse_timestamp
 from ..errors import OptionError
 from .app import WrongUsage
 
-__all__ = ["DURATION", "MEBIBYTES", "TIMESTAMP", "choice"]
+__all__ = ["DURATION", "MEBIBYTES", "TIMESTAMP", "Parsed", "choice"]
 
 MIB = 1024 * 1024
 

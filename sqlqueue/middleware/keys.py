@@ -106,11 +106,13 @@ def _free_key(context: JobContext) -> Iterator[None]:
     """
     job = running_job(context)
     if job is not None and job.store is not None:
+        starting = [one for one in job.members or [job] if one.delivery.until_started]
         with released_in_trouble("its unique key cannot be freed", context):
-            is_free = job.store.write(lambda connection, tables: start(connection, tables, *job.lease))
+            is_free = job.store.write(lambda connection, tables: all(start(connection, tables, *one.lease) for one in starting))
         if not is_free:  # a duplicate is being pushed at this moment
             raise Release(LOCKED_KEY_PAUSE)
-        job.delivery.unique = False
+        for one in starting:
+            one.delivery.unique = False
     yield
 
 

@@ -6,9 +6,10 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
@@ -26,9 +27,10 @@ from .._consumer.leases import find_lanes, renew
 from .._consumer.requests import ClaimRequest
 from .._consumer.screening import report
 from .._consumer.settlements import Settlement, settle
-from .._database import database_of
+from .._database import database_of, in_groups
 from .._database.queue_database import KeyStore, QueueDatabase
 from .._database.sessions import check_async, producer_connection
+from .._execution.chunks import run_chunk
 from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._execution.handler_sessions import SessionType
 from .._execution.limit_keys import find_limits
@@ -39,7 +41,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.endings import LEAVING
 from .._jobs.job import Job
 from .._jobs.options import check_integer
-from .._jobs.outcomes import Status
+from .._jobs.outcomes import RETURNED, Outcome, Status
 from .._jobs.session_types import AnySession
 from .._lifecycle.follow_up import find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp, Transition
@@ -137,7 +139,7 @@ async def drain_async(queue: Queue, on: AsyncEngine | AnyAsyncSession | None = N
 
 class _Worker:
     """
-    Claims, runs and settles one job at a time with the code of a real worker.
+    Claims, runs and settles one job or chunk at a time with the code of a real worker.
     """
 
     ignores_limits = False
@@ -156,9 +158,9 @@ class _Worker:
     def drain(self, limit: int | None = None) -> Drained:
         drained, started = list[JobRun](), 0
         for claim in itertools.count(1):
-            deliveries, failed = self.claim()
+            deliveries, failed = self.claim(sys.maxsize if limit is None else limit - started)
             drained += failed
-            drained += (self.work(delivery) for delivery in deliveries)
+            drained += self.work(deliveries) if deliveries else []
             started += len(deliveries)
             if not (deliveries or failed) or started == limit or drained[-1].status == DIED:
                 break
@@ -166,15 +168,23 @@ class _Worker:
                 raise RuntimeError(f"after {ENDLESS:,} deliveries there is still a job due: do they push or release themselves?")
         return Drained(drained)
 
-    def claim(self) -> tuple[list[Delivery], list[JobRun]]:
+    def claim(self, max_jobs: int) -> tuple[list[Delivery], list[JobRun]]:
         """
-        Claim the first due job. Returns it, and the jobs that must not run and have failed instead.
+        Claim the first due job or chunk. Returns it, and the jobs that must not run and have failed instead.
         """
 
         registry = self._registry
         limits = None if self.ignores_limits else partial(find_limits, registry)
         request = ClaimRequest(
-            self._queues, 1, self._lease, self._name, never_rerun=registry.not_repeated(), skip=self._skip, find_limits=limits
+            self._queues,
+            1,
+            self._lease,
+            self._name,
+            never_rerun=registry.not_repeated(),
+            skip=self._skip,
+            find_limits=limits,
+            chunk_sizes=registry.chunk_sizes,
+            max_jobs=max_jobs,
         )
         lookahead = 0
 
@@ -209,38 +219,57 @@ class _Worker:
         stalls = self._transactions.run(lambda connection: find_stalls(connection, self._tables))
         return follow_up(self._transactions.run, self._tables, repair_of(stalls))
 
-    def work(self, delivery: Delivery) -> JobRun:
+    def work(self, deliveries: Sequence[Delivery]) -> list[JobRun]:
         """
-        Run a job and settle it. Returns how it ended.
+        Run a job or a chunk and settle it. Returns how each job ended.
         """
+        first = deliveries[0]
+        if _dies(self._queue, "before_run", first):
+            return [self._record(one, DIED, "before its handler was called") for one in deliveries]
+        began, raised = time.monotonic(), dict[int, BaseException]()
+        jobs, call = [self._start(one, began) for one in deliveries], partial(self._call, raised)
+        outcomes = [call(jobs[0])] if first.chunk is None else run_chunk(self._registry, jobs, call)
+        ended = list(map(Settlement, deliveries, outcomes))
+        if self._died:
+            return [self._record(one, DIED, "before its transaction was committed") for one in deliveries]
+        errors = {one.id: raised.get(one.id) for one, outcome in ended if outcome.status in (Status.FAILED, Status.RETRYING)}
+        for one, outcome in ended:
+            emit_attempted(self._listeners, one, self._name, outcome, time.monotonic() - began)
+        if _dies(self._queue, "before_settle", first):
+            return [self._record(one, DIED, f"before it was settled as {outcome.status}", errors.get(one.id)) for one, outcome in ended]
+        return [run for group in in_groups(ended) for run in self._settle(group, errors)]
 
-        def run(status: str, note: str, error: BaseException | None = None) -> JobRun:
-            arguments = arguments_of(self._registry, delivery.name, delivery.payload)
-            result = result_of(parts_of(self._queue).registry, delivery, status)
-            return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error, result=result)
-
-        if _dies(self._queue, "before_run", delivery):
-            return run(DIED, "before its handler was called")
-        listeners, raised = self._listeners, list[BaseException]()
-        began = time.monotonic()
+    def _start(self, delivery: Delivery, began: float) -> RunningJob:
         store = KeyStore(self._tables, self._transactions.run, self._transactions.run)
         running = RunningJob(delivery, began, renew=self._renew, store=store, started=began, ignores_limits=self.ignores_limits)
-        running.emit_progress = listeners.progress_of(delivery, self._name)
-        listeners.emit(JobProcessing, delivery, worker=self._name)
-        outcome = run_delivery(self._parts, running, caught=raised.append, in_session=self._run_in_session)
-        self._after_handler()
+        running.emit_progress = self._listeners.progress_of(delivery, self._name)
+        self._listeners.emit(JobProcessing, delivery, worker=self._name)
+        return running
+
+    def _call(self, raised: dict[int, BaseException], running: RunningJob) -> Outcome:
+        def caught(error: BaseException) -> None:
+            raised.update({job.delivery.id: error for job in running.members or [running]})
+
         if self._died:
-            return run(DIED, "before its transaction was committed")
-        error = raised[-1] if raised and outcome.status in (Status.FAILED, Status.RETRYING) else None
-        emit_attempted(listeners, delivery, self._name, outcome, time.monotonic() - began)
-        if _dies(self._queue, "before_settle", delivery):
-            return run(DIED, f"before it was settled as {outcome.status}", error)
-        results = self._transition(lambda transition: settle(transition, [Settlement(delivery, outcome)], self._name))
+            return RETURNED
+        outcome = run_delivery(self._parts, running, caught=caught, in_session=self._run_in_session)
+        self._after_handler()
+        return outcome
+
+    def _settle(self, group: Sequence[Settlement], errors: Mapping[int, BaseException | None]) -> Iterator[JobRun]:
+        results = self._transition(lambda transition: settle(transition, group, self._name))
         if results.blocked:
-            raise LockTimeout(f"job {delivery.id} cannot be settled: another transaction holds its row or its unique key")
-        stale = bool(results.stale)
-        listeners.emit_outcome(delivery, self._name, outcome, lost=stale)
-        return run(Status.LOST, f"its lease had ended: {outcome.status}", error) if stale else run(outcome.status, outcome.note, error)
+            raise LockTimeout(f"job {min(results.blocked)} cannot be settled: another transaction holds its row or its unique key")
+        for one, outcome in group:
+            is_stale = one.id in results.stale
+            self._listeners.emit_outcome(one, self._name, outcome, lost=is_stale)
+            status, note = (Status.LOST, f"its lease had ended: {outcome.status}") if is_stale else (outcome.status, outcome.note)
+            yield self._record(one, status, note, errors.get(one.id))
+
+    def _record(self, delivery: Delivery, status: str, note: str, error: BaseException | None = None) -> JobRun:
+        arguments = arguments_of(self._registry, delivery.name, delivery.payload)
+        result = result_of(self._registry, delivery, status)
+        return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error, result=result)
 
     def _after_handler(self) -> None:
         """
@@ -288,11 +317,10 @@ class InlineWorker(_Worker):
         if self._session is not None and self._session.in_transaction():
             self._session.rollback()
 
-    def work(self, delivery: Delivery) -> JobRun:
-        run = super().work(delivery)
-        if run.status not in LEAVING:
-            self._skip.add(run.id)
-        return run
+    def work(self, deliveries: Sequence[Delivery]) -> list[JobRun]:
+        runs = super().work(deliveries)
+        self._skip.update(run.id for run in runs if run.status not in (*LEAVING, Status.RETURNED))
+        return runs
 
 
 # --- where the statements run

@@ -150,6 +150,6 @@ def test_a_job_without_middleware_and_limit_asks_nothing_of_the_table_of_keys(qu
     register(queue, lambda context: None)
     push(queue, "job", 3)
     with statements_of(consumer_of(queue).engine) as statements:
-        assert queue.drain().counts == {"done": 3}
+        assert queue.drain(limit=3).counts == {"done": 3}
     assert statements
     assert not [statement for statement, _ in statements if tables_of(queue).keys.name in statement]

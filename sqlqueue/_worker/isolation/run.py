@@ -23,7 +23,7 @@ from .exceptions import traceback_of
 from .logs import Logged
 from .messages import AskLease, Finished, LeaseState, Run, RunState
 
-__all__ = ["IsolatedRun"]
+__all__ = ["TICK", "IsolatedRun"]
 
 TICK = 0.1
 CLEANUP_SECONDS = 0.4  # from the timeout to the kill

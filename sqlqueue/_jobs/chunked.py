@@ -1,0 +1,97 @@
+"""
+Jobs whose handler takes many items in one call. Each item is pushed as a job of its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from inspect import Parameter
+from typing import Annotated, Any, get_args, get_origin
+
+from ..errors import OptionError, RegistrationError
+from .annotations import UnsupportedAnnotation, unwrap
+from .job import JobFunction, PushTarget
+from .options import HandlerOptions, PushOptions, check_integer
+from .outcomes import Discard, Fail, Release
+from .serialization import Sensitive, Serializer
+from .signature import Signature
+
+__all__ = ["ITEM", "ChunkedJob", "ItemOutcomes"]
+
+ITEM = "item"
+"""The one argument of such a job, whatever its handler calls the list."""
+MAX_SIZE = 1000
+REFUSED = {
+    "limit": "it counts single jobs",
+    "limit_key": "it counts single jobs",
+    "middleware": "it would see only the first job of each chunk",
+    "isolated": "chunks run in the worker's process",
+}
+
+
+class ItemOutcomes(dict[int, Release | Fail | Discard]):
+    """
+    What a handler without a session returns if it knows the fate of each item, by index. The others are done.
+    """
+
+
+class ChunkSignature(Signature):
+    """
+    Reads `views: list[View]` as the argument `item: View`.
+    """
+
+    list_parameter: str
+
+    def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:
+        if len(parameters) != 1 or parameters[0].kind is not Parameter.POSITIONAL_OR_KEYWORD:
+            raise RegistrationError(f"{self._name}: after the context and the session, a chunked handler takes one list of items")
+        self.list_parameter = parameters[0].name
+        return [parameters[0].replace(name=ITEM, default=Parameter.empty)]
+
+    def _annotation_of(self, parameter: Parameter) -> Any:
+        whole = self._evaluate(parameter)
+        if whole is Parameter.empty:
+            return whole
+        plain = unwrap(whole)
+        if (get_origin(plain) or plain) not in (list, Sequence):
+            raise UnsupportedAnnotation("a chunked handler takes a list of items, as in list[View]")
+        item: Any = next(iter(get_args(plain)), Any)
+        # The mark may stand around the whole list.
+        return Annotated[item, Sensitive] if Serializer(ITEM, whole).is_sensitive else item
+
+
+class ChunkedJob(JobFunction[..., Any, ...]):
+    """
+    Args:
+        size: the most items in one call.
+        uses_middleware: False if not even the queue's middleware runs around it.
+    """
+
+    _signature_type = ChunkSignature
+    signature: ChunkSignature
+
+    def __init__(
+        self,
+        pusher: PushTarget,
+        function: Callable[..., Any],
+        name: str,
+        row: PushOptions,
+        code: HandlerOptions,
+        *,
+        size: int,
+        uses_middleware: bool = True,
+    ) -> None:
+        super().__init__(pusher, function, name, row, code)
+        self.size = check_integer(size, "size", most=MAX_SIZE)
+        self.uses_middleware = uses_middleware
+
+    def check_options(self, options: HandlerOptions) -> None:
+        for name, why in REFUSED.items():
+            if getattr(options, name, None):
+                raise OptionError(f"{name}: the chunked handler {self.name} cannot have this option, because {why}")
+
+    def decode_items(self, payloads: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+        """
+        The arguments of one call.
+        """
+        return {self.signature.list_parameter: [self.signature.decode(payload)[ITEM] for payload in payloads]}
