@@ -310,6 +310,13 @@ class Database(ABC):
         follow_failovers(connection.engine)
         yield
 
+    def lock_for_writing(self, connection: sa.Connection, tables: Tables) -> None:
+        """
+        Call it before a read that a write follows. On SQLite a transaction that has read fails at once if it has to wait for the lock.
+        """
+        if not self.locks_rows:
+            connection.execute(sa.delete(tables.keys).where(sa.false()))
+
     def guard(self, connection: sa.Connection) -> None:
         """
         Protect the transaction of a transactional handler against errors after which its connection must not be used.

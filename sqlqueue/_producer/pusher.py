@@ -35,7 +35,7 @@ from .._lifecycle.enqueue import Written, enqueue
 from .._unique.taking import is_taken, take_once
 from .._workflows.chains import check_stored_size
 from .._workflows.counts import Change, append_changes
-from .._workflows.nesting import check_added_depth
+from .._workflows.nesting import check_may_add
 from ..errors import ArgumentError, UnknownJob
 from ..events import Event, JobCommitted, JobPushed, JobPushing
 from .after_commit import LocalWakeups, OpenTransaction, follow_transaction, open_transaction
@@ -229,7 +229,8 @@ class Pusher:
         with _writing(connection):
             check_stored_size(connection, workflows)
             if batch is not None:
-                check_added_depth(connection, self._tables, batch, workflows)
+                database_of(connection.dialect).lock_for_writing(connection, self._tables)
+                check_may_add(connection, self._tables, batch, workflows)
             written = enqueue(connection, self._tables, [(workflow, batch) for workflow in workflows], wakes)
             if batch is not None:
                 append_changes(connection, self._tables, {batch: Change(total=written.count, pending=written.count)})

@@ -179,9 +179,7 @@ def is_taken(connection: sa.Connection, tables: Tables, key: str) -> bool:
     """
     Whether a job or `Queue.once` holds a key, as far as a read without a row lock can tell.
     """
-    if not database_of(connection.dialect).locks_rows:
-        # Take the write lock first: on SQLite a transaction that has read fails at once if it has to wait for it.
-        connection.execute(sa.delete(tables.keys).where(sa.false()))
+    database_of(connection.dialect).lock_for_writing(connection, tables)
     return connection.execute(_taken(tables), {"taken": key}).first() is not None
 
 

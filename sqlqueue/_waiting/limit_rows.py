@@ -113,8 +113,9 @@ def _waiters(tables: Tables) -> Query:
     jobs, keys = tables.jobs.c, tables.keys.c
     prefix: sa.BindParameter[str] = sa.bindparam("prefix", type_=sa.String())
     waits_for = sa.select(jobs.reserved_by).where(jobs.id == keys.job_id, is_parked(tables)).scalar_subquery()
+    priority = sa.select(jobs.priority).where(jobs.id == keys.job_id).scalar_subquery()
     in_range = (keys.key > sa.bindparam("after"), keys.key <= sa.bindparam("last"))
     # Some collations sort other keys into the range, and so may a user's key that contains "/wait/".
     is_waiter = (sa.func.substr(keys.key, 1, sa.func.length(prefix)) == prefix, sa.func.length(keys.key) == sa.func.length(prefix) + 20)
-    query = sa.select(keys.key, keys.job_id, waits_for.label("waits_for")).where(*in_range, *is_waiter)
+    query = sa.select(keys.key, keys.job_id, waits_for.label("waits_for"), priority.label("priority")).where(*in_range, *is_waiter)
     return query.order_by(keys.key).limit(sa.bindparam("count", type_=sa.Integer()))

@@ -124,7 +124,7 @@ class Limits:
         while True:
             rows = read_waiters(self._connection, self._tables, key, page, after)
             for row in rows:
-                if row.waits_for != key:
+                if row.key != waiter_key(row.waits_for, row.priority, row.job_id):
                     self._obsolete.add(row.key)
                 elif len(ids) < count:
                     ids.append(row.job_id)

@@ -15,7 +15,7 @@ from .._database.schema import Query, Tables, built_once
 from .._jobs.workflows import Workflow, depth_of
 from ..errors import OptionError
 
-__all__ = ["RETRIED", "Stop", "check_added_depth", "stopped_batches", "with_ancestors", "with_descendants"]
+__all__ = ["RETRIED", "Stop", "check_may_add", "stopped_batches", "with_ancestors", "with_descendants"]
 
 MAX_ADDED_DEPTH = 1000
 LEVELS_PER_STATEMENT = 500  # MySQL and MariaDB end a recursion after 1,000
@@ -72,11 +72,13 @@ def stopped_batches(connection: sa.Connection, tables: Tables, ids: Collection[i
     return {id: Stop(stops[id]) for id in ids if stops.get(id)}
 
 
-def check_added_depth(connection: sa.Connection, tables: Tables, id: int, members: Iterable[Workflow]) -> None:
+def check_may_add(connection: sa.Connection, tables: Tables, id: int, members: Iterable[Workflow]) -> None:
     """
     Raises:
-        OptionError: these members would nest batches too deeply. Each claim of a member reads all batches around it.
+        OptionError: the batch has succeeded, or these members would nest batches too deeply: each claim reads all batches around a job.
     """
+    if connection.scalar(sa.select(tables.batches.c.succeeded_at.is_not(None)).where(tables.batches.c.id == id)):
+        raise OptionError(f"batch {id} has succeeded: this job has lost its lease, and another worker has done it")
     added = max(map(depth_of, members), default=0)
     if added and added + len(with_ancestors(connection, tables, [id])) > MAX_ADDED_DEPTH:
         raise OptionError(f"batches.add can nest batches at most {MAX_ADDED_DEPTH:,} deep: add jobs or chains instead of another batch")
