@@ -167,6 +167,8 @@ def _class_name(error: BaseException) -> str:
         module, name = (_plain(type.__getattribute__(kind, part)) for part in ("__module__", "__qualname__"))
     except BaseException:  # a class may have put anything there
         return "<an exception whose class has no name>"
+    if module == "sqlqueue._jobs.outcomes":
+        module = "sqlqueue._outcomes"  # as released versions have stored it, and programs filter by it
     return name if module in ("builtins", "__main__") else f"{module}.{name}"
 
 

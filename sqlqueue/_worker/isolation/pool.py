@@ -63,7 +63,7 @@ class ChildPool:
 
     def is_isolated(self, name: str) -> bool:
         chosen = self._registry.code(name).isolated
-        return self._isolates_all if chosen is None else chosen
+        return self._isolates_all and name not in self._registry.chunk_sizes if chosen is None else chosen
 
     def is_needed(self) -> bool:
         return any(self.is_isolated(name) for names in self._registry.queues().values() for name in names)
