@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from .._consumer.leases import Lane, find_lanes, in_lane
 from .._database import by_primary_key, by_ready_index, now
-from .._database.schema import FAR, Tables
+from .._database.schema import FAR, Query, Tables
 from .._jobs.context import Progress
 from .records import JobRecord
 from .states import in_state
@@ -124,7 +124,7 @@ def limited_stats(connection: sa.Connection, tables: Tables, limit: int) -> list
     """
     As `queue_stats`, but no figure is counted further than to `limit`: lane by lane, so a long backlog costs no more.
     """
-    counts: dict[str, list[sa.Row[Any]]] = {}
+    counts: dict[str, list[dict[str, Any]]] = {}
     for lane in find_lanes(connection, tables, ()):
         counts.setdefault(lane.queue, []).append(_count_lane(connection, tables, lane, limit))
     found = [_limited(queue, counts[queue], limit) for queue in sorted(counts)]
@@ -160,17 +160,15 @@ def _due(tables: Tables) -> sa.ColumnElement[bool]:
     return tables.jobs.c.available_at <= now()
 
 
-def _limited(queue: str, lanes: list[sa.Row[Any]], limit: int) -> QueueStats:
-    due, later, held, retrying, blocked = (
-        sum(getattr(lane, name) for lane in lanes) for name in ("due", "later", "held", "again", "blocked")
-    )
+def _limited(queue: str, lanes: list[dict[str, Any]], limit: int) -> QueueStats:
+    due, later, held, retrying, blocked = (sum(lane[name] for lane in lanes) for name in ("due", "later", "held", "again", "blocked"))
     counts = {"pending": due, "delayed": later - held + blocked, "reserved": held, "total": due + later + blocked}
     counts |= {"retrying": retrying, "blocked": blocked}
-    oldest = min((since for lane in lanes for since in (lane.oldest, lane.oldest_blocked) if since is not None), default=None)
+    oldest = min((since for lane in lanes for since in (lane["oldest"], lane["oldest_blocked"]) if since is not None), default=None)
     return QueueStats(queue, oldest_due=oldest, **{name: min(count, limit) for name, count in counts.items()})
 
 
-def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: int) -> sa.Row[Any]:
+def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: int) -> dict[str, Any]:
     jobs, count, instant = tables.jobs.c, sa.func.count, tables.jobs.c.available_at.type
 
     def up_to(condition: sa.ColumnElement[bool], *columns: sa.Column[Any]) -> sa.Subquery:
@@ -181,7 +179,9 @@ def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: in
     later = up_to(~_due(tables) & (jobs.available_at <= FAR), jobs.reserved_until, jobs.attempts)
     again = sa.case((later.c.reserved_until.is_(None) & (later.c.attempts > 0), 1))
     blocked_since = sa.case((parked.c.due_at <= now(), parked.c.due_at))
-    first = sa.select(count().label("due"), sa.func.min(due.c.available_at, type_=instant).label("oldest")).subquery()
-    second = sa.select(count().label("later"), count(later.c.reserved_until).label("held"), count(again).label("again")).subquery()
-    third = sa.select(count().label("blocked"), sa.func.min(blocked_since, type_=instant).label("oldest_blocked")).subquery()
-    return connection.execute(sa.select(first.join(second, sa.true()).join(third, sa.true()))).one()
+    queries: tuple[Query, ...] = (
+        sa.select(count().label("due"), sa.func.min(due.c.available_at, type_=instant).label("oldest")),
+        sa.select(count().label("later"), count(later.c.reserved_until).label("held"), count(again).label("again")),
+        sa.select(count().label("blocked"), sa.func.min(blocked_since, type_=instant).label("oldest_blocked")),
+    )
+    return {name: value for query in queries for name, value in connection.execute(query).mappings().one().items()}

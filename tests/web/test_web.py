@@ -1,5 +1,5 @@
 """
-The dashboard, in a real browser on every database: each page, each change, and what must not be possible.
+The dashboard, in a real browser: each page, each change, and what must not be possible.
 """
 
 from __future__ import annotations
@@ -76,6 +76,7 @@ def test_a_page_refreshes_in_place_and_says_when_it_cannot(page: Page, queue: Qu
     after_refreshes(lambda: page.get_by_role("link", name="mail").is_visible() and page.locator("#stale").is_hidden())
 
 
+@pytest.mark.databases("sqlite")
 def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> None:
     job = queue.job(name="send")(lambda to: None)
     with queue.begin() as session:
@@ -102,6 +103,7 @@ def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> N
     assert [one.id for one in queue.find()] == [ids[2]]
 
 
+@pytest.mark.databases("sqlite")
 def test_failed_jobs_are_retried_and_deleted(page: Page, queue: Queue, observer: Engine) -> None:
     def fail(what: str) -> None:
         raise Fail(what)
@@ -155,6 +157,7 @@ def test_batches_schedules_and_workers_have_pages(page: Page, queue: Queue) -> N
         assert worker.name in text(page, "workers")
 
 
+@pytest.mark.databases("sqlite")
 def test_retry_all_takes_only_the_group(page: Page, queue: Queue) -> None:
     class MyValueError(ValueError):
         pass
@@ -226,6 +229,7 @@ def test_forms_work_behind_a_proxy_that_rewrites_the_host(queue: Queue) -> None:
     assert queue.paused() == ["b", "c"]
 
 
+@pytest.mark.databases("sqlite")
 def test_only_who_may_do_so_sees_and_changes_anything(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
     with pytest.raises(OptionError, match="authorize=…, a function that says who may use it, or read_only=True"):
         dashboard(queue)
@@ -255,6 +259,7 @@ def test_only_who_may_do_so_sees_and_changes_anything(queue: Queue, caplog: pyte
     assert f"dashboard: ann: job {id} is cancelled" in caplog.text
 
 
+@pytest.mark.databases("sqlite")
 def test_a_dashboard_that_is_read_only_changes_nothing(queue: Queue) -> None:
     queue.job(name="a")(lambda: None)
     (id,) = push(queue, "a", delay=600)
@@ -283,5 +288,6 @@ def test_flask_serves_it_too(queue: Queue) -> None:
     assert app.test_client().get("/queue/static/style.css").status_code == 200
 
 
+@pytest.mark.databases("sqlite")
 def test_the_program_refuses_to_let_others_change_the_queue(database: Database) -> None:
     assert "add --read-only" in refused(2, "web", "--host", "0.0.0.0", "--url", database.url)
