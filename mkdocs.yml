@@ -55,6 +55,8 @@ nav:
       - guides/asyncio.md
       - guides/workflows.md
       - guides/ordered.md
+      - guides/tenants.md
+      - guides/chunked.md
       - guides/schedules.md
       - guides/middleware.md
       - guides/events.md
@@ -91,6 +93,7 @@ nav:
       - reference/testing.md
       - reference/integrations.md
       - reference/command-line.md
+      - reference/limits.md
   - Background:
       - background/guarantees.md
       - background/claiming.md

@@ -8,6 +8,7 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Queue, Worker
+from tests.middleware.test_middleware_builtin import register
 from tests.support.rows import jobs_in, put, put_each
 from tests.support.workers import PATIENCE, push, work_off, working
 
@@ -72,3 +73,12 @@ def test_a_worker_of_all_queues_says_so(queue: Queue, caplog: pytest.LogCaptureF
     caplog.set_level("INFO", "sqlqueue")
     assert Worker(queue, stop_when_empty=True).run() == 0
     assert "all queues" in caplog.messages[0]
+
+
+def test_a_worker_can_name_a_thousand_queues(queue):
+    ran = []
+    register(queue, lambda context: ran.append(context.queue))
+    for name in ("q999", "other", "q7"):
+        push(queue, "job", queue=name)
+    work_off(queue, queues=[f"q{number}" for number in range(1000)], concurrency=1)
+    assert ran == ["q7", "q999"]

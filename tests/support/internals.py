@@ -93,6 +93,7 @@ from sqlqueue._worker.slots import MOST_PREFETCHED
 from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import ChangeListener, Wakeup
 from sqlqueue._worker.worker import settings_of
+from sqlqueue._workflows import nesting
 from sqlqueue.middleware._rates import Permit, Rate, closed_for, note_exception, take_permits
 from sqlqueue.migrations import _locking as migration_locking
 
@@ -193,6 +194,7 @@ __all__ = [
     "maintenance",
     "memory_in_use",
     "migration_locking",
+    "nesting",
     "note_exception",
     "now",
     "one_line",
