@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias
 
 from .._queue import Queue
+from .schedules import SCHEDULE_CHANGES
 
 __all__ = ["CHANGES", "Change"]
 
@@ -42,21 +43,6 @@ def _resume_queue(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list
     return f"the queue {path['name']} goes on"
 
 
-def _pause_schedule(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
-    queue.schedules.pause(path["name"])
-    return f"the schedule {path['name']} is paused"
-
-
-def _resume_schedule(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
-    queue.schedules.resume(path["name"])
-    return f"the schedule {path['name']} goes on"
-
-
-def _run_schedule(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
-    pushed = queue.schedules.run(path["name"])
-    return f"{path['name']} is pushed as job {pushed.id}" if pushed.created else f"nothing is pushed: job {pushed.id} has the same key"
-
-
 CHANGES: Mapping[str, Change] = {
     "/jobs/{id:int}/cancel": _cancel_job,
     "/jobs/{id:int}/delete": _delete_job,
@@ -64,7 +50,5 @@ CHANGES: Mapping[str, Change] = {
     "/batches/{id:int}/cancel": _cancel_batch,
     "/queues/{name}/pause": _pause_queue,
     "/queues/{name}/resume": _resume_queue,
-    "/schedules/{name}/pause": _pause_schedule,
-    "/schedules/{name}/resume": _resume_schedule,
-    "/schedules/{name}/run": _run_schedule,
+    **SCHEDULE_CHANGES,
 }

@@ -18,6 +18,7 @@ from .._finished.statistics import done_by_queue, period_of, read_history, read_
 from ..errors import OptionError
 from .chart import RANGES, Range, build_chart
 from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs
+from .schedules import schedules_page
 from .view import PAGE_SIZE, NotFound, Page, Rendering, View
 
 __all__ = ["PAGES"]
@@ -43,7 +44,7 @@ def _overview(view: View) -> Rendering:
         "failures": view.attempt("the recent failures", lambda: view.read(grouping), cached=True),
         "failed_count": view.attempt("the number of failed jobs", lambda: view.read(counting), cached=True),
         "batches": queue.batches.list(unfinished=True, limit=FEW),
-        "schedules": sorted((one for one in queue.schedules.list() if one.active and not one.paused), key=lambda one: one.next_at)[:FEW],
+        "schedules": queue.schedules.upcoming(FEW),
         "moment": moment,
         "ranges": RANGES,
         "span": span,
@@ -117,10 +118,6 @@ def _batch(view: View) -> Rendering:
     return "batch.html", {"title": f"Batch {id}", "live": not batch.finished, "batch": batch, **members}
 
 
-def _schedules(view: View) -> Rendering:
-    return "schedules.html", {"title": "Schedules", "schedules": view.queue.schedules.list(), "known": view.parts.schedules.by_name}
-
-
 def _workers(view: View) -> Rendering:
     return "workers.html", {"title": "Workers", "live": True, "workers": view.queue.workers(), "moment": view.parts.database.now()}
 
@@ -135,6 +132,6 @@ PAGES: Mapping[str, Page] = {
     "/performance": _performance,
     "/batches": _batches,
     "/batches/{id:int}": _batch,
-    "/schedules": _schedules,
+    "/schedules": schedules_page,
     "/workers": _workers,
 }
