@@ -83,4 +83,5 @@ document.addEventListener("submit", (event) => {
   }
 });
 if (byId("tabs")?.dataset.load) load(byId("tabs").dataset.load, "tabs").catch(() => {}); // the tabs then stay without counts
+if (document.querySelector("[data-continue]")) runBulkAction(); // confirmed before this script had loaded
 keepFresh();
