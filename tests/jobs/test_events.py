@@ -41,6 +41,7 @@ from sqlqueue.events import (
     JobRetrying,
     JobSettlementLost,
     JobTimedOut,
+    SettlementFailed,
     WorkerEvent,
     WorkerInterrupted,
     WorkerLooping,
@@ -124,7 +125,7 @@ def test_a_listener_hears_what_it_asked_for_once_until_it_does_not_want_to_any_m
 def test_a_base_class_stands_for_all_events_below_it() -> None:
     queue = Queue()
     queue.on(WorkerEvent)(print)
-    assert set(listeners_of(queue).kinds) == {WorkerStarting, WorkerLooping, WorkerStopping, WorkerInterrupted}
+    assert set(listeners_of(queue).kinds) == {SettlementFailed, WorkerStarting, WorkerLooping, WorkerStopping, WorkerInterrupted}
     queue.on(Event)(repr)
     assert len(listeners_of(queue).kinds) == 17
 
