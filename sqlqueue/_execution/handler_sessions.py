@@ -6,13 +6,14 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 
 from .._database.queue_database import QueueDatabase
+from .._jobs.context import CommitPage
 from .greenlets import await_only
 from .session_scopes import registered
 
@@ -33,6 +34,8 @@ class HandlerSession:
     sync: Session | sa.Connection
     """The same object, or the synchronous one inside an async one."""
     on_close: Callable[[], object] = lambda: None
+    commit_page: CommitPage = field(init=False, repr=False, compare=False)
+    """Set by whoever owns the transaction."""
 
     def close(self) -> None:
         self.on_close()  # first, as a task may be cancelled in the next step

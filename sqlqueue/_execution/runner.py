@@ -23,7 +23,7 @@ from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
 from .._jobs.backoff import delay_after, seconds
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
-from .._jobs.context import CallNext, Layer, RunningJob, make_current
+from .._jobs.context import CallNext, CommitPage, Layer, RunningJob, make_current
 from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
 from .._jobs.failure import Failure, Reason, chain, forget_variables, one_line, shortened
@@ -38,6 +38,7 @@ from ..middleware.concurrency import ConcurrencyLimit
 from ..middleware.keys import free_key_at_start
 from .adapters import adapted, await_on
 from .blocking_calls import BlockingCalls
+from .checkpoints import CHECKPOINT_HEADER, Halted, load_cursor, raise_if_halted, refuse_in_chunk, save_checkpoint
 from .event_loop import HandlerLoop, is_cancelled_with_host
 from .greenlets import await_only, can_await, greenlet_spawn
 from .handler_sessions import HandlerSession, SessionType
@@ -102,6 +103,8 @@ def run_delivery(
         return await_only(_run_on_this_loop(app, running, **options)) if can_await() else _run_on_own_loop(app, running, **options)
     run = _Run(app, running, timeouts, caught)
     try:
+        if CHECKPOINT_HEADER in running.delivery.headers:
+            load_cursor(running)
         # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
         variables = contextvars.copy_context()
         variables.run(variables.run(run.prepare, in_session, loop))
@@ -139,6 +142,8 @@ async def run_delivery_async(
         ended(RETURNED)
         return
     try:
+        if CHECKPOINT_HEADER in running.delivery.headers:
+            await in_thread(partial(load_cursor, running))
         await run.prepare(in_session)()
     except BaseException as error:  # a SystemExit would end the loop
         is_cut_off = type(error) is asyncio.CancelledError and is_cancelled_with_host()
@@ -185,6 +190,8 @@ class _Run:
         self._database = app.database
         self._registry = app.registry
         self._running = running
+        running.store = running.store or app.database.store
+        running.save_checkpoint = running.save_checkpoint or save_checkpoint
         self._delivery = running.delivery
         self._options = app.registry.code(running.delivery.name)
         self._timeouts = timeouts
@@ -200,18 +207,18 @@ class _Run:
         """
         Find the job, restore its arguments, and wrap its handler in middleware. Returns the function to call, or to await for an async job.
         """
-        running, database = self._running, self._database
+        running = self._running
         job = self._registry.find(self._delivery.name)
         signature = job.signature
         if isinstance(job, ChunkedJob):
             self._chunked, self._deliveries = job, [member.delivery for member in running.members or [running]]
+            running.save_checkpoint = refuse_in_chunk
             arguments = job.decode_items([delivery.payload for delivery in self._deliveries])
         else:
             arguments = signature.decode(self._delivery.payload)
         # Not before: an error about arguments that do not fit may be recorded, as it quotes no values.
         self._is_sensitive = bool(signature.sensitive)
         running.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
-        running.store = running.store or database.store
         if self._registry.keeps_jobs and self._registry.retention(self._delivery.name):
             self._delivery.started = time.monotonic()
         context = running.make_context()
@@ -252,31 +259,50 @@ class _Run:
         )
 
     def _call(self, handler: Callable[..., Any]) -> Any:
-        if self._running.on_change is not None:
-            self._running.on_change()
-        if self._options.timeout is None:
-            return self._checked(handler())
-        self._watch = watch = ThreadWatch(self._timeouts, self._options.timeout, self._delivery)
-        self._running.renew = watch.shielded(self._running.renew)
-        return self._checked(watch.run(handler))
+        running = self._running
+        if running.on_change is not None:
+            running.on_change()
+        try:
+            if self._options.timeout is None:
+                return self._checked(handler())
+            self._watch = watch = ThreadWatch(self._timeouts, self._options.timeout, self._delivery)
+            running.renew = watch.shielded(running.renew)
+            running.save_checkpoint = watch.shielded(running.save_checkpoint or save_checkpoint)
+            return self._checked(watch.run(handler))
+        except BaseException as error:
+            raise_if_halted(running, error)
+            raise
 
     async def _call_async(self, handler: Callable[..., Any]) -> Any:
         if self._running.on_change is not None:
             self._running.on_change()
-        if self._options.timeout is None:
-            return self._checked(await handler())
-        self._watch = watch = AsyncWatch(self._timeouts, self._options.timeout, self._delivery)
-        return self._checked(await watch.run(handler()))
+        try:
+            if self._options.timeout is None:
+                return self._checked(await handler())
+            self._watch = watch = AsyncWatch(self._timeouts, self._options.timeout, self._delivery)
+            return self._checked(await watch.run(handler()))
+        except BaseException as error:
+            raise_if_halted(self._running, error)
+            raise
+
+    def _commit_page(self, commit: CommitPage, operation: Callable[[Any, Any], object]) -> None:
+        if self._watch is not None and (self._watch.fired or time.monotonic() >= self._watch.due):
+            self._watch.fired = True
+            raise JobTimeout(self._watch.text)
+        commit(operation)
 
     def _call_transactional(self, in_session: InSession, kind: SessionType, handler: Callable[..., Any], *, is_async: bool) -> Any:
         def work(session: HandlerSession) -> Any:
             call = partial(handler, session.argument)
+            self._running.commit_page = partial(self._commit_page, session.commit_page)
+            self._running.in_greenlet = greenlet_spawn if is_async else None
             try:
                 result = await_only(self._call_async(call)) if is_async else self._call(call)
                 if self._timed_out:
                     raise JobTimeout("the handler has returned after its timeout, so what it has written is rolled back")
                 return result
             finally:
+                self._running.commit_page = self._running.in_greenlet = None
                 # A thread may be interrupted in the middle of an exchange with the database, and the next answer could be an earlier one.
                 # A task is cancelled only where it awaits, and SQLAlchemy handles that.
                 if self._timed_out and not is_async:
@@ -291,6 +317,8 @@ class _Run:
         return result
 
     def _checked(self, result: Any) -> Any:
+        if self._running.halted_by is not None:  # the handler has swallowed it
+            raise Halted
         raise_outcome(result)
         if self._running.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
             raise Release
@@ -318,6 +346,8 @@ class _Run:
         if error is None:
             is_plain = not (self._timed_out or self._is_committed)  # most are, and to make an outcome takes 1.5 µs
             return DONE if is_plain else Outcome(Status.DONE, timed_out=self._timed_out, committed=self._is_committed)
+        if type(error) is Halted:  # from a checkpoint in middleware
+            error = self._running.halted_by or error
         if self._caught is not None:
             self._caught(error)
         return replace(self._judge_error(error), timed_out=self._timed_out)

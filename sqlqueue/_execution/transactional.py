@@ -6,7 +6,9 @@ For async handlers the same code runs through `greenlet_spawn`, on the synchrono
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import TypeAlias
@@ -24,8 +26,8 @@ from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release
 from .._lifecycle.in_handler import lock_deliveries, lock_delivery, needs_lock
-from ..errors import NotTransactional
-from .greenlets import await_only
+from ..errors import NotTransactional, StaleDelivery
+from .greenlets import await_only, can_await
 from .handler_sessions import HandlerSession, SessionType, open_session
 
 __all__ = ["InSession", "Work", "run_in_session", "was_committed"]
@@ -42,6 +44,7 @@ How often a process repeats a job after a failover without using an attempt. Lim
 time: with a READ ONLY transaction, or one that is too large for Group Replication.
 """
 MAX_INTERRUPTED = 10_000
+YIELD_EVERY, YIELD_SECONDS = 0.5, 0.11  # SQLite retries a busy lock every 0.1 s
 MISSED_A_LOCK = ("Serialization", "serialize", "(1020,", "StaleDelivery", NOT_RECORDED)
 """
 Parts of error texts: the row had changed since the handler's snapshot, or cannot be seen by the handler.
@@ -60,11 +63,10 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
         NotStarted: `work` did not run, or a failover has undone it.
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
-    delivery, tables = running.delivery, database.tables
+    delivery = running.delivery
     opened, connection, is_locked = _begin(database, delivery, kind)
-    session = opened.sync
-    transaction, server_transaction = session.get_transaction(), connection.get_transaction()
-    running.has_lock = lambda: is_locked and session.get_transaction() is transaction
+    transaction = _Transaction(database.tables, delivery, opened.sync, connection, is_locked=is_locked)
+    running.has_lock, opened.commit_page = transaction.has_lock, transaction.commit_page
     try:
         if running.lost and not is_locked:
             raise NotStarted("its lease ended before there was one")
@@ -72,34 +74,104 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
             raise NotStarted("its deadline passed before there was one")
         if running.is_withdrawn:
             raise NotStarted("its queue was paused or its batch stopped before there was one")
-        lock_deliveries(connection, tables, [member.delivery for member in running.members[1:] if is_locked])
+        lock_deliveries(connection, database.tables, [member.delivery for member in running.members[1:] if is_locked])
         running.on_connected()
-        if isinstance(session, Session):
-            _ended_by_handler[session] = False
         result = work(opened)
-        if isinstance(session, Session):
-            session.flush()
-        if session.get_transaction() is not transaction:
-            if isinstance(session, Session) and not session.in_transaction() and not _ended_by_handler[session]:
-                raise RuntimeError("the handler has closed its session, which has undone its work: the worker commits and closes it")
-            connection = _connection_of(session, tables)
-        running.complete(connection)
+        running.complete(transaction.flush())
         running.has_lock = lambda: True  # also after the COMMIT: a renewal that finds no row must not take the job for lost
         running.is_committing = True
         if running.on_change is not None:
             running.on_change()
-        session.commit()
+        transaction.commit()
     except BaseException as error:
-        if running.is_committing:  # a COMMIT that failed may leave the transaction open, as SQLite's does when the database is busy
-            with contextlib.suppress(Exception):
-                connection.invalidate()
         opened.close()
         if not (running.is_committing and was_committed(database, running)):
-            _retry_after_failover(database.interrupted, delivery, error, failover_during(server_transaction))
+            _retry_after_failover(database.interrupted, delivery, error, failover_during(transaction.on_server))
             raise
     else:
         opened.close()
     return result
+
+
+class _Transaction:
+    """
+    The transaction of a handler, and after each checkpoint the next one.
+    """
+
+    def __init__(
+        self, tables: Tables, delivery: Delivery, session: Session | sa.Connection, connection: sa.Connection, *, is_locked: bool
+    ) -> None:
+        self._tables = tables
+        self._delivery = delivery
+        self._session = session
+        self._is_locked = is_locked
+        self._is_between_pages = False
+        self._yield_at = time.monotonic() + YIELD_EVERY
+        self._adopt(connection)
+
+    def has_lock(self) -> bool:
+        return self._is_locked and (self._is_between_pages or self._session.get_transaction() is self._transaction)
+
+    def flush(self) -> sa.Connection:
+        """
+        Send the handler's pending writes. Returns the connection that they are on.
+        """
+        session = self._session
+        if isinstance(session, Session):
+            session.flush()
+        if session.get_transaction() is not self._transaction:
+            if isinstance(session, Session) and not session.in_transaction() and not _ended_by_handler[session]:
+                raise RuntimeError("the handler has closed its session, which has undone its work: the worker commits and closes it")
+            self._connection = _connection_of(session, self._tables)
+        return self._connection
+
+    def commit(self) -> None:
+        try:
+            self._session.commit()
+        except BaseException:  # a COMMIT that failed may leave the transaction open, as SQLite's does when the database is busy
+            with contextlib.suppress(Exception):
+                self._connection.invalidate()
+            raise
+
+    def commit_page(self, operation: Callable[[sa.Connection, Tables], object]) -> None:
+        if self._session.in_nested_transaction():
+            raise RuntimeError("context.checkpoint() commits, so it cannot be called inside a savepoint")
+        operation(self.flush(), self._tables)
+        self._is_between_pages = True  # the checkpoint has extended the lease
+        try:
+            self.commit()
+            self._let_others_write()
+            self._begin_again()
+        finally:
+            self._is_between_pages = False
+
+    def _let_others_write(self) -> None:
+        """
+        SQLite has no queue for its write lock. Others poll for it, and would never hit the instant between two pages.
+        """
+        if not database_of(self._connection.dialect).locks_rows and time.monotonic() >= self._yield_at:
+            if can_await():
+                await_only(asyncio.sleep(YIELD_SECONDS))
+            else:
+                time.sleep(YIELD_SECONDS)
+            self._yield_at = time.monotonic() + YIELD_EVERY
+
+    def _begin_again(self) -> None:
+        try:
+            self._adopt(connection := _connection_of(self._session, self._tables))
+            database_of(connection.dialect).guard(connection)
+            if self._is_locked and not lock_delivery(connection, self._tables, self._delivery.id, self._delivery.token):
+                raise StaleDelivery("continue", self._delivery.id)
+        except Exception as error:
+            if is_temporary(error):
+                raise NotStarted(str(getattr(error, "orig", None) or error)) from error
+            raise
+
+    def _adopt(self, connection: sa.Connection) -> None:
+        self._connection, self.on_server = connection, connection.get_transaction()
+        self._transaction: object = self._session.get_transaction()
+        if isinstance(self._session, Session):
+            _ended_by_handler[self._session] = False
 
 
 def _retry_after_failover(interrupted: dict[int, int], delivery: Delivery, error: BaseException, refusal: str | None) -> None:

@@ -4,24 +4,30 @@ The state of one run of a job, as its worker and its handler know it.
 
 from __future__ import annotations
 
+import asyncio
 import contextvars
+import json
 import math
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
+from ..errors import ArgumentError
 from .logs import log
+from .outcomes import Discard, Fail, Outcome, Release
+from .serialization import check_json, to_json
 
 if TYPE_CHECKING:
     from .delivery import Delivery
-    from .outcomes import Discard, Fail, Outcome, Release
 
 __all__ = [
     "CANCELLED",
     "CallNext",
+    "CommitPage",
     "JobContext",
     "Layer",
     "Middleware",
@@ -36,6 +42,10 @@ __all__ = [
 T = TypeVar("T")
 CANCELLED = "it was cancelled"
 NOTE_LENGTH = 200
+MAX_CURSOR_BYTES = 16 * 1024
+
+CommitPage: TypeAlias = Callable[[Callable[[Any, Any], object]], object]
+"""Runs `operation(connection, tables)` in a handler's transaction, commits, and begins the next one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +133,17 @@ class RunningJob:
     """The jobs whose items the present call of a chunked handler gets, this one first."""
     item_outcomes: Mapping[int, Release | Fail | Discard] | None = None
     """What that call has said about single items."""
+    cursor: str | None = None
+    """The last checkpoint, as JSON."""
+    resumed_at: tuple[str | None, int] | None = None
+    """The cursor and the attempt before this run's first checkpoint."""
+    save_checkpoint: Callable[[RunningJob, str], object] | None = None
+    commit_page: CommitPage | None = None
+    """Set while a transactional handler runs."""
+    in_greenlet: Callable[[Callable[[], Any]], Awaitable[Any]] | None = None
+    """Makes a synchronous call on the session of an async handler."""
+    halted_by: Exception | None = None
+    """Why a checkpoint has ended the run."""
     ignores_limits: bool = False
     """Rate limits, concurrency limits and circuit breakers let it pass, as in `queue.inline()`."""
     has_place: bool = False
@@ -229,6 +250,8 @@ class JobContext:
     _job: RunningJob | None = field(default=None, repr=False, compare=False)
     """None if the job was called directly, without a worker."""
     _lost: bool = field(default=False, init=False, repr=False, compare=False)
+    _cursor: str | None = field(default=None, init=False, repr=False, compare=False)
+    _stopping: bool = field(default=False, init=False, repr=False, compare=False)
 
     def __init__(
         self,
@@ -241,16 +264,19 @@ class JobContext:
         headers: Mapping[str, str] | None = None,
         deadline: datetime | None = None,
         lost: bool = False,
+        cursor: Any = None,
+        stopping: bool = False,
         _job: RunningJob | None = None,
     ) -> None:
         """
-        Workers make contexts. A test can make one to call a handler with, also one that is `lost`.
+        Workers make contexts. A test can make one to call a handler with, also one that is `lost` or `stopping`, or has a `cursor`.
         """
         self.id, self.name, self.queue = id, name, queue
         self.attempt, self.max_attempts = attempt, max_attempts
         self.headers = {} if headers is None else headers
         self.deadline = deadline
         self._lost, self._job = lost, _job
+        self._cursor, self._stopping = None if cursor is None else _encode_cursor(cursor), stopping
 
     @property
     def lost(self) -> bool:
@@ -298,6 +324,66 @@ class JobContext:
         """
         return MappingProxyType({} if self._job is None else dict(self._job.arguments()))
 
+    @property
+    def stopping(self) -> bool:
+        """
+        True once the worker is shutting down. The next `checkpoint` then returns the job to the queue.
+        """
+        return self._stopping if self._job is None else self._job.is_stopping()
+
+    @property
+    def cursor(self) -> Any:
+        """
+        The value of the last `checkpoint`, of this run or an earlier one. None if there was none. Reading it sends no query.
+        """
+        stored = self._cursor if self._job is None else self._job.cursor
+        return None if stored is None else json.loads(stored)
+
+    def checkpoint(self, cursor: Any) -> None:
+        """
+        Store how far the job has come, so that its next run can resume from `context.cursor`. In a transactional handler this commits the
+        writes so far together with the cursor, and begins a new transaction.
+
+        It does not return if the worker is stopping: the job goes back to the queue without using an attempt. A job that was cancelled or
+        has lost its lease ends here too. In an async handler await `checkpoint_async`.
+
+        Args:
+            cursor: a JSON value of at most 16 KiB.
+
+        Raises:
+            ArgumentError: the cursor is not JSON, or too large.
+            UnusableDatabase: the tables are older than version 2.
+
+        Example:
+            ```python
+            while users := next_page(session, after=context.cursor or 0):
+                ...
+                context.checkpoint(users[-1].id)
+            ```
+        """
+        if self._job is not None and self._job.in_thread is not None and _is_on_event_loop():
+            raise RuntimeError("context.checkpoint() would block the event loop: await context.checkpoint_async()")
+        self._save(_encode_cursor(cursor))
+
+    async def checkpoint_async(self, cursor: Any) -> None:
+        """
+        `checkpoint` for async handlers.
+        """
+        job, save = self._job, partial(self._save, _encode_cursor(cursor))
+        if job is None or job.in_thread is None:
+            save()
+        else:
+            await (job.in_greenlet or job.in_thread)(save)
+
+    def _save(self, cursor: str) -> None:
+        if self._job is not None and self._job.save_checkpoint is not None:
+            self._job.save_checkpoint(self._job, cursor)
+            return
+        if not self._lost:
+            self._cursor = cursor
+        if self._lost or self._stopping:
+            raise Release
+
     def progress(self, done: float, total: float | None = None, note: str = "") -> None:
         """
         Say how far a long job is, for `queue.get`, `sqlqueue jobs show` and the event `JobProgressed`.
@@ -334,10 +420,23 @@ class JobContext:
         """
         `renew` for async handlers: the event loop goes on meanwhile.
         """
-        import asyncio
-
         in_thread = None if self._job is None else self._job.in_thread
         return bool(await (in_thread or asyncio.to_thread)(self.renew))
+
+
+def _encode_cursor(cursor: Any) -> str:
+    check_json(cursor, "cursor")
+    if len(text := to_json(cursor)) > MAX_CURSOR_BYTES:
+        raise ArgumentError(f"cursor has {len(text)} bytes as JSON, and may have at most {MAX_CURSOR_BYTES}")
+    return text
+
+
+def _is_on_event_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
 
 
 CallNext: TypeAlias = Callable[[], Any]

@@ -4,14 +4,15 @@ Transactional handlers in a transaction that a test has begun and will end.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
 from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 
 from .._database.queue_database import QueueDatabase, is_async_instance
+from .._database.schema import Tables
 from .._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
 from .._execution.session_scopes import registered
 from .._execution.transactional import InSession, Work
@@ -30,9 +31,22 @@ def joined_to(outer: sa.Connection) -> InSession:
 
     def run_joined(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
         with (_open_async if is_async_type(kind) else _open)(outer, kind, database.session_factory) as opened:
-            session = opened.sync
+            session, savepoint = opened.sync, ExitStack()
+
+            def commit_page(operation: Callable[[sa.Connection, Tables], object]) -> None:
+                if isinstance(session, sa.Connection):
+                    operation(outer, database.tables)
+                    savepoint.close()
+                    savepoint.enter_context(outer.begin_nested())
+                else:
+                    operation(_begin(session), database.tables)
+                    session.commit()
+                    _begin(session)
+
+            opened.commit_page = commit_page
             if isinstance(session, sa.Connection):
-                with outer.begin_nested():
+                with savepoint:
+                    savepoint.enter_context(outer.begin_nested())
                     result = work(opened)
                     running.complete(outer)
                 return result

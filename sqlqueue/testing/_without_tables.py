@@ -76,7 +76,7 @@ class WithoutTables:
             self._free(key, id)
         delivery, listeners, worker = _delivery(id, job), parts_of(self._queue).listeners, host_name()
         began, raised = time.monotonic(), list[BaseException]()
-        running = RunningJob(delivery, began, renew=lambda job: True, started=began, ignores_limits=True)
+        running = RunningJob(delivery, began, renew=lambda job: True, started=began, ignores_limits=True, save_checkpoint=_remember_cursor)
         running.emit_progress = listeners.progress_of(delivery, worker)
         listeners.emit(JobProcessing, delivery, worker=worker)
         outcome = run_delivery(parts_of(self._queue), running, caught=raised.append, in_session=_run_and_commit)
@@ -105,8 +105,20 @@ def _delivery(id: int, job: BoundJob) -> Delivery:
     )
 
 
+def _remember_cursor(running: RunningJob, cursor: str) -> None:
+    if running.commit_page is not None:
+        running.commit_page(lambda connection, tables: None)
+    running.cursor = cursor
+
+
 def _run_and_commit(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
     with closing(open_session(database, kind)) as session:
+
+        def commit_page(operation: object) -> None:
+            session.sync.commit()
+            session.sync.begin()
+
+        session.commit_page = commit_page
         session.sync.begin()
         result = work(session)
         session.sync.commit()
