@@ -987,6 +987,7 @@ class Queue(QueueNames):
         queues: str | Sequence[str] | None = None,
         limit: int | None = None,
         lease: float | timedelta | None = None,
+        stopping: bool = False,
     ) -> Drained:
         """
         Run all due jobs in this thread, one after another, as a worker would.
@@ -997,6 +998,8 @@ class Queue(QueueNames):
             queues: one name, or several in order of precedence. Without it, all queues.
             limit: how many deliveries at most.
             lease: how long each job is claimed, in seconds or as a timedelta. 60 s if not given.
+            stopping: run each job as if its worker were shutting down. Every checkpoint returns the job to the queue, and the next
+                delivery resumes it.
 
         Raises:
             RuntimeError: after 10,000 deliveries there still was a due job, and no limit was given.
@@ -1008,7 +1011,7 @@ class Queue(QueueNames):
             assert drained.counts == {"done": 2, "retrying": 1}
             ```
         """
-        found: Drained = _kit().drain(self, on, queues=queues, limit=limit, lease=lease)
+        found: Drained = _kit().drain(self, on, queues=queues, limit=limit, lease=lease, stopping=stopping)
         return found
 
     async def drain_async(
@@ -1019,13 +1022,14 @@ class Queue(QueueNames):
         queues: str | Sequence[str] | None = None,
         limit: int | None = None,
         lease: float | timedelta | None = None,
+        stopping: bool = False,
     ) -> Drained:
         """
         `drain` for async tests, on an AsyncEngine, AsyncSession or AsyncConnection, or on the queue's own database.
 
         Async handlers run on the caller's event loop, and plain ones in its thread.
         """
-        found: Drained = await _kit().drain_async(self, on, queues=queues, limit=limit, lease=lease)
+        found: Drained = await _kit().drain_async(self, on, queues=queues, limit=limit, lease=lease, stopping=stopping)
         return found
 
 

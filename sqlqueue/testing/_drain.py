@@ -114,6 +114,7 @@ def drain(
     queues: str | Sequence[str] | None = None,
     limit: int | None = None,
     lease: float | timedelta | None = None,
+    stopping: bool = False,
 ) -> Drained:
     """
     See `Queue.drain`.
@@ -127,7 +128,7 @@ def drain(
             transactions.run(fire)
         else:
             fire(transactions.joined)  # not in a savepoint, where a push is refused on SQLite's stock driver
-        return _Worker(queue, transactions, names, seconds).drain(limit)
+        return _Worker(queue, transactions, names, seconds, stopping=stopping).drain(limit)
 
 
 async def drain_async(queue: Queue, on: AsyncEngine | AnyAsyncSession | None = None, /, **options: Any) -> Drained:
@@ -144,13 +145,14 @@ class _Worker:
 
     ignores_limits = False
 
-    def __init__(self, queue: Queue, transactions: Transactions, queues: Sequence[str], lease: float) -> None:
+    def __init__(self, queue: Queue, transactions: Transactions, queues: Sequence[str], lease: float, *, stopping: bool = False) -> None:
         self._queue = queue
         self._parts = parts = parts_of(queue)
         self._tables, self._registry, self._listeners = parts.database.tables, parts.registry, parts.listeners
         self._transactions = transactions
         self._queues = queues
         self._lease = lease
+        self._stopping = stopping
         self._name = host_name()
         self._died = False
         self._skip: set[int] = set()
@@ -242,6 +244,7 @@ class _Worker:
     def _start(self, delivery: Delivery, began: float) -> RunningJob:
         store = KeyStore(self._tables, self._transactions.run, self._transactions.run)
         running = RunningJob(delivery, began, renew=self._renew, store=store, started=began, ignores_limits=self.ignores_limits)
+        running.is_stopping = lambda: self._stopping
         running.emit_progress = self._listeners.progress_of(delivery, self._name)
         self._listeners.emit(JobProcessing, delivery, worker=self._name)
         return running
