@@ -183,3 +183,21 @@ def order(context: JobContext, session: Session, die_at: str) -> int:
     if context.attempt == 1:
         sa.event.listen(session, die_at, lambda session: os.kill(os.getpid(), signal.SIGKILL))
     return context.attempt
+
+
+USERS = sa.Table(
+    "backfill_users", sa.MetaData(), sa.Column("id", sa.Integer, primary_key=True, autoincrement=False), sa.Column("changes", sa.Integer)
+)
+
+
+@queue.job(name="backfill")
+def backfill(context: JobContext, session: Session, page: int, pages_per_run: int) -> None:
+    next_page = sa.select(USERS.c.id).where(USERS.c.id > sa.bindparam("after")).order_by(USERS.c.id).limit(page)
+    pages = 0
+    while ids := session.scalars(next_page, {"after": context.cursor or 0}).all():
+        session.execute(USERS.update().where(USERS.c.id.between(ids[0], ids[-1])).values(changes=USERS.c.changes + 1))
+        while pages >= pages_per_run and not context.stopping and not Path("go").exists():  # leave work for the later runs
+            time.sleep(0.01)
+        context.checkpoint(ids[-1])
+        if (pages := pages + 1) == 1:
+            note("backfill")

@@ -9,7 +9,6 @@ import os
 import signal
 import textwrap
 import traceback
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -20,7 +19,6 @@ from sqlqueue.events import JobProgressed
 from tests.processes import app
 from tests.processes.programs import Host, await_death, is_alive
 from tests.support.internals import tables_of
-from tests.support.servers import Database
 from tests.support.workers import change, push, work_off, working
 
 pytestmark = pytest.mark.slow
@@ -28,15 +26,6 @@ on_sqlite = pytest.mark.databases("sqlite")
 
 progressed: list[JobProgressed] = []
 app.queue.on(JobProgressed)(progressed.append)
-
-
-@pytest.fixture
-def shop(host: Host, database: Database, monkeypatch: pytest.MonkeyPatch) -> Iterator[Queue]:
-    """The queue of app.py, for a worker in this process."""
-    monkeypatch.chdir(host.folder)
-    app.queue.reconfigure(database.url)
-    with app.queue:
-        yield app.queue
 
 
 def results(observer: Engine, queue: Queue) -> list[str]:
