@@ -115,13 +115,11 @@ def _attempt_after(running: RunningJob, cursor: str) -> int:
 def _write(running: RunningJob, cursor: str, attempt: int, connection: sa.Connection, tables: Tables) -> None:
     delivery, database = running.delivery, database_of(connection.dialect)
     require_v2(connection, tables, "context.checkpoint()")
-    values = _lease(running) | {
-        "cursor": cursor,
-        "attempt": attempt,
-        "lease": microseconds(delivery.lease_seconds),
-    }
+    statement, values = _saving(tables), _lease(running) | {"cursor": cursor, "attempt": attempt}
+    if running.has_lock():
+        statement, values = _saving_and_renewing(tables), values | {"lease": microseconds(delivery.lease_seconds)}
     with database.writing(connection):
-        if connection.execute(_saving(tables), values).rowcount != 1:
+        if connection.execute(statement, values).rowcount != 1:
             raise StaleDelivery("checkpoint", delivery.id)
         if running.cursor is None:
             _mark(connection, tables, delivery.id)
@@ -145,8 +143,13 @@ def _is_ours(tables: Tables) -> sa.ColumnElement[bool]:
 
 @built_once
 def _saving(tables: Tables) -> sa.Update:
+    return sa.update(tables.jobs).where(_is_ours(tables)).values(checkpoint=sa.bindparam("cursor"), attempts=sa.bindparam("attempt"))
+
+
+@built_once
+def _saving_and_renewing(tables: Tables) -> sa.Update:
+    """
+    Renewals skip a row that its handler has locked, so the job could be claimed between two pages.
+    """
     jobs, until = tables.jobs.c, after(sa.bindparam("lease", type_=sa.BigInteger()))
-    # Renewals skip a row that its handler has locked. Without this, the job could be claimed between two pages.
-    renewal = {column.name: sa.case((column < until, until), else_=column) for column in (jobs.reserved_until, jobs.available_at)}
-    values: dict[str, Any] = {"checkpoint": sa.bindparam("cursor"), "attempts": sa.bindparam("attempt")}
-    return sa.update(tables.jobs).where(_is_ours(tables)).values(**values, **renewal)
+    return _saving(tables).values({one.name: sa.case((one < until, until), else_=one) for one in (jobs.reserved_until, jobs.available_at)})
