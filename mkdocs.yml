@@ -53,6 +53,8 @@ nav:
       - guides/unique.md
       - guides/transactional.md
       - guides/asyncio.md
+      - guides/isolated.md
+      - guides/long-jobs.md
       - guides/workflows.md
       - guides/ordered.md
       - guides/tenants.md
