@@ -254,9 +254,16 @@ def test_a_checkpoint_in_the_wrong_place_says_so(shop: Queue) -> None:
         with session.begin_nested():
             context.checkpoint(1)
 
+    @shop.chunked(name="chunk", max_attempts=1)
+    def chunk(context: JobContext, numbers: list[int]) -> None:
+        context.checkpoint(1)
+
     push(shop, "blocking")
     push(shop, "nested")
-    first, second = shop.drain()
+    with shop.begin() as session:
+        chunk.push(session, 1)
+    first, second, third = shop.drain()
+    assert "a chunked handler cannot use checkpoints" in str(third.error)
     assert "await context.checkpoint_async()" in str(first.error)
     assert "inside a savepoint" in str(second.error)
 

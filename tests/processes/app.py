@@ -98,6 +98,11 @@ queue.job(name="mail_in_slot", middleware=[WithoutOverlapping("slot", release_af
 queue.job(name="mail_in_thread", isolated=False)(mail.function)
 
 
+@queue.chunked(name="chunk")
+def chunk(numbers: list[int]) -> None:
+    note("chunk")
+
+
 @queue.job(name="convert")
 def convert(detach: bool = True) -> None:
     programs = [subprocess.Popen(["sleep", "120"], start_new_session=new) for new in (False, detach)]

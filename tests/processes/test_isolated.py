@@ -144,6 +144,9 @@ def test_a_child_is_reused_until_it_is_too_large_or_dead(host: Host, shop: Queue
         os.waitid(os.P_PID, third, os.WEXITED | os.WNOWAIT)
         host.push("mail", max_attempts=1)
         children = host.notes("mail", 5)[1:]
+        with shop.begin() as session:
+            app.chunk.push(session, 1)
+        assert host.notes("chunk") == [str(worker)]
     assert not any(map(is_alive, children))
 
 
