@@ -1,0 +1,262 @@
+"""
+The queue in memory: how jobs enter and leave, and what that does to unique keys, chains and batches.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from tests.model.plans import JobPlan, Plan
+
+LEASE, BACKOFF = 1.25, 1
+"""Hours. A lease ends during its second hour, also with the grace period that SQLite adds."""
+
+
+class Time(NamedTuple):
+    """The clock only moves by whole hours, so real time does no more than order the steps within an hour."""
+
+    hour: float
+    step: int
+
+
+@dataclass(eq=False)
+class Member:
+    """A chain, as its batch counts it."""
+
+    batch: Batch
+    state: str = "pending"
+    """Or done, failed, skipped, or deleted (by SQL, so the batch still counts it as pending)."""
+
+
+@dataclass(eq=False)
+class Batch:
+    label: str
+    callbacks: dict[str, Plan]
+    """Those that have not been pushed."""
+    stop_on_failure: bool
+    member: Member | None
+    rest: Plan
+    id: int = 0
+    members: list[Member] = field(default_factory=list)
+    cancelled: bool = False
+    stopped: bool = False
+    succeeded: bool = False
+    forgotten: bool = False
+
+    def count(self, *states: str) -> int:
+        return sum(member.state in states for member in self.members)
+
+    @property
+    def pending(self) -> int:
+        return self.count("pending", "deleted")
+
+
+def around(member: Member | None) -> list[Batch]:
+    """The batches that contain a member, innermost first, up to one that was forgotten."""
+    return [] if member is None or member.batch.forgotten else [member.batch, *around(member.batch.member)]
+
+
+@dataclass(eq=False)
+class Job:
+    plan: JobPlan
+    member: Member | None = None
+    rest: Plan = ()
+    callback_of: Batch | None = None
+    id: int = 0
+    """0 until the database has told it."""
+    first_due: Time = Time(0, 0)  # noqa: RUF009  # a tuple
+    due: Time = Time(0, 0)  # noqa: RUF009
+    deadline: float | None = None
+    attempts: int = 0
+    key: str | None = None
+    until_started: bool = False
+    run: Run | None = None
+    """The delivery that has it, also after its lease has ended."""
+    retried: bool = False
+    has_run: bool = False
+    """Since it was pushed, replaced or retried. If it is ordered, it has the turn."""
+    may_have_turn: bool = False
+    parked: bool = False
+    """As last observed: the queue may park a blocked job at any time."""
+    reason: str = ""
+
+    def __repr__(self) -> str:
+        return f"{self.plan.label}#{self.id}"
+
+
+@dataclass(eq=False)
+class Run:
+    """A delivery that has not been settled."""
+
+    job: Job
+    plan: JobPlan
+    began: int
+    dead: bool = False
+    displaced: bool = False
+    """Its lease ended and a claim parked the job, so its settlement may or may not count."""
+
+
+class Model:
+    def __init__(self) -> None:
+        self.hour = self.step = 0
+        self.jobs: list[Job] = []
+        self.failed: list[Job] = []
+        self.batches: list[Batch] = []
+        self.runs: list[Run] = []
+        self.keys: dict[str, Job] = {}
+        self.paused: set[str] = set()
+        self.pushes: list[list[Job]] = []
+        """The jobs of each push, link and callback of this step, in order."""
+        self.deleted: set[int] = set()
+        """The ids of rows that were deleted by SQL."""
+        self.needs_repair = False
+        """Something was freed without a settlement, so its waiters may stay parked until a claim finds nothing."""
+
+    def after(self, hours: float) -> Time:
+        return Time(self.hour + hours, self.step)
+
+    # --- entering
+
+    def push(self, plans: Iterable[Plan], batch: Batch | None = None, callback_of: Batch | None = None) -> int:
+        """Returns how many were written."""
+        self.pushes.append(pushed := [])
+        return self._write_all(plans, batch, pushed, callback_of)
+
+    def _write_all(self, plans: Iterable[Plan], batch: Batch | None, pushed: list[Job], callback_of: Batch | None = None) -> int:
+        members = [(plan, None if batch is None else Member(batch)) for plan in plans]
+        written = [member for plan, member in members if self._write(plan, member, pushed, callback_of)]
+        if batch is not None:
+            batch.members += filter(None, written)
+        return len(written)
+
+    def _write(self, plan: Plan, member: Member | None, pushed: list[Job], callback_of: Batch | None = None) -> bool:
+        first, rest = plan[0], plan[1:]
+        if isinstance(first, JobPlan):
+            return self._write_job(Job(first, member, rest, callback_of), pushed)
+        batch = Batch(first.label, dict(first.callbacks), first.stop_on_failure, member, rest)
+        batch.cancelled = any(outer.cancelled or outer.stopped for outer in around(member))
+        self.batches.append(batch)
+        self._write_all(first.members, batch, pushed)
+        self._update(batch)
+        return True
+
+    def _write_job(self, job: Job, pushed: list[Job]) -> bool:
+        plan = job.plan
+        holder = self.keys.get(plan.unique or "")
+        if holder is not None and not plan.replace:
+            return False
+        if holder is not None and not (holder.run or holder.member or holder.rest):
+            job = holder
+            job.may_have_turn &= job.plan.ordered_by == plan.ordered_by
+            job.plan, self.needs_repair = plan, True
+        else:
+            self.jobs.append(job)
+            pushed.append(job)
+        self._reset(job, plan.delay)
+        job.key, job.until_started = plan.unique, plan.until_started
+        if job.key:
+            self.keys[job.key] = job
+        return job is not holder
+
+    def _reset(self, job: Job, delay: int) -> None:
+        job.due = job.first_due = self.after(delay)
+        job.deadline = job.plan.deadline and self.hour + job.plan.deadline
+        job.attempts, job.has_run, job.parked = 0, False, False
+
+    def retry(self, job: Job) -> None:
+        self.failed.remove(job)
+        self.jobs.append(job)
+        self._reset(job, 0)
+        job.retried = True
+        if job.key and self.keys.setdefault(job.key, job) is not job:
+            job.key = None
+        batches = around(job.member)
+        if not batches or any(batch.cancelled for batch in batches):
+            job.member = None
+        member = job.member
+        while member is not None and not member.batch.forgotten:
+            member.state, member.batch.stopped = "pending", False
+            member = member.batch.member
+
+    # --- running
+
+    def start(self, job: Job) -> Run:
+        for earlier in self.runs:
+            earlier.displaced &= earlier.job is not job
+        job.run = Run(job, job.plan, self.hour)
+        self.runs.append(job.run)
+        job.attempts, job.has_run, job.due = job.attempts + 1, True, self.after(LEASE)
+        if job.until_started and self._free_key(job):
+            job.key = None
+        return job.run
+
+    def settle(self, run: Run, outcome: str) -> str:
+        """Returns the status of the delivery."""
+        self.runs.remove(run)
+        job = run.job
+        if job.run is not run:
+            return "lost"
+        if outcome in ("done", "discarded"):
+            self.leave(job, "done")
+            return outcome
+        delay = {"error": BACKOFF, "postpone": 1}.get(outcome, 0)
+        if outcome == "fail":
+            self.fail(job, "failed_by_job")
+        elif outcome == "error" and job.attempts >= job.plan.max_attempts:
+            self.fail(job, "exception")
+        elif job.deadline is not None and run.began + delay > job.deadline:  # a running handler does not see the Clock move
+            self.fail(job, "deadline_exceeded")
+        else:
+            job.run, job.due = None, self.after(delay)
+            job.attempts -= outcome != "error"
+            return "retrying" if outcome == "error" else "released"
+        return "failed"
+
+    # --- leaving
+
+    def fail(self, job: Job, reason: str) -> None:
+        job.reason = reason
+        self.failed.append(job)
+        self.leave(job, "failed")
+
+    def leave(self, job: Job, state: str) -> None:
+        self.jobs.remove(job)
+        job.until_started &= self._free_key(job)
+        job.run, job.may_have_turn = None, False
+        self._end_link(job, state)
+
+    def _free_key(self, job: Job) -> bool:
+        if job.key is None or self.keys.get(job.key) is not job:
+            return False
+        del self.keys[job.key]
+        return True
+
+    def _end_link(self, link: Job | Batch, state: str) -> None:
+        if state == "done" and link.rest:
+            self.pushes.append(pushed := [])
+            self._write(link.rest, link.member, pushed)
+        elif link.member is not None:
+            self._end_member(link.member, state)
+
+    def _end_member(self, member: Member, state: str) -> None:
+        member.state, batch = state, member.batch
+        batch.stopped |= batch.stop_on_failure and state == "failed"
+        if member in batch.members and not batch.forgotten:  # else the batch is still being written
+            self._update(batch)
+
+    def _update(self, batch: Batch) -> None:
+        batch.succeeded = batch.count("done") == len(batch.members) and not batch.cancelled
+        for name, is_due in (("on_success", batch.succeeded), ("on_failure", batch.count("failed")), ("on_finish", not batch.pending)):
+            if is_due and name in batch.callbacks:
+                self.push([batch.callbacks.pop(name)], callback_of=batch)
+        if not batch.pending:
+            self._end_link(batch, "done" if batch.succeeded else "failed" if batch.count("failed") else "skipped")
+
+    def cancel_batch(self, batch: Batch) -> None:
+        unfinished = [one for one in self.batches if one.pending and (one is batch or batch in around(one.member))]
+        for one in unfinished:
+            one.cancelled = True
+        for member in [member for one in unfinished for member in one.members if member.state == "deleted"]:
+            self._end_member(member, "skipped")

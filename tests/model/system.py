@@ -1,0 +1,189 @@
+"""
+The real queue, driven one event at a time through its public interface.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from queue import SimpleQueue
+from typing import Annotated, Any
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from sqlqueue import BatchInfo, Discard, Fail, FailedJob, Fixed, JobContext, JobInfo, Key, Queue, Release, Sensitive, batch, chain
+from sqlqueue.middleware import WithoutOverlapping
+from sqlqueue.testing import worker_dies
+from tests.model.plans import BatchPlan, JobPlan, Plan
+from tests.model.state import BACKOFF, LEASE
+
+HOUR = 3600
+ALL = 1000
+"""More rows than a run can have."""
+PATIENCE = 120
+RAISED: dict[str, Callable[[], BaseException]] = {
+    "discarded": Discard,
+    "error": ValueError,
+    "fail": Fail,
+    "release": lambda: Release(0),
+    "postpone": lambda: Release(HOUR),
+}
+"""What a handler raises for each outcome. For "done" and "died" it returns."""
+
+
+@dataclass
+class Snapshot:
+    """What the reports show, by label."""
+
+    jobs: dict[str, JobInfo]
+    failed: dict[str, FailedJob]
+    batches: dict[str, BatchInfo]
+
+
+@dataclass
+class Handler:
+    """A handler that has started, and blocks until it gets an outcome or a function to call."""
+
+    label: str
+    context: JobContext
+    thread: threading.Thread = field(default_factory=threading.current_thread)
+    orders: SimpleQueue[str | Callable[[], object]] = field(default_factory=SimpleQueue)
+
+
+class System:
+    """
+    Each delivery is a `drain(limit=1)` in a thread of its own. Only one thread makes progress at a time, so a run is reproducible.
+    """
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self.engine = sa.create_engine(url)
+        self.queue = Queue(self.engine)
+        self.queue.metadata.create_all(self.engine)
+        self.tables = {name.removeprefix("sqlqueue_"): table for name, table in self.queue.metadata.tables.items()}
+        self.initial_controls = [row.name for row in self.rows("controls")]
+        self._answers: SimpleQueue[Any] = SimpleQueue()
+        self._blocked: list[Handler] = []
+        self._jobs = self._register()
+
+    def _register(self) -> dict[str, Any]:
+        def plain(context: JobContext, label: str, tenant: int, secret: Annotated[str, Sensitive]) -> None:
+            self._obey(Handler(label, context))
+
+        def transactional(context: JobContext, session: Session, label: str, tenant: int, secret: Annotated[str, Sensitive]) -> None:
+            self._obey(Handler(label, context))
+
+        single, lock = {"limit": 1, "limit_key": Key("single")}, {"middleware": [WithoutOverlapping("lock")]}
+        options: dict[str, dict[str, Any]] = {
+            "plain": {},
+            "single": single,
+            "tenant": {"limit": 2, "limit_key": lambda context: context.arguments["tenant"]},
+            "exclusive": lock,
+            "both": single | lock,
+            "transactional": lock,
+        }
+        return {
+            name: self.queue.job(name=name, backoff=Fixed(BACKOFF * HOUR), **given)(transactional if name == "transactional" else plain)
+            for name, given in options.items()
+        }
+
+    def bind(self, plan: Plan | JobPlan | BatchPlan) -> Any:
+        if isinstance(plan, tuple):
+            return chain(*map(self.bind, plan)) if len(plan) > 1 else self.bind(plan[0])
+        if isinstance(plan, BatchPlan):
+            callbacks = {name: self.bind(callback) for name, callback in plan.callbacks.items()}
+            return batch(map(self.bind, plan.members), name=plan.label, stop_on_failure=plan.stop_on_failure, **callbacks)
+        options = {
+            **{name: getattr(plan, name) for name in ("queue", "priority", "max_attempts", "ordered_by")},
+            "headers": {"label": plan.label},
+            "delay": plan.delay * HOUR,
+            "deadline": plan.deadline and plan.deadline * HOUR,
+            "unique": plan.unique and Key(plan.unique),
+            "unique_until": plan.until_started and "started",
+            "on_conflict": plan.replace and "replace",
+        }
+        job = self._jobs[plan.handler].options(**{name: value for name, value in options.items() if value})
+        return job.bind(plan.label, plan.tenant, f"secret-{plan.label}")
+
+    # --- deliveries
+
+    def start(self, queues: Sequence[str]) -> Handler | None:
+        """Claim until a handler has started or nothing is due."""
+        for _ in range(ALL):
+            thread = threading.Thread(target=self._answer, args=[lambda: self.queue.drain(queues=queues, limit=1, lease=LEASE * HOUR)])
+            thread.daemon = True
+            thread.start()
+            if isinstance(answer := self._wait(), Handler):
+                self._blocked.append(answer)
+                return answer
+            thread.join()
+            if all(run.status == "failed" for run in answer):
+                return None
+        raise AssertionError("I4 deliveries keep ending before their handler starts")
+
+    def call(self, handler: Handler, function: Callable[[], object]) -> Any:
+        """Call a function inside a handler."""
+        handler.orders.put(function)
+        return self._wait()
+
+    def finish(self, handler: Handler, outcome: str) -> str:
+        """Returns the status of the delivery."""
+        self._blocked.remove(handler)
+        with worker_dies(self.queue) if outcome == "died" else nullcontext():
+            handler.orders.put(outcome)
+            drained = self._wait()
+        handler.thread.join()
+        return str(drained[-1].status)
+
+    def _obey(self, handler: Handler) -> None:
+        self._answers.put(handler)
+        while callable(order := handler.orders.get()):
+            self._answer(order)
+        if order in RAISED:
+            raise RAISED[order]()
+
+    def _answer(self, function: Callable[[], object]) -> None:
+        try:
+            self._answers.put(function())
+        except BaseException as error:
+            self._answers.put(error)
+
+    def _wait(self) -> Any:
+        if isinstance(answer := self._answers.get(timeout=PATIENCE), BaseException):
+            raise answer
+        return answer
+
+    # --- tables
+
+    def snapshot(self) -> Snapshot:
+        jobs, failed, batches = self.queue.find(limit=ALL), self.queue.failed.list(limit=ALL), self.queue.batches.list(limit=ALL)
+        seen = Snapshot(
+            {job.headers["label"]: job for job in jobs},
+            {json.loads(job.payload)["label"]: job for job in failed},
+            {one.name: one for one in batches},
+        )
+        assert len({*seen.jobs, *seen.failed, *seen.batches}) == len([*jobs, *failed, *batches]), "B2 C8 a job or batch exists twice"
+        return seen
+
+    def rows(self, table: str) -> Sequence[Any]:
+        with self.engine.connect() as connection:
+            return connection.execute(self.tables[table].select()).all()
+
+    def delete_row(self, id: int) -> None:
+        with self.engine.begin() as connection:
+            connection.execute(self.tables["jobs"].delete().filter_by(id=id))
+
+    def reset(self) -> None:
+        while self._blocked:
+            self.finish(self._blocked[-1], "died")
+        with self.engine.begin() as connection:
+            for name, table in self.tables.items():
+                connection.execute(table.delete().where(table.c.name.not_in(self.initial_controls) if name == "controls" else sa.true()))
+
+    def close(self) -> None:
+        self.queue.close()
+        self.engine.dispose()

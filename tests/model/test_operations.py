@@ -1,0 +1,68 @@
+"""
+Any mix of features and operations keeps the guarantees. See README.md in this folder.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+
+import pytest
+from hypothesis import HealthCheck, Phase, seed, settings
+from hypothesis.stateful import run_state_machine_as_test
+
+from tests.model.operators import Operators
+from tests.model.system import System
+from tests.support.servers import Server
+
+SETTINGS = settings(
+    max_examples=5,  # for each seed: later examples would mostly be mutations that repeat the earlier ones
+    deadline=None,
+    database=None,
+    phases=[Phase.generate],  # arguments come from one seed, which cannot be shrunk
+    report_multiple_bugs=False,
+    suppress_health_check=list(HealthCheck),
+)
+
+
+class Everything(Operators):
+    """Inherits from each class of operations."""
+
+
+@pytest.fixture
+def explore(server: Server, tmp_path: Path) -> Callable[..., None]:
+    @contextmanager
+    def new_system() -> Iterator[System]:
+        with ExitStack() as stack:
+            url = f"sqlite:///{tmp_path}/{secrets.token_hex(8)}.db"
+            if server.url is not None:
+                stack.callback(server.drop_database, database := server.create_database())
+                url = database.url
+            system = stack.enter_context(closing(System(url)))
+            stack.callback(system.reset)
+            yield system
+
+    def explore(start: str, *, runs: int, operations: int) -> None:
+        with new_system() as system:
+            for number in range(runs // SETTINGS.max_examples):
+                name = f"{start} {server.name} {number}"
+                machine = seed(name)(lambda name=name: Everything(system, new_system, name))
+                run_state_machine_as_test(machine, settings=settings(SETTINGS, stateful_step_count=operations))
+
+    return explore
+
+
+@pytest.mark.slow
+def test_any_mix_of_features_and_operations_keeps_the_guarantees(explore: Callable[..., None]) -> None:
+    explore("fixed", runs=10, operations=15)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("part", range(4))  # each stays below the time after which a test counts as hung
+def test_many_long_runs_keep_the_guarantees(explore: Callable[..., None], part: int) -> None:
+    start = os.environ.get("SQLQUEUE_TEST_SEED") or secrets.token_hex(4)
+    print(f"SQLQUEUE_TEST_SEED={start}")
+    explore(f"{start} {part}", runs=40, operations=40)
