@@ -32,7 +32,9 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import BoundJob, Chain, Discard, Fail, FailedJob, Fixed, Job, JobContext, LockTimeout, Queue, Release, Worker, batch, chain
+from sqlqueue import BoundJob, Chain, Discard, Fail, Fixed, Job, JobContext, Key, LockTimeout, Queue, Release, Worker, batch, chain
+from sqlqueue.middleware import WithoutOverlapping
+from tests.chaos.operators import Operator
 from tests.support.internals import ErrorKind, is_failover, kind_of, maintenance, running_job, tables_of
 
 for driver in ("psycopg", "pymysql", "asyncpg", "asyncmy", "aiomysql", "aiosqlite"):
@@ -41,7 +43,9 @@ for driver in ("psycopg", "pymysql", "asyncpg", "asyncmy", "aiomysql", "aiosqlit
 
 ASYNC_DRIVERS = {"postgresql": ("asyncpg", "psycopg"), "mysql": ("asyncmy", "aiomysql"), "sqlite": ("aiosqlite",)}
 PREFIX = "chaos_"
-QUEUES = ("urgent", "default", "mail")
+CLEARED = "scratch"
+"""The only queue that the operator clears, so that a job that vanishes from another one has no excuse."""
+QUEUES = ("urgent", "default", "mail", CLEARED)
 LEASE = 2.0
 LONG_LEASE = 60.0  # where only servers are disrupted: the default, which outlasts a failover
 CONCURRENCY = 4
@@ -69,7 +73,8 @@ pushes = sa.Table(
     sa.Column("job_id", sa.BigInteger()),  # of the holder of the key when created is false; unknown after push_many
     sa.Column("created", sa.Boolean(), nullable=False),
     sa.Column("unique_key", sa.String(190)),
-    sa.Column("job", sa.String(20), nullable=False),
+    sa.Column("job", sa.String(30), nullable=False),
+    sa.Column("queue", sa.String(20), nullable=False),
     sa.Column("kind", sa.String(20), nullable=False),
     sa.Column("max_attempts", sa.Integer(), nullable=False),
     sa.Column("due", sa.Double(), nullable=False),
@@ -125,7 +130,11 @@ KINDS = {
 }
 
 
-JOBS = {"plain": 45, "transactional": 15, "async-transactional": 15, "async": 15, "once": 10}
+LIMIT = 2
+LIMITS = {"limited": {"limit": LIMIT}, "exclusive": {"lock": 1}, "limited-exclusive": {"limit": LIMIT, "lock": 1}}
+"""The limits that each job needs a slot of, with their sizes. There is one `limit`, and a `lock` for each account."""
+ACCOUNTS = 2
+JOBS = {"plain": 32, "transactional": 13, "async-transactional": 13, "async": 13, "once": 8, **dict.fromkeys(LIMITS, 7)}
 """How frequent each job is; `once` is not to be repeated after its worker has died."""
 
 SHAPES = {"plain": 74, "chain": 14, "batch": 12}
@@ -133,7 +142,7 @@ SHAPES = {"plain": 74, "chain": 14, "batch": 12}
 BURST = ("instant",) * 120 + ("slow",) * 6 + ("steady",) * 20
 """No-op jobs make workers prefetch. The slow ones then block their slots, so that they have to return the rest."""
 BURST_EVERY = 60  # transactions of a producer, on average
-LINES = 3  # keys of jobs that run in order
+LINES = 5  # keys of jobs that run in order
 
 
 def perform(role: Role) -> None:
@@ -198,8 +207,27 @@ def build_queue(source: Any) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
     async def run_in_async_session(context: JobContext, session: AsyncSession, push: str, kind: str) -> None:
         await Handler.here().run_async(context, push, kind, session)
 
+    lock = WithoutOverlapping(lambda context: account_of(str(context.arguments["push"])))
+
+    @queue.job(name="limited", backoff=backoff, limit=LIMIT, limit_key=Key("shared"))
+    def run_limited(context: JobContext, push: str, kind: str) -> None:
+        Handler.here().run(context, push, kind)
+
+    @queue.job(name="exclusive", backoff=backoff, middleware=[lock])
+    async def run_exclusive(context: JobContext, push: str, kind: str) -> None:
+        await Handler.here().run_async(context, push, kind)
+
+    @queue.job(name="limited-exclusive", backoff=backoff, limit=LIMIT, limit_key=Key("shared"), middleware=[lock])
+    def run_with_both(context: JobContext, session: Session, push: str, kind: str) -> None:
+        Handler.here().run(context, push, kind, session)
+
     jobs: list[Job[[str, str], Any]] = [run, run_once, run_in_session, run_async, run_in_async_session]
+    jobs += [run_limited, run_exclusive, run_with_both]
     return queue, {job.name: job for job in jobs}
+
+
+def account_of(push: str) -> int:
+    return ord(push[0]) % ACCOUNTS
 
 
 def build_engine(url: str) -> sa.Engine:
@@ -319,9 +347,13 @@ class Handler:
 
     async def run_async(self, context: JobContext, push: str, kind: str, session: AsyncSession | None = None) -> None:
         fate = self._enter(context, push, kind)
-        if session is not None:
-            await session.run_sync(partial(self._take_effect, fate, context, push))
-        await asyncio.sleep(self._pause(fate, session))
+        try:
+            if session is not None:
+                await session.run_sync(partial(self._take_effect, fate, context, push))
+            await asyncio.sleep(self._pause(fate, session))
+        except asyncio.CancelledError:
+            self._journal.note("left", run=fate.run, interrupted=time.time())
+            raise
         self._leave(fate, kind)
 
     def _pause(self, fate: Fate, session: Session | AsyncSession | None) -> float:
@@ -437,11 +469,11 @@ class Producer:
         (job,) = dice.choices(list(JOBS), list(JOBS.values()))
         (kind,) = dice.choices(list(KINDS), [kind.share for kind in KINDS.values()])
         delay = dice.choice((0.0, 0.0, 0.0, dice.uniform(0, 2)))
-        options: dict[str, Any] = {"queue": dice.choice(QUEUES), "priority": dice.choice((-5, 0, 0, 5)), "delay": delay}
+        options: dict[str, Any] = {"queue": dice.choices(QUEUES, (3, 3, 3, 1))[0], "priority": dice.choice((-5, 0, 0, 5)), "delay": delay}
         options["max_attempts"] = attempts = dice.choice((1, 2, 3, 5))
         if dice.random() < 0.3:
             options["unique"] = f"key-{dice.randrange(KEYS)}"
-        elif dice.random() < 0.3:
+        if dice.random() < 0.2:
             options["ordered_by"] = f"line-{dice.randrange(LINES)}"
         return Wish(job, kind, attempts, delay, options, push=_new_id(dice))
 
@@ -493,9 +525,8 @@ class Producer:
         for before, after in pairwise(links):
             after.follows = before.push
         callbacks = [self._wish() for _ in range(3)] if shape == "batch" else []
-        for wish in (*wishes, *callbacks):
-            for name in ("unique", "ordered_by"):
-                wish.options.pop(name, None)
+        for wish in (*links, *callbacks):
+            wish.options.pop("unique", None)
         bound = {wish.push: self._jobs[wish.job].options(**wish.options).bind(wish.push, wish.kind) for wish in (*wishes, *callbacks)}
         whole = chain(*(bound[wish.push] for wish in links))
         if shape == "chain":
@@ -506,8 +537,14 @@ class Producer:
                 wish.batch, wish.part = id, part
             success, failure, finish = (bound[wish.push] for wish in callbacks)
             members: list[BoundJob | Chain] = [*(bound[wish.push] for wish in wishes[:-2]), whole]
-            batch(members, on_success=success, on_failure=failure, on_finish=finish).push(session)
-        return [self._row(wish, now, None, True) for wish in (*wishes, *callbacks)]
+            inner = batch(members, name=id, on_success=success, on_failure=failure, on_finish=finish)
+            dice.choice((inner, batch([inner], name=id))).push(session)
+        jobs, rows = tables_of(self._queue).jobs.c, []
+        for wish in (*wishes, *callbacks):
+            is_unique = "unique" in wish.options  # then only the table tells whether it was written
+            job_id = session.scalar(sa.select(jobs.id).where(jobs.payload.contains(wish.push))) if is_unique else None
+            rows.append(self._row(wish, now, job_id, job_id is not None or not is_unique))
+        return rows
 
     def _row(self, wish: Wish, now: float, job_id: int | None, created: bool) -> dict[str, Any]:
         return {
@@ -516,6 +553,7 @@ class Producer:
             "created": created,
             "unique_key": wish.options.get("unique"),
             "job": wish.job,
+            "queue": wish.options["queue"],
             "kind": wish.kind,
             "max_attempts": wish.max_attempts,
             "due": now + wish.delay,
@@ -535,42 +573,16 @@ def _new_id(dice: random.Random) -> str:
 
 def operate(role: Role) -> int:
     """
-    Put failed jobs back on their queues, one now and then, until told to stop.
+    Interfere with jobs, queues and batches until told to stop.
     """
     stop = threading.Event()
     signal.signal(signal.SIGTERM, lambda number, frame: stop.set())
     dice = random.Random(f"{role.seed}/{role.name}")
-    journal = Journal(role)
-    queue, _ = build_queue(role.url)
-    while not stop.wait(dice.uniform(0.2, 1.0)):
-        with contextlib.suppress(DBAPIError):
-            if failed := queue.failed.list(limit=20):
-                retry(queue, dice.choice(failed), journal)
+    operator = Operator(build_queue(role.url)[0], dice, Journal(role).note, queues=QUEUES, cleared=CLEARED)
+    while not stop.wait(dice.uniform(0.05, 0.4)):
+        operator.act()
+    operator.resume()
     return 0
-
-
-def retry(queue: Queue, job: FailedJob, journal: Journal) -> None:
-    """
-    Retry one job, and find out what came of it when the answer is lost.
-    """
-    began = time.time()
-    retried: bool | None = None
-    with contextlib.suppress(DBAPIError):
-        retried = queue.failed.retry(id=job.id) == 1
-    while retried is None:
-        time.sleep(0.1)
-        with contextlib.suppress(DBAPIError):
-            still = queue.failed.get(job.id)
-            retried = still is None or still.failed_at != job.failed_at  # by now it may have failed again
-    if retried:
-        journal.note("retried", push=push_of(job.payload), began=began)
-
-
-def push_of(payload: str) -> str:
-    """
-    What a job is known by: ids of rows that were rolled back may be used again.
-    """
-    return str(json.loads(payload)["push"])
 
 
 # --- a writer who is in the way ---------------------------------------------------------------------------------------

@@ -8,6 +8,7 @@ ids of rows that were rolled back may be used again.
 from __future__ import annotations
 
 import json
+import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -18,11 +19,12 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from tests.chaos.actors import LEASE, effects, metadata, push_of, pushes
+from tests.chaos.actors import CLEARED, LEASE, LIMITS, account_of, effects, metadata, pushes
+from tests.chaos.operators import push_of
 from tests.support.internals import Tables
 
 DONE = ("return", "discard")
-TRANSACTIONAL = ("transactional", "async-transactional")
+TRANSACTIONAL = ("transactional", "async-transactional", "limited-exclusive")
 RELEASED = "release"
 REPEATED = (RELEASED, "raise")
 CLOCK_SLACK = 0.01
@@ -60,6 +62,8 @@ class Run:
     """When the handler was entered."""
     refused: bool = False
     """A former primary refused its transaction."""
+    interrupted: float | None = None
+    """When the task of an async handler was cancelled."""
 
     def had_ended(self, moment: float) -> bool:
         return self.ended is not None and self.ended <= moment + CLOCK_SLACK
@@ -78,6 +82,12 @@ class Journals:
     """When the operator began to put a failed job back, by push."""
     lost: set[tuple[int, int]] = field(default_factory=set)
     """Jobs and attempts that somebody else had taken from a worker by the time that it could say how they ended."""
+    cancelled: set[str] = field(default_factory=set)
+    """Pushes that the operator has cancelled, or may have because the answer was lost."""
+    cancelled_batches: set[str] = field(default_factory=set)
+    forgotten: set[str] = field(default_factory=set)
+    cleared: float = 0
+    """How many jobs `clear` has deleted at most: infinite once an answer was lost."""
     others: Counter[str] = field(default_factory=Counter)
     """How often anything else has happened."""
 
@@ -120,6 +130,24 @@ class Evidence:
     effects: list[Row]
     journals: Journals
     incidents: Incidents
+    batches: Sequence[Row] = ()
+    turns: Sequence[Row] = ()
+
+    def may_be_skipped(self, push: str) -> bool:
+        row = self.pushes[push]
+        return row["part"] == "member" and row["batch"] in self.journals.cancelled_batches
+
+    def may_be_removed(self, push: str) -> bool:
+        """
+        Whether the operator may have deleted it while it waited, even after a run that returned but was never settled.
+        """
+        return self.may_be_skipped(push) or (self.pushes[push]["queue"] == CLEARED and self.journals.cleared > 0)
+
+    def has_mixed_lives(self, push: str) -> bool:
+        """
+        A delivery that was claimed before a cancellation may start after the retry, and then counts for the wrong life.
+        """
+        return push in self.journals.cancelled and push in self.journals.retries
 
     @cached_property
     def lives(self) -> dict[str, list[list[Run]]]:
@@ -159,7 +187,7 @@ class Evidence:
         """
         Jobs that are in neither table any more, and the last run of each.
         """
-        gone = self.created.keys() - self.failed_of.keys() - self.jobs_of.keys()
+        gone = self.created.keys() - self.failed_of.keys() - self.jobs_of.keys() - self.journals.forgotten
         return {push: self.last_run(push) for push in gone if push in self.lives}
 
     def last_run(self, push: str) -> Run | None:
@@ -167,6 +195,8 @@ class Evidence:
         The run of the last claim, if that came to run it.
         """
         life = self.lives.get(push, [[]])[-1]
+        if self.has_mixed_lives(push) and push not in self.failed_of:
+            life = [run for run in life if run.outcome in DONE] or life
         return life[-1] if life else None
 
     def name(self, push: str) -> str | None:
@@ -178,9 +208,9 @@ class Evidence:
     @cached_property
     def found(self) -> set[str]:
         """
-        The pushes whose job has run or is in a table.
+        The pushes whose job has run, is in a table, or was forgotten.
         """
-        return self.lives.keys() | self.failed_of.keys() | self.jobs_of.keys()
+        return self.lives.keys() | self.failed_of.keys() | self.jobs_of.keys() | self.journals.forgotten
 
     @property
     def longest_gap(self) -> float:
@@ -205,6 +235,10 @@ class Evidence:
                 "runs refused by a former primary": sum(run.refused for run in runs),
                 **{f"runs: {outcome}": number for outcome, number in sorted(outcomes.items())},
                 "retried by the operator": sum(map(len, self.journals.retries.values())),
+                "limited": sum(row["job"] in LIMITS for row in self.created.values()),
+                "cancelled": len(self.journals.cancelled),
+                "batches cancelled": len(self.journals.cancelled_batches),
+                "forgotten": len(self.journals.forgotten),
                 "effects": len(self.effects),
                 "failed": len(self.failed),
                 **{f"failed: {reason}": number for reason, number in sorted(Counter(row["reason"] for row in self.failed).items())},
@@ -228,6 +262,7 @@ class Evidence:
             for run in life:
                 ended = "never ended" if run.ended is None else f"{run.outcome} at {run.ended:.3f}"
                 yield f"run  job {run.job_id} attempt {run.attempt} {run.worker} entered at {run.entered:.3f}, {ended}"
+        yield from (f"{what} by the operator" for what in ("cancelled", "forgotten") if push in getattr(self.journals, what))
         yield from (f"effect {dict(row)}" for row in self.effects if row["push"] == push)
         for name, rows in (("job", self.jobs_of), ("failed", self.failed_of)):
             if push in rows:
@@ -250,6 +285,11 @@ def read_journals(folder: Path) -> Journals:
                 runs[note["run"]]["refused"] = True
             case "retried":
                 journals.retries.setdefault(note["push"], []).append(note["began"])
+            case "cancelled" | "cancelled_batches" | "forgotten" as what:
+                getattr(journals, what).add(note["which"])
+            case "cleared":
+                journals.cleared += math.inf if note["count"] is None else note["count"]
+                journals.others["cleared"] += note["count"] or 0
             case "lost":
                 journals.lost.add((note["job_id"], note["attempt"]))
             case what if "pushes" in note:
@@ -283,6 +323,8 @@ def collect(connection: sa.Connection, tables: Tables, journals: Journals, incid
         effects=rows(effects),
         journals=journals,
         incidents=incidents,
+        batches=rows(tables.batches),
+        turns=rows(tables.turns),
     )
 
 
@@ -312,6 +354,7 @@ def sample(connection: sa.Connection, tables: Tables) -> list[Violation]:
     jobs, keys, failed = tables.jobs.c, tables.keys.c, tables.failed.c
     twice = sa.select(jobs.unique_key).where(jobs.unique_key.is_not(None)).group_by(jobs.unique_key).having(sa.func.count() > 1)
     orphans = sa.select(keys.key).select_from(tables.keys.outerjoin(tables.jobs, jobs.id == keys.job_id)).where(jobs.id.is_(None))
+    orphans = orphans.where(keys.key.like("unique:%"))  # a cancelled job keeps its slots for a while
     robbed = (
         sa.select(jobs.id)
         .select_from(tables.jobs.outerjoin(tables.keys, keys.key == jobs.unique_key))
@@ -333,9 +376,14 @@ def sample(connection: sa.Connection, tables: Tables) -> list[Violation]:
 
 
 def check_nothing_is_lost(evidence: Evidence) -> Iterator[Violation]:
-    for push in evidence.created.keys() - evidence.found:
-        if not _is_written_later(evidence.created[push]):
+    vanished = [push for push in evidence.created.keys() - evidence.found if not _is_written_later(evidence.created[push])]
+    for push in vanished:
+        if not evidence.may_be_removed(push):
             yield Violation("lost", "it was committed, never ran, and is in neither table", push)
+    vanished += [push for push, last in evidence.gone.items() if last is None or last.outcome not in DONE]
+    cleared = sum(evidence.may_be_removed(push) and not evidence.may_be_skipped(push) for push in vanished)
+    if cleared > evidence.journals.cleared:
+        yield Violation("lost", f"{cleared} jobs vanished from the cleared queue, but clear deleted {evidence.journals.cleared}")
 
 
 def _is_written_later(row: Row) -> bool:
@@ -347,7 +395,7 @@ def check_workflows(evidence: Evidence) -> Iterator[Violation]:
     The next link of a chain is there if the one before is done, and each callback of a batch if its time has come.
     """
     done = {push for push, last in evidence.gone.items() if last is not None and last.outcome in DONE}
-    has_failed = evidence.failed_of.keys() | evidence.journals.retries.keys()
+    has_failed = evidence.failed_of.keys() | evidence.journals.retries.keys() | evidence.journals.forgotten
     members: defaultdict[str, list[str]] = defaultdict(list)
     for push, row in evidence.created.items():
         if row["part"] == "member":
@@ -361,8 +409,50 @@ def check_workflows(evidence: Evidence) -> Iterator[Violation]:
                 "failure": not has_failed.isdisjoint(others),
                 "finish": True,
             }.get(row["part"], row["follows"] in done)
+            causes = others if row["part"] == "success" else [row["follows"]] if row["follows"] else []
+            if wanted and any(map(evidence.may_be_removed, [push, *causes])):
+                continue
             if wanted is not (push in evidence.found):
                 yield Violation("workflows", f"it {'was never written' if wanted else 'was written too early'}, {why}", push)
+
+
+def check_batches(evidence: Evidence) -> Iterator[Violation]:
+    """
+    Every batch has finished, and its counts fit what became of its members.
+    """
+    outer, failed = {row["batch_id"] for row in evidence.batches}, evidence.failed_of.keys() | evidence.journals.forgotten
+    members: defaultdict[str, set[str]] = defaultdict(set)
+    for push, row in evidence.created.items():
+        if row["part"] == "member":
+            members[row["batch"]].add(push)
+    for row in evidence.batches:
+        own, wanted = members[row["name"]], {"pending": 0}
+        wanted["total"] = 1 if row["id"] in outer else sum(evidence.created[push]["follows"] is None for push in own)
+        if row["name"] not in evidence.journals.cancelled_batches:  # else a retried member has left the batch
+            wanted["failed"] = min(len(own & failed), wanted["total"])
+        if not any(map(evidence.may_be_removed, own)):
+            wanted["skipped"] = 0
+        if (found := {name: row[name] for name in wanted}) != wanted or row["finished_at"] is None:
+            yield Violation("batches", f"batch {row['id']} has {found} for {wanted}, and finished at {row['finished_at']}")
+
+
+def check_limits(evidence: Evidence) -> Iterator[Violation]:
+    """
+    No more handlers run at once than a limit, a lock or an order key allows. Each counts until it stops or its first lease ends, also
+    if its job is cancelled.
+    """
+    running: defaultdict[str, list[tuple[float, int]]] = defaultdict(list)
+    for run in sorted(evidence.journals.runs, key=lambda run: run.entered):
+        row = evidence.created.get(run.push)
+        until = min(run.ended or run.interrupted or run.entered, run.entered + run.lease_left - CLOCK_SLACK)
+        if row is None or until < run.entered or run.worker in evidence.incidents.cut_short:
+            continue
+        sizes = {f"lock {account_of(run.push)}" if name == "lock" else name: size for name, size in LIMITS.get(row["job"], {}).items()}
+        for name, size in (sizes | ({row["ordered_by"]: 1} if row["ordered_by"] else {})).items():
+            others = [(end, id) for end, id in running[name] if end > run.entered]
+            if len(others) >= size:
+                yield Violation("limits", f"job {run.job_id} began while {[id for _, id in others]} held {name}", run.push)
+            running[name] = [*others, (until, run.job_id)]
 
 
 def check_order(evidence: Evidence) -> Iterator[Violation]:
@@ -388,6 +478,8 @@ def check_order(evidence: Evidence) -> Iterator[Violation]:
 
 
 def _may_be_lost(run: Run, evidence: Evidence) -> bool:
+    if run.push in evidence.journals.cancelled:
+        return True
     return evidence.incidents.lost(run.worker) or (run.job_id, run.attempt) in evidence.journals.lost
 
 
@@ -401,7 +493,7 @@ def check_nothing_runs_that_never_was(evidence: Evidence) -> Iterator[Violation]
 def check_duplicates_name_the_holder(evidence: Evidence) -> Iterator[Violation]:
     keys = {row["job_id"]: (row["job"], row["unique_key"]) for row in evidence.created.values() if row["unique_key"]}
     for push, row in evidence.pushes.items():
-        if not row["created"] and keys.get(row["job_id"]) != (row["job"], row["unique_key"]):
+        if not row["created"] and row["batch"] is None and keys.get(row["job_id"]) != (row["job"], row["unique_key"]):
             yield Violation("duplicate", f"job {row['job_id']} is said to hold the key, and never did", push)
 
 
@@ -432,7 +524,7 @@ def check_one_place(evidence: Evidence) -> Iterator[Violation]:
 
 def each_life(evidence: Evidence) -> Iterator[tuple[str, list[Run]]]:
     for push, lives in evidence.lives.items():
-        for life in lives:
+        for life in lives[:1] if evidence.has_mixed_lives(push) else lives:
             yield push, life
 
 
@@ -470,7 +562,7 @@ def check_outages(evidence: Evidence) -> Iterator[Violation]:
                 yield Violation("outages", f"a former primary has cost it attempt {before.attempt}", push)
     for push, row in evidence.failed_of.items():
         last = evidence.last_run(push)
-        if row["reason"] == "worker_lost" or (last is not None and last.refused):
+        if row["reason"] == "worker_lost" or (last is not None and last.refused and push not in evidence.journals.cancelled):
             yield Violation("outages", f"an outage made it fail with {row['reason']}", push)
 
 
@@ -509,6 +601,8 @@ def check_completed(evidence: Evidence) -> Iterator[Violation]:
     A job that is gone was completed by its last claim: had an older one done it, that was stale.
     """
     for push, last in evidence.gone.items():
+        if evidence.may_be_removed(push):
+            continue
         if last is None:
             yield Violation("completed", "it is gone, and has not run since it was retried", push)
         elif last.outcome not in DONE:
@@ -523,7 +617,7 @@ def check_effects(evidence: Evidence) -> Iterator[Violation]:
     for push in evidence.created:
         last = evidence.gone.get(push)
         wanted = int(evidence.name(push) in TRANSACTIONAL and last is not None and last.outcome == "return")
-        if written[push] != wanted:
+        if written[push] > wanted or (written[push] < wanted and not evidence.may_be_removed(push)):
             yield Violation("effects", f"its handler's row is there {written[push]} times, not {wanted}", push)
 
 
@@ -534,6 +628,8 @@ def check_failed(evidence: Evidence) -> Iterator[Violation]:
     for push, row in evidence.failed_of.items():
         last = evidence.last_run(push)
         attempts, most, reason = row["attempts"], row["max_attempts"], row["reason"]
+        if (reason == "cancelled" and push in evidence.journals.cancelled) or evidence.has_mixed_lives(push):
+            continue
         if not 0 < attempts <= most:
             yield Violation("failed", f"{attempts} attempts of {most}", push)
         if last is not None and last.attempt > attempts:
@@ -572,6 +668,8 @@ def check_keys(evidence: Evidence) -> Iterator[Violation]:
     for row in evidence.keys:
         if ids.get(row["job_id"]) != row["key"]:
             yield Violation("keys", f"{row['key']} is held by job {row['job_id']}, which is gone")
+    if not evidence.jobs:
+        yield from (Violation("keys", f"a turn outlives all jobs: {dict(row)}") for row in evidence.turns)
 
 
 def check_delays(evidence: Evidence) -> Iterator[Violation]:
@@ -583,7 +681,7 @@ def check_delays(evidence: Evidence) -> Iterator[Violation]:
     for run in evidence.journals.runs:
         row = evidence.created.get(run.push)
         early = row["due"] - run.entered if row is not None and not _is_written_later(row) else 0.0
-        if early > CLOCK_SLACK:
+        if early > CLOCK_SLACK and not evidence.has_mixed_lives(run.push):  # cancelled and retried, it is due at once
             yield Violation("delays", f"it ran {early:.3f} s before it was due", run.push)
 
 
@@ -604,5 +702,7 @@ CHECKS: Sequence[Callable[[Evidence], Iterator[Violation]]] = (
     check_keys,
     check_delays,
     check_workflows,
+    check_batches,
+    check_limits,
     check_order,
 )

@@ -327,7 +327,9 @@ class Storm:
         try:
             with self.engine.connect() as connection:
                 # Changes of batches may yet lead to callbacks. In one statement: a callback is written in the moment in which they go.
-                left = (sa.exists().where(table.c.id > 0) for table in (tables_of(self.queue).jobs, tables_of(self.queue).batch_changes))
+                # Slots and turns of cancelled jobs whose worker has died are freed a little later.
+                tables = tables_of(self.queue)
+                left = (sa.exists().select_from(table) for table in (tables.jobs, tables.batch_changes, tables.keys, tables.turns))
                 return bool(connection.scalar(sa.select(sa.literal(1)).where(sa.or_(*left))))
         except DBAPIError:  # SQLite, locked
             return True

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from tests.chaos.actors import CLEARED
 from tests.chaos.checker import Evidence, Incidents, Journals, Run, judge
 from tests.chaos.cluster import Arena, restarts_of
 from tests.chaos.harness import Storm
@@ -30,6 +31,7 @@ PUSH = ALONE | {
     "created": True,
     "unique_key": None,
     "job": "plain",
+    "queue": "default",
     "max_attempts": 2,
     "due": 100.0,
 }
@@ -143,11 +145,15 @@ def ended(push: str, entered: float, outcome: str = "return", attempt: int = 1) 
     return Run(push, ord(push), attempt, "w1", entered, outcome, entered + 0.5)
 
 
-def violations(rows: Mapping[str, dict[str, Any]], *runs: Run) -> list[tuple[str, str | None]]:
+def violations(
+    rows: Mapping[str, dict[str, Any]], *runs: Run, operator: Journals | None = None, **given: Any
+) -> list[tuple[str, str | None]]:
     """What is wrong with pushes that have such places in workflows."""
-    facts: dict[str, Any] = {"jobs": [], "failed": [], "keys": [], "effects": [], "incidents": Incidents()}
+    facts: dict[str, Any] = {"jobs": [], "failed": [], "keys": [], "effects": [], "incidents": Incidents()} | given
     known: dict[str, Mapping[str, Any]] = {push: PUSH | {"push": push, "job_id": None} | row for push, row in rows.items()}
-    return [(one.check, one.push) for one in judge(Evidence(pushes=known, journals=Journals(runs=list(runs)), **facts))]
+    return [
+        (one.check, one.push) for one in judge(Evidence(pushes=known, journals=replace(operator or Journals(), runs=list(runs)), **facts))
+    ]
 
 
 def test_the_checker_knows_when_links_and_callbacks_are_due() -> None:
@@ -163,8 +169,36 @@ def test_the_checker_knows_when_links_and_callbacks_are_due() -> None:
 def test_the_checker_knows_the_order_of_jobs_with_one_key() -> None:
     line = {"a": {"ordered_by": "k"}, "b": {"ordered_by": "k"}}
     assert not violations(line, ended("a", 100), ended("b", 101))
-    assert violations(line, ended("a", 100), ended("b", 100.2)) == [("order", "b")]
+    assert violations(line, ended("a", 100), ended("b", 100.2)) == [("limits", "b"), ("order", "b")]
     assert violations(line, ended("a", 100, "raise"), ended("b", 101), ended("a", 102, attempt=2)) == [("order", "b")]
+
+
+def test_the_checker_counts_a_cancelled_handler_against_a_limit_until_its_lease_ends() -> None:
+    rows = {push: {"job": "limited"} for push in "abc"}
+    first, others, cancelled = ended("a", 100), (ended("b", 100.1), ended("c", 100.3)), Journals(cancelled={"a"})
+    assert violations(rows, first, *others, operator=cancelled) == [("limits", "c")]
+    assert not violations(rows, replace(first, lease_left=0.2), *others, operator=cancelled)
+    assert violations({push: {"job": "exclusive"} for push in "abc"}, first, *others) == [("limits", "c")]
+
+
+def test_the_checker_excuses_only_what_the_operator_has_done() -> None:
+    scratch = {"a": {"queue": CLEARED}, "b": {"queue": CLEARED}}
+    assert not violations(scratch, operator=Journals(cleared=2))
+    assert violations(scratch, operator=Journals(cleared=1)) == [("lost", None)]
+    assert violations({"a": {}, "b": {}}, operator=Journals(cleared=2, forgotten={"a"})) == [("lost", "b")]
+    parts = {"m": {"batch": "x", "part": "member"}, "e": {"batch": "x", "part": "finish"}}
+    assert violations(parts, operator=Journals(cancelled_batches={"x"})) == [("workflows", "e")]
+    failed = [ROW | {"reason": "cancelled"}]
+    assert not violations({"p": {}}, failed=failed, operator=Journals(cancelled={"p"}))
+    assert violations({"p": {}}, failed=failed) == [("failed", "p")]
+
+
+@pytest.mark.parametrize("wrong", [{"pending": 1}, {"failed": 1}, {"skipped": 1}, {"total": 2}, {"finished_at": None}])
+def test_the_checker_compares_the_counts_of_a_batch_with_its_members(wrong: dict[str, Any]) -> None:
+    row = {"id": 1, "name": "x", "batch_id": None, "total": 1, "pending": 0, "failed": 0, "skipped": 0, "finished_at": 101}
+    member = {"m": {"batch": "x", "part": "member"}}
+    assert not violations(member, ended("m", 100), batches=[row])
+    assert violations(member, ended("m", 100), batches=[row | wrong]) == [("batches", None)]
 
 
 @pytest.mark.chaos
