@@ -15,8 +15,9 @@ from tests.model.state import Batch, Job, Model, around
 from tests.model.system import Snapshot, System
 
 
-def learn_ids(model: Model, seen: Snapshot, used: set[tuple[type, int]]) -> None:
+def learn_ids(model: Model, seen: Snapshot, highest: Counter[type]) -> None:
     """The same jobs and batches exist on both sides. The model takes the ids of new ones from the database."""
+    used = highest.copy()
     for what, expected, found in (
         ("jobs", {job.plan.label: job for job in model.jobs}, seen.jobs),
         ("failed jobs", {job.plan.label: job for job in model.failed}, seen.failed),
@@ -27,8 +28,8 @@ def learn_ids(model: Model, seen: Snapshot, used: set[tuple[type, int]]) -> None
         for label, one in expected.items():
             if not one.id:
                 one.id = found[label].id
-                assert (type(one), one.id) not in used, f"I6 an id of {what} is reused: {label}#{one.id}"
-                used.add((type(one), one.id))
+                assert one.id > used[type(one)], f"I6 an id of {what} is reused: {label}#{one.id}"
+                highest[type(one)] = max(highest[type(one)], one.id)
             assert one.id == found[label].id, f"F2 an id has changed: {label}"
     while model.pushes:
         pushed = model.pushes.pop()
@@ -112,6 +113,8 @@ def check_nothing_is_left(model: Model, system: System) -> None:
 
 def is_retained(model: Model, system: System, table: str, row: dict[str, object]) -> bool:
     if table == "controls":
-        return row["name"] in (*system.initial_controls, "copied_from") or str(row["name"]).startswith("cancel:")
+        return row["name"] in (*system.initial_controls, "copied_from", "last_batch_id") or str(row["name"]).startswith(
+            ("cancel:", "stopping:")
+        )
     # A DELETE by hand leaves the row of the job's unique key. The key is free, and the next push takes the row over.
     return table == "keys" and row["job_id"] in model.deleted and str(row["key"]).startswith("unique:")

@@ -4,8 +4,10 @@ What a claim may do and what it must do. The queue has some choice here, so the 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
+from tests.model.plans import JobPlan
 from tests.model.state import LEASE, Job, Model, Run, around
 from tests.model.system import Snapshot
 
@@ -43,6 +45,8 @@ def offer_turns(model: Model) -> None:
 def unblocked(model: Model) -> list[list[Job]]:
     """Groups of due jobs. One job of each group waits for nothing: it has its turn, and its slots are free."""
     runs = leased(model)
+    # A job that was cancelled, retried and then replaced with another key may still wait for its own first handler.
+    runs += [replace(run, plan=JobPlan("", ordered_by=run.job.plan.ordered_by)) for run in runs if run.plan is not run.job.plan]
     groups: dict[object, list[Job]] = {}
     for job in model.jobs:
         if is_due(model, job) and (job.plan.ordered_by is None or (job.may_have_turn and not is_key_busy(job, runs))):
@@ -80,7 +84,7 @@ def accept_parking(model: Model, seen: Snapshot) -> None:
             job.run.displaced, job.run = True, None
 
 
-def check_start(model: Model, job: Job, queues: Sequence[str], seen: Snapshot) -> None:
+def check_start(model: Model, job: Job, queues: Sequence[str], seen: Snapshot, removed: Iterable[Job]) -> None:
     alive = [run for run in leased(model) if not run.dead]
     assert job.run not in leased(model), f"C1 a leased job was claimed: {job}"
     assert is_due(model, job), f"I4 a job started before it was due: {job}"
@@ -92,8 +96,9 @@ def check_start(model: Model, job: Job, queues: Sequence[str], seen: Snapshot) -
     assert job.plan.ordered_by is None or job.may_have_turn, f"O1 a job started out of turn: {job}"
     # A job that was parked between two attempts may come back with either of its due times.
     rank = queues.index(job.plan.queue), -job.plan.priority, job.first_due if job.plan.limits or job.plan.ordered_by else job.due
+    handed_on = {one.plan.ordered_by for one in removed} - {None}  # their jobs may have been blocked when this claim passed them
     for other in model.jobs:
-        was_ready = is_due(model, other) and other.due.step < model.step and not other.parked
+        was_ready = is_due(model, other) and other.due.step < model.step and not other.parked and other.plan.ordered_by not in handed_on
         if was_ready and other.plan.queue in queues and seen.jobs[other.plan.label].available_at is not None:
             other_rank = queues.index(other.plan.queue), -other.plan.priority, other.due
             assert rank <= other_rank, f"C2 {kind_of(other)} job lost its place: {other} to {job}"

@@ -5,6 +5,7 @@ The core of the state machine: producers, workers and time. Other operations are
 from __future__ import annotations
 
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -51,7 +52,7 @@ class Machine(RuleBasedStateMachine):
         self.handlers: dict[Run, Handler] = {}
         self.random = Random(seed)
         self.planner = Planner(self.random)
-        self._used_ids: set[tuple[type, int]] = set()
+        self._highest_ids: Counter[type] = Counter()
         self._seen: Snapshot | None = None
 
     # Hypothesis mixes constants from the imported modules into larger ranges, so any edit could change the runs.
@@ -80,7 +81,7 @@ class Machine(RuleBasedStateMachine):
 
     def observe(self) -> Snapshot:
         self._seen = self._seen or self.system.snapshot()
-        checks.learn_ids(self.model, self._seen, self._used_ids)
+        checks.learn_ids(self.model, self._seen, self._highest_ids)
         claims.offer_turns(self.model)
         return self._seen
 
@@ -185,6 +186,7 @@ class Machine(RuleBasedStateMachine):
             handler = self.system.start(queues)
             note(f"  #   -> {handler and handler.label}")
             self._seen = self.system.snapshot()
+            before = set(model.jobs)
             claims.accept_removals(model, self._seen)
             claims.accept_parking(model, seen := self.observe())
             if handler is None:
@@ -192,7 +194,7 @@ class Machine(RuleBasedStateMachine):
                 model.needs_repair = bool(model.paused)
                 return False
             (job,) = (job for job in model.jobs if job.plan.label == handler.label)
-            claims.check_start(model, job, queues, seen)
+            claims.check_start(model, job, queues, seen, removed=before - set(model.jobs))
             self.handlers[run := model.start(job)] = handler
             checks.compare("C3 a context", handler.label, handler.context, id=job.id, attempt=job.attempts)
             if job.callback_of is not None:

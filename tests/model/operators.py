@@ -13,8 +13,6 @@ from tests.model.state import Batch, Job
 
 
 class Operators(Machine):
-    has_copied = False
-
     def waiting(self) -> list[Job]:
         return [job for job in self.model.jobs if job.run is None]
 
@@ -114,10 +112,9 @@ class Operators(Machine):
 
     # --- moving
 
-    @operation(lambda self: not self.has_copied and self.model.step > 20)
+    @operation(lambda self: self.planner.may_copy and self.model.step > 20)
     def copy(self) -> None:
-        """Once in a run, because new tables are slow to create."""
-        self.has_copied = True
+        self.planner.may_copy = False
         self.stop_workers()
         with self.step("copy"):
             source, self.system = self.system, self.cleanup.enter_context(self.new_system())

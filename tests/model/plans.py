@@ -85,6 +85,8 @@ class Planner:
     def __init__(self, random: Random) -> None:
         self.random = random
         self.features = sorted(random.sample(FEATURES, random.choice((2, 3, 3, 4, 5, len(FEATURES)))))
+        self.may_copy = random.random() < 0.3
+        """Once in some runs, because new tables are slow to create."""
         self._handlers = random.sample(list(LIMITS)[1:], random.randint(1, 3))
         self._unique_keys = UNIQUE_KEYS[: random.randint(1, 3)]
         # Few members in deep structures, or more members in flat ones.

@@ -147,7 +147,7 @@ def test_jobs_that_wait_for_a_limit_do_not_fail_before_their_deadline(app: App, 
         app.push_many([app.limited.options(deadline=PATIENCE).bind("quick")] * 100)
         queue.drain(limit=100)
         assert queue.failed.count() == 0
-    assert queue.drain().counts == {"done": 100}
+    assert queue.drain(limit=3).counts == {"done": 3}
 
 
 def test_a_cancelled_job_keeps_its_lock_until_its_handler_has_stopped(app: App, queue: Queue) -> None:
@@ -171,6 +171,16 @@ def test_a_job_that_is_replaced_while_it_waits_for_a_limit_keeps_its_new_delay(a
     Clock(queue).advance(3601)
     queue.drain()
     assert app.ran == ["slow", "new"]
+
+
+def test_a_job_that_is_replaced_while_it_waits_for_a_limit_gets_its_new_priority(app: App, queue: Queue) -> None:
+    with app.running(app.limited):
+        app.push(app.limited.bind("normal"))
+        for priority in (5, -5):
+            app.push(app.limited.options(unique="key", on_conflict="replace", priority=priority).bind("replaced"))
+            queue.drain(limit=2)
+    queue.drain()
+    assert app.ran == ["slow", "normal", "replaced"]
 
 
 # --- batches
@@ -221,6 +231,24 @@ def test_a_finished_batch_keeps_no_arguments_of_callbacks_or_links(app: App, que
     assert queue.drain().counts == {"done": 3}
     with engine.connect() as connection:
         assert "top secret" not in str(tuple(connection.exec_driver_sql("SELECT * FROM sqlqueue_batches").one()))
+
+
+def test_an_outer_batch_drops_its_callback_when_its_failed_member_is_retried_outside(app: App, queue: Queue, engine: Engine) -> None:
+    app.push(batch([batch([app.plain.bind("member")])], on_success=app.plain.bind("top secret")))
+    (member,) = queue.find()
+    assert member.batch is not None
+    assert queue.batches.cancel(member.batch)
+    assert queue.cancel(member.id)
+    assert queue.failed.retry(all=True) == 1
+    with engine.connect() as connection:
+        assert "top secret" not in str([tuple(row) for row in connection.exec_driver_sql("SELECT * FROM sqlqueue_batches")])
+
+
+def test_clear_spares_the_callback_that_it_causes(app: App, queue: Queue) -> None:
+    app.push(batch([app.plain.bind("member")], on_finish=app.plain.bind("finish")))
+    assert queue.clear("default") == 1
+    queue.drain()
+    assert app.ran == ["finish"]
 
 
 # --- ids

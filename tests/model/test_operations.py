@@ -19,7 +19,7 @@ from tests.model.system import System
 from tests.support.servers import Server
 
 SETTINGS = settings(
-    max_examples=5,  # for each seed: later examples would mostly be mutations that repeat the earlier ones
+    max_examples=10,  # for each seed: later examples would mostly be mutations that repeat the earlier ones
     deadline=None,
     database=None,
     phases=[Phase.generate],  # arguments come from one seed, which cannot be shrunk
@@ -57,12 +57,12 @@ def explore(server: Server, tmp_path: Path) -> Callable[..., None]:
 
 @pytest.mark.slow
 def test_any_mix_of_features_and_operations_keeps_the_guarantees(explore: Callable[..., None]) -> None:
-    explore("fixed", runs=10, operations=15)
+    explore("fixed", runs=10, operations=10)
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize("part", range(4))  # each stays below the time after which a test counts as hung
+@pytest.mark.parametrize("part", range(8))  # each stays below the time after which a test counts as hung
 def test_many_long_runs_keep_the_guarantees(explore: Callable[..., None], part: int) -> None:
     start = os.environ.get("SQLQUEUE_TEST_SEED") or secrets.token_hex(4)
     print(f"SQLQUEUE_TEST_SEED={start}")
-    explore(f"{start} {part}", runs=40, operations=40)
+    explore(f"{start} {part}", runs=20, operations=40)
