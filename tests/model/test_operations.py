@@ -4,6 +4,7 @@ Any mix of features and operations keeps the guarantees. See README.md in this f
 
 from __future__ import annotations
 
+import math
 import os
 import secrets
 from collections.abc import Callable, Iterator
@@ -47,17 +48,19 @@ def explore(server: Server, tmp_path: Path) -> Callable[..., None]:
 
     def explore(start: str, *, runs: int, operations: int) -> None:
         with new_system() as system:
-            for number in range(runs // SETTINGS.max_examples):
+            for number in range(math.ceil(runs / SETTINGS.max_examples)):
                 name = f"{start} {server.name} {number}"
                 machine = seed(name)(lambda name=name: Everything(system, new_system, name))
-                run_state_machine_as_test(machine, settings=settings(SETTINGS, stateful_step_count=operations))
+                run_state_machine_as_test(
+                    machine, settings=settings(SETTINGS, max_examples=min(runs, SETTINGS.max_examples), stateful_step_count=operations)
+                )
 
     return explore
 
 
 @pytest.mark.slow
 def test_any_mix_of_features_and_operations_keeps_the_guarantees(explore: Callable[..., None]) -> None:
-    explore("fixed", runs=10, operations=10)
+    explore("fixed", runs=6, operations=10)
 
 
 @pytest.mark.nightly
