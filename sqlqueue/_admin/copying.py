@@ -92,7 +92,8 @@ def _finish(connection: sa.Connection, tables: Tables, controls: Sequence[sa.Row
     _insert(connection, tables.controls, controls)
     for table, id in last_ids.items():
         raise_last_id(connection, table, id)
-    if (highest := last_ids[tables.batches]) > _last_ids(connection, tables)[tables.batches]:  # SQLite has no counter for batches
+    highest = max(last_ids[tables.batches], _last_ids(connection, tables)[tables.batches])
+    if highest > last_id(connection, tables.batches):  # SQLite has no counter for batches
         set_control(connection, tables, LAST_BATCH_ID, str(highest))
     set_control(connection, tables, MARK, COMPLETE)
 
