@@ -29,7 +29,8 @@ BOOTSTRAP = (
     f"from {__name__} import main; main(*files)"
 )
 DUMP_SIGNAL = getattr(signal, "SIGRTMAX", None) or getattr(signal, "SIGUSR2", 0)  # applications have their own uses for SIGUSR2
-DUMP_POLLS, DUMP_PAUSE = 10, 0.025
+DUMP_POLLS, DUMP_PAUSE = 35, 0.01
+LAST_FRAME = b'"<string>", line 1 in <module>\n'  # BOOTSTRAP: the main thread is printed last
 
 
 class ChildProcess:
@@ -85,7 +86,7 @@ class ChildProcess:
         for _ in range(DUMP_POLLS):
             more = self._dumps.read()
             dump += more or b""
-            if more == b"" or (dump and more is None):
+            if more == b"" or LAST_FRAME in dump:
                 break
             time.sleep(DUMP_PAUSE)
         return dump.decode(errors="replace").strip()

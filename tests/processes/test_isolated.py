@@ -160,6 +160,16 @@ def test_the_handler_hears_of_a_lost_lease(host: Host, shop: Queue, observer: En
 
 
 @on_sqlite
+@pytest.mark.nightly
+def test_the_handler_hears_of_a_lease_that_its_frozen_worker_cannot_renew(host: Host) -> None:
+    host.push("watch_lease")
+    worker = host.work("--isolated --lease 3")
+    host.notes("watch_lease")
+    worker.process.send_signal(signal.SIGSTOP)
+    assert host.notes("watch_lease", 2)[1] == "its lease could not be confirmed in time"
+
+
+@on_sqlite
 def test_a_child_that_holds_the_gil_dies_with_its_worker(host: Host) -> None:
     host.push("convert", {"detach": False})
     worker = host.work("--isolated --processes 1")

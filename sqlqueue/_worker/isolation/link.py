@@ -12,6 +12,7 @@ from functools import partial
 
 from ..._execution.timeouts import Timeouts, Watch
 from ..._jobs.context import Progress, RunningJob
+from ..._jobs.delivery import Delivery
 from ..channel import Channel
 from ..child_process import die_with_subprocesses
 from .messages import AskLease, Finished, LeaseState, Run, RunState
@@ -43,7 +44,7 @@ class WorkerLink:
             EOFError: there are no more.
         """
         run: Run = self._channel.receive()
-        running = RunningJob(run.delivery, run.confirmed, run.lease_seconds, renew=self._ask, on_change=self._report)
+        running = RunningJob(Delivery(*run.delivery), run.confirmed, run.lease_seconds, renew=self._ask, on_change=self._report)
         running.emit_progress = partial(self._note_progress, 0.0 if run.wants_all_progress else SYNC_SECONDS)
         self._timeout_at, self._next_progress = math.inf, 0.0
         self._reported, self._running = RunState.of(running, math.inf), running
@@ -55,6 +56,8 @@ class WorkerLink:
         if os.getpid() != self._pid:  # the handler has forked, and returned in both processes
             os._exit(0)
         with self._lock:
+            if self._reported is not None:  # the end of the timeout is not worth a message now
+                self._timeout_at = self._reported.timeout_at
             self._report()
             self._running = None
             self._channel.send(message)
@@ -73,6 +76,9 @@ class WorkerLink:
     def set_timeout(self, at: float) -> None:
         self._timeout_at = at
         self._report()
+
+    def clear_timeout(self) -> None:
+        self._timeout_at = math.inf  # the next sync comes before the kill would
 
     def _note_progress(self, interval: float, progress: Progress) -> None:
         if (now := time.monotonic()) >= self._next_progress:  # otherwise the next sync sends it
@@ -96,7 +102,10 @@ class WorkerLink:
         with self._lock:
             if running is not self._running or not self.send(AskLease(renew)):
                 return False
-            state: LeaseState = self._channel.receive()
+            state: LeaseState | None
+            while (state := self._channel.receive(SYNC_SECONDS)) is None:
+                if running.lease_left < 0 and not running.has_lock():  # the worker may be frozen
+                    running.lost_because, running.lost = "its lease could not be confirmed in time", True
             state.apply(running)
             return state.renewed
 
@@ -129,4 +138,4 @@ class ReportedTimeouts(Timeouts):
     def discard(self, watch: Watch) -> None:
         super().discard(watch)
         if not watch.fired:
-            self._link.set_timeout(math.inf)
+            self._link.clear_timeout()

@@ -6,6 +6,7 @@ The worker sends a job to an idle child, and after that only answers. So it neve
 
 from __future__ import annotations
 
+from dataclasses import fields
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -18,6 +19,7 @@ __all__ = ["AskLease", "Finished", "LeaseState", "Loaded", "Run", "RunState"]
 
 CHANGED_BY_RUN = ("attempt", "unique", "limits", "blocked_by", "wait_reason", "started", "result", "result_error")
 """The fields of a delivery that a run may change and its settlement needs."""
+_all_fields = attrgetter(*(field.name for field in fields(Delivery)))
 _changed_by_run = attrgetter(*CHANGED_BY_RUN)
 
 
@@ -32,11 +34,16 @@ class Loaded(NamedTuple):
 
 
 class Run(NamedTuple):
-    delivery: Delivery
+    delivery: tuple[Any, ...]
+    """Its fields, which are pickled several times faster than the object."""
     confirmed: float
     """The monotonic clock is the same for all processes of a host."""
     lease_seconds: float
     wants_all_progress: bool
+
+    @classmethod
+    def of(cls, held: RunningJob, *, wants_all_progress: bool) -> Run:
+        return cls(_all_fields(held.delivery), held.confirmed, held.lease_seconds, wants_all_progress)
 
 
 class RunState(NamedTuple):

@@ -44,7 +44,7 @@ class IsolatedRun:
 
     def run(self, *, wants_all_progress: bool) -> Outcome:
         held, child = self._held, self._child
-        child.channel.send(Run(held.delivery, held.confirmed, held.lease_seconds, wants_all_progress))
+        child.channel.send(Run.of(held, wants_all_progress=wants_all_progress))
         if (finished := self._serve()) is None:
             return self._judge_death()
         self.is_too_large = finished.is_too_large
