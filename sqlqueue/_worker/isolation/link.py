@@ -102,12 +102,11 @@ class WorkerLink:
         with self._lock:
             if running is not self._running or not self.send(AskLease(renew)):
                 return False
-            state: LeaseState | None
             while (state := self._channel.receive(SYNC_SECONDS)) is None:
                 if running.lease_left < 0 and not running.has_lock():  # the worker may be frozen
                     running.lost_because, running.lost = "its lease could not be confirmed in time", True
             state.apply(running)
-            return state.renewed
+            return bool(state.renewed)
 
     def _sync(self) -> None:
         try:
