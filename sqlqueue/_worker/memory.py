@@ -17,7 +17,7 @@ def memory_in_use() -> float:
     try:
         with open("/proc/self/statm") as file:
             return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
-    except OSError:
+    except (OSError, AttributeError):
         try:
             import resource  # not on Windows
         except ImportError:
