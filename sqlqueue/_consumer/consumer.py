@@ -233,9 +233,10 @@ class Consumer:
 
     def _open(self, lanes: list[Lane]) -> list[Lane]:
         """
-        The lanes of queues that are not paused.
+        The lanes of queues that are neither paused nor held by a relay.
         """
-        return [lane for lane in lanes if lane.queue not in self.paused] if self.paused else lanes
+        closed = self.paused | self._registry.held_queues()
+        return [lane for lane in lanes if lane.queue not in closed] if closed else lanes
 
     def _first_due(self, lanes: Sequence[Lane]) -> int | None:
         """
@@ -255,7 +256,7 @@ class Consumer:
         If its answer is lost, the jobs come back when the lease ends. So it takes only those that have another attempt then. `claim` takes
         all others.
         """
-        if lane[0] in self.paused:
+        if not self._open([Lane(*lane)]):
             return []
         known = self._lanes.get(request.queues)
         place = next((one for one in known.lanes if (one.queue, one.priority) == lane), None) if known else None

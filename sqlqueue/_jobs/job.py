@@ -87,6 +87,12 @@ class BoundJob:
         """
         return await self.pusher.run_sync(session, "push", lambda sync: self.pusher.push(sync, self))
 
+    def for_push(self) -> BoundJob:
+        """
+        What one push writes. A relay's message gets its id here.
+        """
+        return self
+
     @property
     def key(self) -> str | None:
         """
@@ -185,13 +191,15 @@ class Job(Generic[P, R_co]):
         Raises:
             ArgumentError: the arguments do not fit, or JSON cannot carry them.
         """
-        payload = to_json(self.signature.encode(args, kwargs))
+        return BoundJob(self.name, to_json(self.signature.encode(args, kwargs)), self._push_options(), self._pusher)
+
+    def _push_options(self) -> PushOptions:
         routing, options = self._resolved
         if routing is not self._pusher.registry.routing:
             routing = self._pusher.registry.routing  # before the options: a route that comes meanwhile is found next time
             options = self._pusher.registry.push_options(self.name, self._given)
             self._resolved = routing, options
-        return BoundJob(self.name, payload, options, self._pusher)
+        return options
 
     def push(self, session: AnySession, /, *args: P.args, **kwargs: P.kwargs) -> Pushed:
         """

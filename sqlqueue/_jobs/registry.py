@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import lru_cache
-from typing import Any
+from typing import Any, Protocol
 
 from ..errors import OptionError, RegistrationError, UnknownJob
 from .annotations import UnsupportedAnnotation, is_event_class
@@ -25,6 +25,20 @@ from .serialization import Serializer
 __all__ = ["Registry", "check_event"]
 
 Options = tuple[PushOptions, HandlerOptions]
+
+
+class Outlet(Protocol):
+    """
+    The connections through which a job's handler reaches another system: a relay's broker.
+    """
+
+    @property
+    def is_holding(self) -> bool:
+        """
+        Whether the handler would only release its jobs now.
+        """
+
+    def close(self) -> None: ...
 
 
 class Registry:
@@ -74,6 +88,8 @@ class Registry:
         """What is open while async handlers run."""
         self.chunk_sizes: Mapping[str, int] = {}
         """Of the chunked handlers, by their present and former names."""
+        self.outlets: Mapping[str, Outlet] = {}
+        """By job name."""
         self.header_readers: list[Layer] = []
         """The outermost middleware, from the deprecated `queue.headers.read`."""
 
@@ -233,6 +249,17 @@ class Registry:
         for name in list(self._jobs):
             found.setdefault(str(self._merged(name, NO_PUSH_OPTIONS).queue), []).append(name)
         return found
+
+    def held_queues(self) -> set[str]:
+        """
+        The queues that are not worth a claim now, because the outlets of all their jobs are holding.
+        """
+        holding = {name for name, outlet in self.outlets.items() if outlet.is_holding}
+        return {queue for queue, names in self.queues().items() if holding.issuperset(names)} if holding else set()
+
+    def close_outlets(self) -> None:
+        for outlet in self.outlets.values():
+            outlet.close()
 
     def async_jobs(self, queues: Sequence[str] = ()) -> list[Job[..., Any]]:
         """

@@ -278,6 +278,7 @@ class Pusher:
         if len(job.payload) > self._max_payload:
             size = f"{len(job.payload)} bytes as JSON, more than max_payload={self._max_payload}"
             raise ArgumentError(f"payload: the arguments of {job.name} take {size}")
+        job = job.for_push()
         if not self.headers.functions:
             return job
         place = job.name, id(job.options)

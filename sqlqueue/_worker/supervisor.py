@@ -336,6 +336,7 @@ class Supervisor:
         self._timeouts.close()
         # After the settler has ended: the cancellation of a job that must not be repeated would be settled as a retry.
         self._loop.close(GRACE)
+        self._registry.close_outlets()
         self._children.close()
         for thread in (self._claiming, self._renewing, self._maintaining, self._scheduling, *(self._running if is_clean else ())):
             if thread.ident is not None:  # it was started
