@@ -1,0 +1,135 @@
+"""
+How a message is stored in a job's payload.
+"""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import uuid
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import Enum
+from functools import lru_cache
+from typing import Any
+
+from .._jobs.annotations import UnsupportedAnnotation, is_event_class, is_row
+from .._jobs.chunked import ITEM
+from .._jobs.class_codecs import BUILTIN_CODECS
+from .._jobs.codec_choice import codec_for
+from .._jobs.job import BoundJob
+from .._jobs.json_codecs import ANY_CODEC, MOST_LEVELS, STR_CODEC, Codec, Misfit, WrongType, any_json, dict_codec, sequence_codec, type_name
+from .._jobs.options import SURROGATE
+from .._jobs.serialization import to_json
+from ..errors import ArgumentError
+from ._destination import Message
+
+__all__ = ["BoundMessage", "Envelope", "payload_of"]
+
+MAX_TOPIC_BYTES = 255
+MAX_KEY_BYTES = 1024
+NO_ID = str(uuid.UUID(int=0))
+ID_START = to_json({ITEM: {"id": NO_ID}}).index(NO_ID)
+
+
+@dataclass(slots=True)
+class Envelope:
+    """
+    The item of a relay's job. The message's headers are the job's.
+    """
+
+    id: str
+    topic: str
+    body: Any
+    key: str | None = None
+    base64: bool = False
+
+    def __post_init__(self) -> None:
+        if self.base64:
+            self.body = base64.b64decode(self.body, validate=True)
+
+    def to_message(self, headers: Mapping[str, str]) -> Message:
+        body, content_type = (self.body, "application/octet-stream") if self.base64 else (to_json(self.body).encode(), "application/json")
+        return Message(self.id, self.topic, body, self.key, headers, headers.get("content-type") or content_type)
+
+
+class BoundMessage(BoundJob):
+    """
+    It gets its id at each push: a schedule pushes one bound message many times, and receivers would drop all but the first.
+    """
+
+    __slots__ = ()
+
+    def for_push(self) -> BoundJob:
+        return BoundMessage(self.name, self._payload_with(str(uuid.uuid4())), self.options, self.pusher)
+
+    @property
+    def key(self) -> str | None:
+        # For unique=True, equal messages must have equal keys.
+        return BoundJob(self.name, self._payload_with(NO_ID), self.options, self.pusher).key if self.options.unique else None
+
+    def _payload_with(self, id: str) -> str:
+        return self.payload[:ID_START] + id + self.payload[ID_START + len(id) :]
+
+
+def payload_of(topic: object, body: object, key: object) -> str:
+    """
+    Raises:
+        ArgumentError: one of the three cannot be sent.
+    """
+    item: dict[str, Any] = {"id": NO_ID, "topic": _check_string(topic, "topic", MAX_TOPIC_BYTES)}
+    if key is not None:
+        item["key"] = _check_string(key, "key", MAX_KEY_BYTES)
+    if isinstance(body, bytes | bytearray | memoryview):
+        return to_json({ITEM: item | {"body": base64.b64encode(bytes(body)).decode(), "base64": True}})
+    try:
+        return to_json({ITEM: item | {"body": _encode(body, MOST_LEVELS - 1)}})
+    except Misfit as misfit:
+        raise ArgumentError(f"body{misfit.place} {misfit}") from None
+
+
+def _check_string(value: object, name: str, max_bytes: int) -> str:
+    if not isinstance(value, str):
+        raise ArgumentError(f"{name} must be a string, got {type_name(value)}")
+    if SURROGATE.search(value) or not 0 < len(value.encode()) <= max_bytes:
+        raise ArgumentError(f"{name} must have 1 to {max_bytes} bytes of UTF-8")
+    return value
+
+
+def _encode(value: Any, levels: int) -> Any:
+    """
+    A body has no annotation, so each value is written by its own type.
+    """
+    if value is None or isinstance(value, str | int | float):
+        return any_json(value, levels)
+    if isinstance(value, dict):
+        return _DICT.encode(value, levels)
+    if isinstance(value, list | tuple):
+        return _LIST.encode(list(value), levels)
+    kind: Any = type(value)
+    if is_event_class(kind) and not is_row(kind):
+        return _encode(_fields_of(value), levels)
+    if (codec := _scalar_codec(kind)) is None:
+        raise WrongType(value, "which JSON cannot carry: pass JSON values, dataclasses, pydantic models or bytes")
+    return codec.encode(value, levels)
+
+
+def _fields_of(value: Any) -> Any:
+    if dataclasses.is_dataclass(value):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    with suppress(ValueError):  # pydantic's errors and warnings quote values
+        return value.model_dump(mode="json", by_alias=True, warnings=False)
+    raise Misfit(f"is a {type_name(value)} that pydantic cannot write as JSON")
+
+
+@lru_cache(maxsize=256)
+def _scalar_codec(kind: type) -> Codec | None:
+    with suppress(UnsupportedAnnotation):
+        if issubclass(kind, Enum):
+            return codec_for(kind, {})
+    return next((BUILTIN_CODECS[base] for base in kind.__mro__ if base in BUILTIN_CODECS), None)
+
+
+_BODY = dataclasses.replace(ANY_CODEC, encode=_encode)
+_DICT, _LIST = dict_codec("dict", STR_CODEC, _BODY), sequence_codec(list, _BODY)

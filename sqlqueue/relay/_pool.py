@@ -1,0 +1,59 @@
+"""
+The open connections of a relay.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from ._destination import Destination, Publisher
+
+__all__ = ["PublisherPool"]
+
+
+class PublisherPool:
+    """
+    Lends each publisher to one thread at a time.
+    """
+
+    def __init__(self, destination: Destination) -> None:
+        self._destination = destination
+        self._lock = threading.Lock()
+        self._idle: dict[int, list[Publisher]] = {}
+        """By process id: a forked child must neither use nor close its parent's sockets."""
+
+    @contextmanager
+    def borrow(self) -> Iterator[Publisher]:
+        with self._lock:
+            idle = self._idle.setdefault(os.getpid(), [])
+            publisher = idle.pop() if idle else None
+        if publisher is None:
+            publisher = self._destination.connect()
+        try:
+            yield publisher
+        except BaseException:
+            self.close()  # the others lead to the same broker
+            raise
+        finally:
+            with self._lock:
+                if is_kept := self._idle.get(os.getpid()) is idle:
+                    idle.append(publisher)
+            if not is_kept:
+                _close(publisher)
+
+    def close(self) -> None:
+        """
+        Close idle publishers now, and borrowed ones when they come back. The pool stays usable.
+        """
+        with self._lock:
+            idle = self._idle.pop(os.getpid(), [])
+        for publisher in idle:
+            _close(publisher)
+
+
+def _close(publisher: Publisher) -> None:
+    with suppress(Exception):
+        publisher.close()

@@ -1,0 +1,139 @@
+"""
+A relay: the chunked job whose items are messages.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from .._jobs.backoff import Exponential, delay_after
+from .._jobs.chunked import ChunkedJob, ItemOutcomes
+from .._jobs.context import JobContext, running_job
+from .._jobs.job import BoundJob, Pushed, PushTarget
+from .._jobs.options import HandlerOptions, PushOptions, check_integer
+from .._jobs.registry import Registry
+from ..errors import OptionError, RegistrationError
+from ._destination import Destination, Message
+from ._envelopes import BoundMessage, Envelope, payload_of
+from ._sender import Sender
+
+if TYPE_CHECKING:
+    from .._jobs.session_types import AnyAsyncSession, AnySession
+
+__all__ = ["OUTAGE_BACKOFF", "Relay", "add_relay"]
+
+OUTAGE_BACKOFF = Exponential(base=0.5, cap=15)
+RESERVED_HEADERS = frozenset(("id", "key"))
+MAX_CONNECTIONS = 100
+
+
+class Relay(ChunkedJob):
+    """
+    Pushes messages for a broker. `Queue.relay` makes one.
+
+    Each message is a job, so `options(delay=…, unique=…)`, `push_many`, schedules, chains and batches work as usual.
+    """
+
+    def __init__(self, pusher: PushTarget, sender: Sender, name: str, row: PushOptions, code: HandlerOptions, *, size: int) -> None:
+        def publish(context: JobContext, envelopes: list[Envelope]) -> ItemOutcomes:
+            if (running := running_job(context)) is None:
+                raise TypeError("a relay cannot be called: use push(session, topic, body)")
+            jobs = running.members or [running]
+            return sender.send([envelope.to_message(job.delivery.headers) for envelope, job in zip(envelopes, jobs, strict=True)])
+
+        super().__init__(pusher, publish, name, row, code, size=size, uses_middleware=False)
+        self._sender = sender
+
+    def __repr__(self) -> str:
+        return f"<Relay {self.name}>"
+
+    def bind(self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None) -> BoundJob:
+        """
+        A message for `Queue.push_many`, a schedule or a workflow. It takes the arguments of `push`, and gets a new id at each push.
+        """
+        payload, options = payload_of(topic, body, key), self._push_options()
+        if options.ordered_by is not None:
+            raise OptionError("ordered_by: messages are ordered by their key, as in push(session, topic, body, key=…)")
+        if headers is not None:
+            merged = {**(options.headers or {}), **headers} if isinstance(headers, Mapping) else headers
+            options = replace(options, headers=PushOptions.of({"headers": merged}).headers)
+        if options.headers and (reserved := RESERVED_HEADERS & options.headers.keys()):
+            raise OptionError(f"headers: the name {min(reserved)} is reserved for the message's own {min(reserved)}")
+        if key is not None:
+            options = replace(options, ordered_by=f"relay:{self.name}/" + key)
+        return BoundMessage(self.name, payload, options, self._pusher)
+
+    def push(
+        self, session: AnySession, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> Pushed:
+        """
+        Write a message in the transaction of `session`. This does not connect to the broker.
+
+        Args:
+            topic: RabbitMQ's routing key, Kafka's topic, or the name of the Redis stream or SQS queue.
+            body: bytes are sent as they are. JSON values, dataclasses and pydantic models are sent as JSON.
+            key: messages of one key first arrive in the order of their pushes.
+            headers: strings by name, except `id` and `key`. `content-type` replaces the default content type.
+
+        Raises:
+            ArgumentError: the topic, body or key cannot be sent. Nothing was written.
+            OptionError: the headers are not valid.
+            NotTransactional: this connection would not commit the message together with your work.
+        """
+        return super().push(session, topic, body, key=key, headers=headers)
+
+    async def push_async(
+        self, session: AnyAsyncSession, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> Pushed:
+        """
+        `push` for an AsyncSession or AsyncConnection.
+        """
+        return await super().push_async(session, topic, body, key=key, headers=headers)
+
+    @contextmanager
+    def capture(self) -> Iterator[list[Message]]:
+        """
+        For tests: inside the block, messages that this process delivers go to a list instead of the broker.
+
+        Example:
+            ```python
+            with events.capture() as sent:
+                queue.drain()
+            assert [message.topic for message in sent] == ["orders.paid"]
+            ```
+        """
+        outer, self._sender.captured = self._sender.captured, []
+        try:
+            yield self._sender.captured
+        finally:
+            self._sender.captured = outer
+
+
+def add_relay(
+    registry: Registry,
+    pusher: PushTarget,
+    name: str,
+    destination: Destination,
+    options: tuple[PushOptions, HandlerOptions],
+    *,
+    size: int,
+    connections: int,
+) -> Relay:
+    """
+    See `Queue.relay`.
+    """
+    connect = getattr(destination, "connect", None)
+    if isinstance(destination, type) or not callable(connect) or inspect.iscoroutinefunction(connect):
+        raise OptionError("destination must be RabbitMQ(…), Kafka(…), RedisStreams(…), SQS(…) or an object with a plain method connect()")
+    if registry.knows(name):
+        raise RegistrationError(f"a job or relay is named {name} already")
+    check_integer(connections, "connections", most=MAX_CONNECTIONS)
+    sender = Sender(name, destination, size=size, connections=connections, backoff=lambda count: delay_after(registry.backoff(name), count))
+    relay = Relay(pusher, sender, name, *options, size=size)
+    registry.add(relay)
+    registry.outlets = {**registry.outlets, name: sender}
+    return relay

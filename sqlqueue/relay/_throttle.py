@@ -1,0 +1,88 @@
+"""
+Decides when a relay may send, so that a broker in trouble costs a worker few slots, few statements and few log lines.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from .._jobs.logs import log
+from .._jobs.outcomes import Release
+
+__all__ = ["Throttle"]
+
+MAX_WAIT = 1.0  # seconds for which a chunk may occupy a slot without sending
+LOG_EVERY = 60.0
+
+
+class Throttle:
+    """
+    Admits `connections` chunks at once. After a failure it admits none for a pause, and then one, until the broker answers again.
+    """
+
+    def __init__(self, name: str, connections: int, backoff: Callable[[int], float]) -> None:
+        self.is_down = False
+        self._name, self._connections, self._backoff = name, connections, backoff
+        self._changed = threading.Condition()
+        self._sending = self._failures = 0
+        self._is_congested = self._has_warned = False
+        self._resume_at = self._failed_at = self._warned_at = -math.inf
+
+    @property
+    def is_holding(self) -> bool:
+        """
+        Whether claiming more messages is pointless.
+        """
+        return self._is_congested or (self.is_down and self._sending > 0) or time.monotonic() < self._resume_at
+
+    @contextmanager
+    def turn(self) -> Iterator[None]:
+        """
+        Raises:
+            Release: the chunk cannot be sent now.
+        """
+        with self._changed:
+            if not self._changed.wait_for(lambda: self._sending < (1 if self.is_down else self._connections), MAX_WAIT):
+                self._is_congested = True
+                raise Release
+            if self.is_down and (pause := self._resume_at - time.monotonic()) > 0:
+                raise Release(pause)
+            self._sending += 1
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._sending -= 1
+                self._is_congested = False
+                self._changed.notify_all()
+
+    def succeeded(self) -> None:
+        with self._changed:
+            if self._has_warned and self.is_down:
+                log.warning("relay %s: the broker is back", self._name)
+            self._failures, self.is_down, self._has_warned = 0, False, False
+
+    def failed(self, reason: str, *, began: float, is_down: bool, made_progress: bool, share: float) -> float:
+        """
+        Note that a send has left messages behind. Returns the seconds until they are due again.
+
+        Args:
+            share: their part of a full chunk. While the broker is up, a few messages for a full queue hardly delay the others.
+        """
+        with self._changed:
+            now = time.monotonic()
+            if made_progress or not self._failures:
+                self._failures = 1
+            elif began > self._failed_at:  # chunks that fail together count once
+                self._failures += 1
+            delay = self._backoff(self._failures)
+            self.is_down, self._failed_at = is_down, now
+            self._resume_at = max(self._resume_at, now + delay * (1 if is_down else share))
+            if now - self._warned_at >= LOG_EVERY:
+                self._warned_at, self._has_warned = now, True
+                log.warning("relay %s: messages wait in the database: %s", self._name, reason)
+            return delay
