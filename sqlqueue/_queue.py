@@ -73,6 +73,8 @@ from ._schedules.schedules import Schedules
 from ._schedules.values import Schedule, make_schedule
 from .errors import OptionError, RegistrationError
 from .events import Event
+from .relay import Destination, Relay
+from .relay._relay import OUTAGE_BACKOFF, add_relay
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -249,6 +251,7 @@ class Queue(QueueNames):
                 print(queue.stats())
             ```
         """
+        self._registry.close_outlets()
         self._database.close()
 
     def __enter__(self) -> Self:
@@ -403,6 +406,45 @@ class Queue(QueueNames):
             return job
 
         return register
+
+    def relay(
+        self,
+        name: str,
+        destination: Destination,
+        *,
+        queue: str | None = None,
+        size: int = 500,
+        connections: int = 4,
+        backoff: Backoff = OUTAGE_BACKOFF,
+        max_attempts: int = 100,
+        keep: float | timedelta | None = None,
+    ) -> Relay:
+        """
+        Register a relay: workers publish the messages that are pushed to it to a broker.
+
+        Args:
+            name: the job name of its messages.
+            destination: one of `sqlqueue.relay`, or your own.
+            queue: the queue of its messages, by default `name`. Keep other jobs out of it, so that workers can skip it during an outage.
+            size: the most messages in one chunk, up to 1000.
+            connections: how many chunks a worker process sends at once.
+            backoff: the pause after so many failures in a row to reach the broker.
+            max_attempts: an outage uses no attempt, but a worker's death costs one for every message that it holds.
+            keep: for how long delivered messages are kept, instead of the queue's `keep`.
+
+        Raises:
+            RegistrationError: the name is taken.
+            OptionError: an option is not valid.
+
+        Example:
+            ```python
+            events = queue.relay("events", RabbitMQ("amqp://localhost", exchange="shop"))
+            events.push(session, "orders.paid", {"order": 7}, key="order:7")
+            ```
+        """
+        queue = check_queue_name(name, "name") if queue is None else queue
+        options = read_options({"queue": queue, "backoff": backoff, "max_attempts": max_attempts, "keep": keep})
+        return add_relay(self._registry, self._pusher, check_job_name(name), destination, options, size=size, connections=connections)
 
     @overload
     def schedule(
