@@ -13,9 +13,7 @@ import shlex
 import subprocess
 import sys
 import threading
-import time
 import urllib.request
-from collections import defaultdict
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -24,8 +22,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.brokers import Broker, RabbitMQ, Redis
-from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, free_port, needed
+from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, free_port
 from tests.support.workers import PATIENCE, eventually
 
 pytestmark = pytest.mark.slow
@@ -249,57 +246,3 @@ def listening() -> Iterator[tuple[int, list[Any]]]:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield server.server_port, received
         server.shutdown()
-
-
-PUSH = """
-import sys
-from {module} import publish
-from shop import queue
-with queue.begin() as session:
-    for step in range({first}, {first} + 10):
-        for order in range(4):
-            publish.options(ordered_by=f"order:{{order}}").push(session, "orders", {key}{{"order": order, "step": step}})
-"""
-
-
-@pytest.mark.databases("sqlite")
-@pytest.mark.parametrize(("kind", "module"), [(RabbitMQ, "events_out"), (Redis, "events_redis")])
-def test_events_reach_the_broker_in_order_and_none_is_lost(
-    follow: Callable[[str], Recipe], kind: type[Broker], module: str, tmp_path: Path
-) -> None:
-    broker = kind(needed(kind.find(), kind.name, "sqlite"), tmp_path / kind.name)
-    page = follow("brokers.md")
-    page.add_the_shop()
-    page.environment[f"{kind.name.upper()}_URL"] = broker.url
-    page.start(f"sqlqueue work --app {module}:queue --queue events")
-    page.run(PUSH.format(module=module, first=0, key=""))
-    time.sleep(1)  # the worker finds that the broker is away
-    with broker:
-        page.run(PUSH.format(module=module, first=10, key=""))
-        steps: dict[int, list[int]] = defaultdict(list)
-        for event in broker.read("orders", 80):
-            steps[int(event["order"])].append(int(event["step"]))
-    assert steps == {order: list(range(20)) for order in range(4)}
-
-
-@pytest.mark.databases("sqlite")
-def test_events_reach_kafka_in_order(follow: Callable[[str], Recipe]) -> None:
-    from confluent_kafka import Consumer, Producer
-
-    cluster = Producer({"test.mock.num.brokers": 1, "bootstrap.servers": "replaced"})  # it speaks Kafka's protocol on a port of its own
-    [broker] = cluster.list_topics(timeout=10).brokers.values()
-    page = follow("brokers.md")
-    page.add_the_shop()
-    page.environment["KAFKA_SERVERS"] = f"{broker.host}:{broker.port}"
-    page.run(PUSH.format(module="events_kafka", first=0, key='f"order:{order}", '))
-    assert "40 done" in page.type("sqlqueue work --app events_kafka:queue --queue events --max-jobs 40")
-    consumer = Consumer({"bootstrap.servers": page.environment["KAFKA_SERVERS"], "group.id": "test", "auto.offset.reset": "earliest"})
-    consumer.subscribe(["orders"])
-    steps: dict[int, list[int]] = defaultdict(list)
-    for _ in range(40):
-        message = consumer.poll(30)
-        assert message is not None
-        event = json.loads(message.value() or b"")
-        steps[event["order"]].append(event["step"])
-    consumer.close()
-    assert steps == {order: list(range(10)) for order in range(4)}

@@ -1,0 +1,196 @@
+"""
+The producer's side of a relay.
+"""
+
+import os
+import subprocess
+import sys
+import uuid
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+from enum import Enum
+
+import pydantic
+import pytest
+from opentelemetry.sdk.trace import TracerProvider
+
+from sqlqueue import ArgumentError, OptionError, Queue, RegistrationError, chain
+from sqlqueue.opentelemetry import instrument
+from sqlqueue.relay import SQS, Kafka, RabbitMQ, RedisStreams
+from tests.relay.support import Scripted, closed_port
+from tests.support.brokers import AWS_ENVIRONMENT
+from tests.support.workers import jobs, work_off
+
+pytestmark = pytest.mark.databases("sqlite")
+
+
+@dataclass
+class Paid:
+    total: Decimal
+    day: date
+
+
+class Shipped(pydantic.BaseModel):
+    order_id: int = pydantic.Field(alias="orderId")
+
+
+@pytest.fixture
+def broker():
+    return Scripted()
+
+
+@pytest.fixture
+def events(queue, broker):
+    return queue.relay("events", broker)
+
+
+@pytest.mark.parametrize(
+    ("body", "sent"),
+    [
+        (None, b"null"),
+        ("text", b'"text"'),
+        ({"id": (1, True), "color": Enum("Color", {"RED": "red"}).RED}, b'{"id":[1,true],"color":"red"}'),
+        (Paid(Decimal("1.50"), date(2026, 1, 31)), b'{"total":"1.50","day":"2026-01-31"}'),
+        ([Shipped(orderId=7)], b'[{"orderId":7}]'),
+        (b"\x00\xff", b"\x00\xff"),
+        (b"", b""),
+    ],
+)
+def test_a_body_is_sent_as_json_or_as_its_bytes(queue, events, broker, body, sent):
+    with queue.begin() as session:
+        events.push(session, "orders", body)
+    queue.drain().assert_all_done()
+    [one] = broker.arrived
+    assert (one.body, one.content_type) == (sent, "application/octet-stream" if isinstance(body, bytes) else "application/json")
+
+
+@pytest.mark.parametrize(
+    ("given", "error"),
+    [
+        ({"topic": ""}, "topic must have 1 to 255 bytes"),
+        ({"topic": "é" * 128}, "topic must have 1 to 255 bytes"),
+        ({"key": 7}, "key must be a string, got int"),
+        ({"key": "private\ud800"}, "key must have"),
+        ({"body": [{"private"}]}, r"body\[0\] is of type set"),
+        ({"body": float("nan")}, "body is not a finite number"),
+        ({"body": "private" * 200_000}, "max_payload"),
+        ({"headers": {"id": "private"}}, "id is reserved"),
+        ({"headers": {"count": 1}}, "headers must be"),
+        ({"headers": "private"}, "headers must be"),
+    ],
+)
+def test_a_bad_message_is_refused_at_the_push(queue, events, observer, given, error):
+    with queue.begin() as session, pytest.raises((ArgumentError, OptionError), match=error) as raised:
+        events.push(session, **{"topic": "orders", "body": 1, **given})
+    assert "private" not in str(raised.value)
+    assert not jobs(observer, queue)
+
+
+@pytest.mark.parametrize(
+    ("make", "error"),
+    [
+        (lambda: RabbitMQ("shop:s3cret@127.0.0.1"), "url must look like amqp://"),
+        (lambda: RabbitMQ("amqp://shop:s3cret/x@127.0.0.1"), "percent-encoded"),
+        (lambda: RedisStreams("redis://shop:12#s3cret@127.0.0.1"), "percent-encoded"),
+        (lambda: RabbitMQ("amqp://127.0.0.1", ssl={}), "amqps://"),
+        (lambda: RabbitMQ("amqp://127.0.0.1?heartbeat=1"), "no query"),
+        (lambda: RedisStreams("redis://127.0.0.1", timeout=0), "timeout"),
+        (lambda: Kafka("127.0.0.1", config={"acks": 0}), "acks cannot be changed"),
+        (lambda: SQS(region="us-east-1"), "region: there is no such option"),
+        (lambda: Queue().relay("events", "amqp://shop:s3cret@127.0.0.1"), "destination must be"),
+        (lambda: Queue().relay("my events", Scripted()), "name must be"),
+        (lambda: Queue().relay("events", Scripted(), size=0), "size"),
+        (lambda: Queue().relay("events", Scripted(), connections=0), "connections"),
+        (lambda: Queue().relay("events", Scripted()).options(ordered_by="a").bind("orders", 1), "ordered by their key"),
+    ],
+)
+def test_bad_settings_are_refused_at_once(make, error):
+    with pytest.raises(OptionError, match=error) as raised:
+        make()
+    assert "s3cret" not in f"{raised.value} {raised.value.__context__}"
+
+
+def test_a_name_belongs_to_one_relay(queue, events):
+    with pytest.raises(RegistrationError, match="named events already"):
+        queue.relay("events", Scripted())
+
+
+def test_a_bound_message_gets_a_new_id_at_each_push(queue, events, broker):
+    tick = events.bind("ticks", None)
+    queue.schedule("tick", tick, every=3600)
+    with queue.begin() as session:
+        tick.push(session)
+        queue.push_many(session, [tick, tick])
+        chain(tick, tick).push(session)
+    for _ in range(2):
+        queue.schedules.run("tick")
+    queue.drain()
+    assert [uuid.UUID(id).version for id in {one.id for one in broker.arrived}] == [4] * 7
+
+
+def test_unique_compares_messages_without_their_ids(queue, events):
+    with queue.begin() as session:
+        assert [events.options(unique=True).push(session, "orders", body).created for body in (1, 1, 2)] == [True, False, True]
+
+
+def test_each_message_of_a_chunk_has_its_own_headers_and_trace(queue, events, broker):
+    provider, traces = TracerProvider(), []
+    instrument(queue, tracer_provider=provider)
+    for tenant in ("north", "south"):
+        with provider.get_tracer("shop").start_as_current_span("request") as span, queue.begin() as session:
+            events.options(headers={"content-type": "text/csv"}).push(session, "orders", b"1,2", headers={"tenant": tenant})
+            traces.append((tenant, f"{span.get_span_context().trace_id:032x}", "text/csv"))
+    work_off(queue)
+    [chunk] = broker.calls
+    assert [(one.headers["tenant"], one.headers["traceparent"].split("-")[1], one.content_type) for one in chunk] == traces
+
+
+async def test_an_async_session_pushes(queue, database, broker):
+    from sqlalchemy.ext.asyncio import create_async_engine
+
+    events, engine = queue.relay("events", broker), create_async_engine(database.url_with("aiosqlite"))
+    async with engine.begin() as connection:
+        await events.push_async(connection, "orders", 1, key="a")
+    await engine.dispose()
+    assert (queue.size("events"), broker.opened) == (1, [])
+
+
+def test_the_testing_kit_needs_no_broker(queue, events, broker):
+    with queue.fake() as pushed:
+        events.push(None, "orders", {"order": 7}, key="a")
+    pushed.assert_pushed_once(events, lambda a: (a.item.topic, a.item.body, a.item.key) == ("orders", {"order": 7}, "a"))
+    with events.capture() as sent:
+        with queue.inline(), queue.begin() as session:
+            events.push(session, "orders", 1)
+        with queue.begin() as session:
+            events.push(session, "orders", 2)
+        queue.drain()
+    assert ([one.json() for one in sent], broker.opened) == ([1, 2], [])
+
+
+WITHOUT_CLIENTS = """
+import sys
+sys.modules.update(dict.fromkeys(["amqp", "redis", "confluent_kafka", "boto3", "botocore"]))
+from sqlqueue import Queue
+from sqlqueue.relay import *
+
+queue, address = Queue(sys.argv[1]), sys.argv[2]
+sqs = SQS(endpoint_url=f"http://{address}", region_name="us-east-1", aws_access_key_id="dummy", aws_secret_access_key="dummy")
+for destination in (RabbitMQ(f"amqp://{address}"), RedisStreams(f"redis://{address}"), Kafka(address), sqs):
+    with queue.begin() as session:
+        queue.relay(type(destination).__name__, destination, backoff=lambda failures: 600).push(session, "orders", 1)
+import logging
+logging.basicConfig()
+queue.drain()
+"""
+
+
+@pytest.mark.slow
+def test_a_producer_needs_no_client_library_and_a_worker_names_the_extra(queue, database, observer):
+    with closed_port() as port:
+        command = [sys.executable, "-c", WITHOUT_CLIENTS, database.url, f"127.0.0.1:{port}"]
+        ran = subprocess.run(command, env=os.environ | AWS_ENVIRONMENT, capture_output=True, text=True, check=False)
+    for extra in ("rabbitmq", "redis", "kafka", "sqs"):
+        assert f"pip install 'sqlqueue-outbox[{extra}]'" in ran.stderr
+    assert [row["attempts"] for row in jobs(observer, queue)] == [0] * 4

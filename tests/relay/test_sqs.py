@@ -1,0 +1,63 @@
+import boto3
+import pytest
+from botocore.stub import Stubber
+
+from tests.relay.support import first_arrivals, message, send
+from tests.support.workers import PATIENCE
+
+pytestmark = pytest.mark.slow
+
+
+def test_requests_stay_within_ten_entries_and_one_mebibyte(sqs, monkeypatch):
+    topic, sizes, send_batch = sqs.new_topic(fifo=False), [], sqs.client.send_message_batch
+    monkeypatch.setattr(boto3.Session, "client", lambda *_, **__: sqs.client)
+    monkeypatch.setattr(sqs.client, "send_message_batch", lambda **request: sizes.append(len(request["Entries"])) or send_batch(**request))
+    messages = [message(topic) for _ in range(10)] + [message(topic, b"x" * 250_000) for _ in range(5)]
+    assert send(sqs.destination(), *messages).confirmed == set(messages)
+    assert sizes == [10, 4, 1]
+
+
+def test_a_fifo_queue_groups_by_key_and_drops_a_redelivery(sqs):
+    topic = sqs.new_topic()
+    messages = [message(topic, key=key) for key in ("order:7", None, "no group id")]
+    for _ in range(2):
+        assert send(sqs.destination(timeout=PATIENCE), *messages).confirmed == set(messages)
+    url = sqs.client.get_queue_url(QueueName=topic)["QueueUrl"]
+    found = sqs.client.receive_message(QueueUrl=url, MaxNumberOfMessages=10, MessageSystemAttributeNames=["All"])["Messages"]
+    keyed, keyless, hashed = (one["Attributes"]["MessageGroupId"] for one in found)
+    assert (keyed, keyless, len(hashed)) == ("order:7", messages[1].id, 64)
+
+
+def test_a_message_that_spoils_its_request_fails_alone(sqs):
+    topic = sqs.new_topic(MaximumMessageSize="1024")
+    bad = [message(topic, b"x" * 2000), message(topic, b""), message("not a queue")]
+    assert set(send(sqs.destination(timeout=PATIENCE), message(topic, key="a"), *bad, message(topic, key="b")).refused) == set(bad)
+    assert first_arrivals(sqs.read(topic)) == {"a": [1], "b": [1]}
+
+
+@pytest.fixture
+def answers(sqs, monkeypatch):
+    """For the errors that moto never gives."""
+    monkeypatch.setattr(boto3.Session, "client", lambda *_, **__: sqs.client)
+    with Stubber(sqs.client) as stubber:
+        asked = {"QueueName": "t.fifo", "QueueOwnerAWSAccountId": "1" * 12}
+        stubber.add_response("get_queue_url", {"QueueUrl": f"http://127.0.0.1:{sqs.port}/t.fifo"}, asked)
+        yield stubber
+        stubber.assert_no_pending_responses()
+
+
+def test_nothing_overtakes_an_entry_that_has_to_be_sent_again(sqs, answers):
+    a1, a2, b1, b2, c1 = messages = [message("t.fifo", key=key) for key in "aabbc"]
+    errors = [("0", False, "InternalError"), ("1", True, "InvalidMessageContents"), ("2", True, "ThrottlingException")]
+    failed = [{"Id": id, "SenderFault": fault, "Code": code} for id, fault, code in errors]
+    answers.add_response("send_message_batch", {"Successful": [], "Failed": failed})
+    answers.add_response("send_message_batch", {"Successful": [{"Id": "0", "MessageId": "1", "MD5OfMessageBody": "1"}], "Failed": []})
+    receipts = send(sqs.destination(account="1" * 12), *messages)
+    assert (list(receipts.postponed), list(receipts.refused), receipts.confirmed) == ([a1, c1], [b1], {b2})
+    assert a2 not in receipts
+
+
+def test_bad_credentials_are_an_outage_and_are_not_quoted(sqs, answers):
+    answers.add_client_error("send_message_batch", "SignatureDoesNotMatch", "x-amz-security-token:dummy")
+    with pytest.raises(ConnectionError, match=r"^SQS answered: SignatureDoesNotMatch$"):
+        send(sqs.destination(account="1" * 12), message("t.fifo"))
