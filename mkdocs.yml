@@ -62,13 +62,13 @@ nav:
       - guides/schedules.md
       - guides/middleware.md
       - guides/events.md
+      - guides/relay.md
       - guides/testing.md
   - Recipes:
       - recipes/fastapi.md
       - recipes/flask.md
       - recipes/sqlmodel.md
       - recipes/django.md
-      - recipes/brokers.md
       - recipes/sentry.md
       - recipes/celery.md
       - recipes/rq.md
@@ -91,6 +91,7 @@ nav:
       - reference/reports.md
       - reference/middleware.md
       - reference/events.md
+      - reference/relay.md
       - reference/errors.md
       - reference/testing.md
       - reference/integrations.md

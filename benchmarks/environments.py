@@ -27,6 +27,7 @@ ENVIRONMENTS = {
         Environment("pgqueuer", ("pgqueuer[asyncpg]", "asyncpg", "uvloop")),
         Environment("oban", ("oban", "psycopg[binary,pool]", "uvloop"), (3, 12)),
         Environment("huey", ("huey",)),
+        Environment("faststream-outbox", ("faststream-outbox", "faststream[rabbit]", "asyncpg", "uvloop")),
     )
 }
 
