@@ -5,7 +5,7 @@ Finding and counting jobs in all three tables. Answers are exact, and long lists
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -185,18 +185,31 @@ class Search:
         return self._scan(query, table, wanted, MAX_ROWS_PER_READ, ascending=True)
 
     def _scan(self, query: Query, table: sa.Table, wanted: JobFilter, size: int, *, ascending: bool) -> Iterator[sa.RowMapping]:
+        """
+        Find ids first, then read their rows: a scan is much slower if it has to carry all columns.
+        """
         id, size = table.c.id, min(size, MAX_ROWS_PER_READ)
-        query = query.where(*wanted.conditions(self.tables, table)).order_by(id if ascending else id.desc())
+        order, where = id if ascending else id.desc(), wanted.conditions(self.tables, table)
+        finding = sa.select(id).where(*where)
         if table is self.tables.jobs and wanted.key is None:
+            where = replace(wanted, queue=None).conditions(self.tables, table)
+            if wanted.queue is not None:  # COALESCE keeps SQLite from sorting the queue's whole range of the claim index
+                where.append(sa.func.coalesce(table.c.queue, "") == wanted.queue)
             candidates = self.read(partial(self._probe, wanted))
-            query = by_primary_key(query if candidates is None else query.where(id.in_(candidates)), table)
-        page = query
+            finding = by_primary_key(sa.select(id).where(*where, sa.true() if candidates is None else id.in_(candidates)), table)
+
+        def read_page(page: Query, connection: sa.Connection) -> tuple[Sequence[int], Sequence[sa.RowMapping]]:
+            ids = connection.scalars(page).all()
+            reading = by_primary_key(query.where(id.in_(ids), *where).order_by(order), table)
+            return ids, connection.execute(reading).mappings().all() if ids else ()
+
+        page = finding
         while True:
-            rows = self.read(partial(_fetch, page.limit(size)))
+            ids, rows = self.read(partial(read_page, page.order_by(order).limit(size)))
             yield from (row for row in rows if not wanted.terms or self._confirms(row, wanted.terms))
-            if len(rows) < size:
+            if len(ids) < size:
                 return
-            page, size = query.where(id > rows[-1]["id"] if ascending else id < rows[-1]["id"]), MAX_ROWS_PER_READ
+            page, size = finding.where(id > ids[-1] if ascending else id < ids[-1]), MAX_ROWS_PER_READ
 
     def _probe(self, wanted: JobFilter, connection: sa.Connection) -> list[int] | None:
         """
@@ -222,10 +235,6 @@ class Search:
             with suppress(ArgumentError):
                 arguments = from_json(row["payload"])
         return all(term.matches(row["id"], str(row["name"]), arguments) for term in terms)
-
-
-def _fetch(query: Query, connection: sa.Connection) -> list[sa.RowMapping]:
-    return list(connection.execute(query).mappings())
 
 
 def _check_reason(reason: str, name: str) -> None:
