@@ -11,6 +11,9 @@ import argparse
 import json
 import os
 import platform
+import shlex
+import shutil
+import sys
 import time
 from contextlib import ExitStack
 from pathlib import Path
@@ -21,16 +24,19 @@ from sqlalchemy.exc import DBAPIError
 from sqlqueue import __version__
 from tests.support.servers import NAMES
 
-from .arena import OURS, Contestant, Entry, entries_for, installable
+from .arena import OURS, Contestant, Entry, chosen, installable
 from .chart import draw
+from .environments import CannotInstall, git
 from .figures import Figures
 from .growth import Growth
 from .idle import Sleeper, measure_idle
+from .publish import publish, ratios
+from .redis_server import PROGRAM, private_redis
 from .rounds import Sizes, run_rounds
 from .servers import BenchServers
 
 RESULTS = Path(__file__).parent / "results"
-WORKLOADS = ("W1", "W3", "W3t", "W4", "W5", "W6", "W7")
+WORKLOADS = ("W1", "W3", "W3t", "W4", "W5", "W6", "W7", "W8")
 PROC = Path("/proc/self/stat")  # where Linux counts the CPU time of a process
 ORDER = ("postgresql", "mysql", "mariadb", "sqlite")
 DISK = "each commit waits for the disk"
@@ -39,6 +45,8 @@ DISK = "each commit waits for the disk"
 class Bench:
     def __init__(self, asked: argparse.Namespace, exit: ExitStack) -> None:
         self.asked = asked
+        self.commit = commit()
+        self.entries = [entry for entry in chosen(asked.contestant, asked.against) if set(entry.databases) & set(asked.only or ORDER)]
         self.load = os.getloadavg()[0]
         self.exit = exit
         self.servers = BenchServers(os.environ)
@@ -46,8 +54,11 @@ class Bench:
         exit.callback(self.servers.close)
         self.figures = Figures()
         self.workloads = frozenset(asked.workload or WORKLOADS)
-        self.sizes = Sizes(asked.runs, asked.jobs, asked.pushes, asked.writing, self.workloads)
-        self.peers, missing = ({}, {}) if asked.no_peers else installable()
+        self.sizes = Sizes(asked.runs, asked.jobs, asked.pushes, asked.writing, asked.wakes, asked.mixed, self.workloads)
+        self.peers, missing = ({}, {}) if asked.no_peers else installable(self.entries)
+        if "celery" in self.peers and not shutil.which(PROGRAM):
+            del self.peers["celery"]
+            missing["celery"] = f"{PROGRAM} is not on the PATH"
         self.sleepers: list[Sleeper] = []
         self.products: dict[str, str] = {}
         for name, reason in missing.items():
@@ -70,15 +81,16 @@ class Bench:
         began = time.monotonic()
         self.products[name] = self.servers.get(name).version
         print(f"{name} {self.products[name]} ", end="", flush=True)
-        entries = [entry for entry in entries_for(name, not self.asked.no_peers) if entry.environment in (None, *self.peers)]
+        entries = [entry for entry in self.entries if name in entry.databases and entry.environment in (None, *self.peers)]
         with ExitStack() as finished:
             contestants = [self.contestant(name, entry, finished) for entry in entries]
             run_rounds(name, contestants, self.sizes, self.figures)
-        url = self.url(name, entries[0])
-        self.grow(name, url)
+        for entry in entries:
+            if entry.label == OURS:
+                self.grow(name, self.url(name, entry))
         if "W6" in self.workloads and PROC.exists():
             for entry in entries:
-                if entry.label == OURS or (entry.environment and entry.pushes):
+                if entry.label == OURS or (entry.pushes and not entry.shares_tables):
                     self.sleepers.append(self.sleeper(name, entry))
         print(f" {time.monotonic() - began:.0f} s", flush=True)
 
@@ -101,18 +113,20 @@ class Bench:
         return Sleeper(name, self.contestant(name, entry, self.exit, count_into=str(counts)), counts)
 
     def contestant(self, name: str, entry: Entry, exit: ExitStack, **settings: Any) -> Contestant:
+        if entry.environment == "celery":
+            settings["redis"] = exit.enter_context(private_redis(self.servers.guardian.watch))
         contestant = Contestant(entry, self.url(name, entry), **settings)
         exit.callback(contestant.close)
         contestant.ask("install")
         return contestant
 
     def url(self, name: str, entry: Entry) -> str:
-        """Ours and the loops by hand share a database; each peer has its own."""
+        """Ours and the loops by hand share a database; each peer and each other commit has its own."""
         server = self.servers.get(name)
         if server.url is None:
-            name = entry.label.replace(" ", "-") if entry.environment else "queue"
-            return f"sqlite:///{self.servers.file(name)}-{time.time_ns() if entry.environment else ''}.db"
-        if not entry.environment:
+            file = "queue" if entry.shares_tables else f"{entry.module}-{time.time_ns()}"
+            return f"sqlite:///{self.servers.file(file)}.db"
+        if entry.shares_tables:
             return server.shared.url
         database = server.create_database()
         if server.instance is None:  # somebody's own server
@@ -120,38 +134,67 @@ class Bench:
         return database.url
 
 
-def report_of(bench: Bench, asked: argparse.Namespace, took: float) -> dict[str, Any]:
+def commit() -> str:
+    try:
+        return git("rev-parse", "--short", "HEAD") + (" with changes" if git("status", "--porcelain", "sqlqueue") else "")
+    except (CannotInstall, FileNotFoundError):
+        return "unknown"
+
+
+def hardware() -> str:
+    info = Path("/proc/cpuinfo")
+    lines = info.read_text().splitlines() if info.exists() else []
+    model = next((line.partition(":")[2].strip() for line in lines if line.startswith("model name")), platform.machine())
+    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
+    return f"{os.cpu_count()} cores ({model}), {memory:.0f} GiB of memory"
+
+
+def report_of(bench: Bench, database: str, asked: argparse.Namespace, took: float) -> dict[str, Any]:
+    present = {entry.environment for entry in bench.entries if database in entry.databases}
     return {
+        "commit": bench.commit,
+        "command": shlex.join(["python", "-m", "benchmarks", *sys.argv[1:]]),
         "sqlqueue": __version__,
         "python": platform.python_version(),
         "cores": os.cpu_count(),
-        "machine": platform.machine(),
+        "hardware": hardware(),
         "disk": "not waited for" if asked.no_fsync else DISK,
         "date": time.strftime("%Y-%m-%d"),
         "seconds": round(took),
         "load_before": round(bench.load, 2),
-        "databases": bench.products,
-        "peers": bench.peers,
+        "version": bench.products[database],
+        "peers": {name: version for name, version in bench.peers.items() if name in present},
         "options": {name: value for name, value in vars(asked).items() if name != "publish"},
-        "figures": bench.figures.as_json(),
+        "figures": [figure for figure in bench.figures.as_json() if figure["database"] == database],
     }
 
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m benchmarks", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", choices=NAMES, action="append", help="this database; repeatable")
-    parser.add_argument("--workload", choices=WORKLOADS, action="append", help="this workload (W2 is the filling of W3); repeatable")
+    parser.add_argument(
+        "--workload", choices=WORKLOADS, action="extend", nargs="+", help="these workloads (W2 is the filling of W3); repeatable"
+    )
+    parser.add_argument("--contestant", action="extend", nargs="+", default=[], metavar="NAME", help="only these, by name or a part of it")
+    parser.add_argument("--against", action="append", default=[], metavar="COMMIT", help="also run this commit of sqlqueue; repeatable")
     parser.add_argument("--runs", type=int, default=5, help="rounds, of which the median is taken (default: %(default)s)")
     parser.add_argument("--jobs", type=int, default=30_000, help="jobs that the fast contestants drain (default: %(default)s)")
     parser.add_argument("--writing", type=int, default=5_000, help="jobs that write a row each in W3t (default: %(default)s)")
     parser.add_argument("--pushes", type=int, default=400, help="jobs that are pushed one by one (default: %(default)s)")
+    parser.add_argument("--wakes", type=int, default=200, help="latency samples per round in W4 (default: %(default)s)")
+    parser.add_argument("--mixed", type=int, default=2_000, help="jobs per round in W8 (default: %(default)s)")
     parser.add_argument("--rows", type=int, default=1_000_000, help="the large backlog of W5 (default: %(default)s)")
     parser.add_argument("--passing", type=int, default=200_000, help="jobs that pass in W7 (default: %(default)s)")
     parser.add_argument("--silence", type=float, default=60, help="seconds of W6 (default: %(default)s)")
     parser.add_argument("--no-peers", action="store_true", help="neither install nor measure other queues")
     parser.add_argument("--no-fsync", action="store_true", help="private servers do not wait for the disk; nothing to quote")
-    parser.add_argument("--publish", action="store_true", help="also write figures.json and the chart, which the README shows")
-    return parser.parse_args()
+    parser.add_argument("--publish", action="store_true", help="replace these databases in figures.json, the chart and the manual")
+    asked = parser.parse_args()
+    if asked.publish and asked.no_fsync:
+        parser.error("figures measured with --no-fsync cannot be published")
+    if asked.mixed < 2:
+        parser.error("--mixed needs at least 2 jobs")
+    return asked
 
 
 def main() -> None:
@@ -160,16 +203,15 @@ def main() -> None:
     with ExitStack() as exit:
         bench = Bench(asked, exit)
         bench.run()
-        report = report_of(bench, asked, time.monotonic() - began)
+        took = time.monotonic() - began
+        report = {database: report_of(bench, database, asked, took) for database in bench.products}
     RESULTS.mkdir(exist_ok=True)
     name = time.strftime("%Y%m%d-%H%M%S")
-    files = [(RESULTS / f"{name}.json", RESULTS / f"{name}.svg")]
+    (RESULTS / f"{name}.json").write_text(json.dumps(report, indent=2) + "\n")
+    (RESULTS / f"{name}.svg").write_text(draw(report))
+    print(f"\n{ratios(report)}\n\n{took:.0f} s; {RESULTS / name}.json and .svg")
     if asked.publish:
-        files.append((RESULTS / "figures.json", RESULTS.parents[1] / "docs/images/benchmarks.svg"))
-    for data, chart in files:
-        data.write_text(json.dumps(report, indent=2) + "\n")
-        chart.write_text(draw(report))
-    print(f"\n{report['seconds']} s; {RESULTS / name}.json and .svg")
+        publish(report)
 
 
 if __name__ == "__main__":

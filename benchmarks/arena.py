@@ -11,12 +11,12 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from .environments import CannotInstall, python_of, version_of
+from .environments import CannotInstall, python_of, source_of, version_of
 from .stamps import Reader
 
 ROOT = Path(__file__).parent.parent
@@ -24,6 +24,7 @@ POSTGRESQL = ("postgresql",)
 EVERYWHERE = ("postgresql", "mysql", "mariadb", "sqlite")
 OURS = "sqlqueue"
 OURS_ON_CONNECTION, OURS_ON_CURSOR = f"{OURS}, handlers with a Connection", f"{OURS}, handlers with its cursor"
+OURS_ASYNC = f"{OURS}, async handlers"
 RAW, RAW_LARGE = "driver, groups of 100", "driver, groups of 1,000"
 CORE, CORE_LARGE = "Core, groups of 100", "Core, groups of 1,000"
 
@@ -44,6 +45,15 @@ class Entry:
     waits: bool = True  # takes part in the measuring of latency
     processes: tuple[int, ...] = (1, 2)  # how many workers it drains with
     writes: bool = False  # takes part where jobs write
+    source: Path | None = None  # holds another commit of sqlqueue
+
+    @property
+    def shares_tables(self) -> bool:
+        return self.environment is None and self.source is None
+
+    def is_called(self, name: str) -> bool:
+        """By its label or a part of it, except that `sqlqueue` alone does not select all its variants."""
+        return self.label == OURS if name == OURS else name.lower() in self.label.lower()
 
     @property
     def short(self) -> str:
@@ -53,6 +63,7 @@ class Entry:
 
 ENTRIES = (
     Entry(OURS, "ours", EVERYWHERE, {"handler": "session"}, processes=(1, 2, 4), writes=True),
+    Entry(OURS_ASYNC, "ours", EVERYWHERE, {"handler": "async"}, pushes=False, waits=False, processes=(1,)),
     Entry(OURS_ON_CONNECTION, "ours", EVERYWHERE, {"handler": "connection"}, pushes=False, waits=False, processes=(), writes=True),
     Entry(OURS_ON_CURSOR, "ours", EVERYWHERE, {"handler": "cursor"}, pushes=False, waits=False, processes=(), writes=True),
     Entry(RAW, "by_hand", EVERYWHERE, {"group": 100}, processes=(1,), writes=True),
@@ -73,6 +84,7 @@ ENTRIES = (
     ),
     Entry("oban", "peer_oban", POSTGRESQL, {}, "oban", 0.15),
     Entry("procrastinate", "peer_procrastinate", POSTGRESQL, {}, "procrastinate", 0.02),
+    Entry("Celery on Redis", "peer_celery", POSTGRESQL, {}, "celery", 0.05),
     Entry("huey, fsync", "peer_huey", ("sqlite",), {"fsync": True}, "huey", 0.1, processes=(1,)),
     Entry("huey, no fsync", "peer_huey", ("sqlite",), {"fsync": False}, "huey", 0.2, pushes=False, waits=False, processes=(1,)),
 )
@@ -96,8 +108,8 @@ class Contestant:
             stdout=subprocess.PIPE,
             stderr=self.log,
             text=True,
-            cwd=ROOT,
-            env=os.environ | {"PYTHONWARNINGS": "ignore"},
+            cwd=entry.source or ROOT,  # first on the module path, so it decides which sqlqueue is imported
+            env=os.environ | {"PYTHONWARNINGS": "ignore", "PYTHONPATH": str(ROOT)},
         )
         self.run = self.folder
         self.runs = 0
@@ -156,13 +168,19 @@ class Contestant:
         return (self.folder / "log").read_text()
 
 
-def entries_for(database: str, peers: bool) -> Iterator[Entry]:
-    for entry in ENTRIES:
-        if database in entry.databases and (peers or entry.environment is None):
-            yield entry
+def chosen(names: Sequence[str], commits: Sequence[str]) -> list[Entry]:
+    """The contestants with these names (all, if there are none), and sqlqueue at each of these commits."""
+    for name in names:
+        if not any(entry.is_called(name) for entry in ENTRIES):
+            raise SystemExit(f"--contestant {name}: choose from {'; '.join(entry.label for entry in ENTRIES)}")
+    try:
+        older = [replace(ENTRIES[0], label=f"{OURS} at {source.name}", source=source) for source in map(source_of, commits)]
+    except CannotInstall as error:
+        raise SystemExit(f"--against needs a commit of this repository ({error})") from None
+    return [entry for entry in ENTRIES if not names or any(map(entry.is_called, names))] + older
 
 
-def installable(entries: tuple[Entry, ...] = ENTRIES) -> tuple[dict[str, str], dict[str, str]]:
+def installable(entries: Sequence[Entry]) -> tuple[dict[str, str], dict[str, str]]:
     """
     The versions of the peers that are there, and in a line each why others are not.
     """

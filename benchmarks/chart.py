@@ -32,25 +32,26 @@ def draw(report: dict[str, Any]) -> str:
     """
     An SVG without a background, for light and dark pages.
     """
-    shown = [figure for figure in report["figures"] if figure["workload"] == w3(1)]
     parts: list[str] = []
     top = 34
-    for database in dict.fromkeys(figure["database"] for figure in shown):
-        figures = sorted((figure for figure in shown if figure["database"] == database), key=lambda figure: -float(figure["median"]))
-        title = f"{NAMES[database]} {report['databases'][database]}"
-        parts.append(panel(title, figures, top))
-        top += HEAD + STEP * len(figures)
-    peers = ", ".join(f"{name} {version}" for name, version in report["peers"].items())
+    for database, run in report.items():
+        figures = sorted((figure for figure in run["figures"] if figure["workload"] == w3(1)), key=lambda figure: -figure["median"])
+        if figures:
+            parts.append(panel(f"{NAMES[database]} {run['version']}", figures, top))
+            origin = f"median of {run['options']['runs']}, {run['cores']} cores, {run['date']}; {run['disk']}"
+            parts.append(f'<text class="small" x="{LEFT}" y="{top + 26}">{escape(origin)}</text>')
+            top += HEAD + STEP * len(figures)
+    peers = {name: version for run in report.values() for name, version in run["peers"].items()}
     notes = [
-        f"Medians of {report['options']['runs']}. {report['cores']} cores for workers and server; {report['disk']}. {report['date']}.",
-        f"Loops by hand (grey) keep none of the promises. {peers}",
+        "Hand-written loops (grey) give none of the guarantees." + (" Redis syncs to disk once per second." if "celery" in peers else ""),
+        ", ".join(f"{name} {version}" for name, version in peers.items()),
     ]
     lines = "".join(f'<text class="small" x="8" y="{top + 18 + 16 * place}">{escape(note)}</text>' for place, note in enumerate(notes))
     height = top + 16 * len(notes) + 14
-    head = '<text class="title" x="8" y="20">Draining a full queue with one worker process, jobs a second</text>'
+    head = '<text class="title" x="8" y="20">Draining a full queue with one worker process, jobs per second</text>'
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" height="{height}" role="img">'
-        f"<title>Jobs a second that one worker process drains</title><style>{STYLE}</style>{head}{''.join(parts)}{lines}</svg>\n"
+        f"<title>Jobs per second that one worker process drains</title><style>{STYLE}</style>{head}{''.join(parts)}{lines}</svg>\n"
     )
 
 
@@ -64,7 +65,7 @@ def panel(title: str, figures: list[dict[str, Any]], top: int) -> str:
 
 def bar(figure: dict[str, Any], most: float, y: int) -> str:
     label = figure["contestant"]
-    kind = "ours" if label == OURS else "hand" if label in (RAW, RAW_LARGE) or label.startswith("Core") else "peer"
+    kind = "ours" if label.startswith(OURS) else "hand" if label in (RAW, RAW_LARGE) or label.startswith("Core") else "peer"
     length = max((WIDTH - LEFT - RIGHT) * float(figure["median"]) / most, 1)
     weight = ' font-weight="600"' if kind == "ours" else ""
     return (

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 HOME = Path(__file__).parent / ".environments"
+SQLALCHEMY = "sqlalchemy[asyncio]"  # for the business row
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,11 +24,12 @@ class Environment:
 ENVIRONMENTS = {
     environment.name: environment
     for environment in (
-        Environment("procrastinate", ("procrastinate", "psycopg[binary]")),
-        Environment("pgqueuer", ("pgqueuer[asyncpg]", "asyncpg", "uvloop")),
-        Environment("oban", ("oban", "psycopg[binary,pool]", "uvloop"), (3, 12)),
-        Environment("huey", ("huey",)),
         Environment("faststream-outbox", ("faststream-outbox", "faststream[rabbit]", "asyncpg", "uvloop")),
+        Environment("celery", ("celery[redis]", "psycopg[binary]", SQLALCHEMY)),
+        Environment("procrastinate", ("procrastinate", "psycopg[binary]", SQLALCHEMY)),
+        Environment("pgqueuer", ("pgqueuer[asyncpg]", "asyncpg", "uvloop", SQLALCHEMY)),
+        Environment("oban", ("oban", "psycopg[binary,pool]", "uvloop", SQLALCHEMY), (3, 12)),
+        Environment("huey", ("huey", SQLALCHEMY)),
     )
 }
 
@@ -44,14 +46,27 @@ def python_of(name: str) -> Path:
     """
     folder = HOME / name
     python = folder / "bin" / "python"
-    if (folder / "complete").exists():
+    environment, complete = ENVIRONMENTS[name], folder / "complete"
+    if complete.exists() and tuple(complete.read_text().splitlines()) == environment.requirements:
         return python
     shutil.rmtree(folder, ignore_errors=True)
-    environment = ENVIRONMENTS[name]
     run([str(interpreter(environment.least_python)), "-m", "venv", str(folder)])
     run([str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *environment.requirements])
-    (folder / "complete").touch()
+    complete.write_text("\n".join(environment.requirements))
     return python
+
+
+def git(*arguments: str) -> str:
+    return run(["git", "-C", str(HOME.parents[1]), *arguments]).strip()
+
+
+def source_of(commit: str) -> Path:
+    """A folder that holds the package as of a commit, and is named after it."""
+    folder = HOME / "commits" / git("rev-parse", "--short", "--verify", f"{commit}^{{commit}}")
+    folder.mkdir(parents=True, exist_ok=True)
+    git("archive", "--output", str(folder / "source.zip"), folder.name, "sqlqueue")
+    shutil.unpack_archive(folder / "source.zip", folder)
+    return folder
 
 
 def version_of(name: str) -> str:

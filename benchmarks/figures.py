@@ -68,7 +68,7 @@ class Figures:
     def ratio(self, figure: Figure) -> float | None:
         """How many times better we are; below 1, how much worse."""
         ours = self._all.get((figure.database, figure.workload, OURS))
-        if ours is None or ours is figure or figure.unit == TIMES or not figure.median or not ours.median:
+        if ours is None or ours is figure or figure.unit in (TIMES, "") or min(figure.median, ours.median) <= 0:
             return None
         return ours.median / figure.median if figure.more_is_better else figure.median / ours.median
 
@@ -89,14 +89,14 @@ class Figures:
         ]
 
     def table(self, database: str) -> str:
-        lines = [f"  {'':<40}{'':<28}{'median':>10} {'':<7}{'least':>10}{'most':>10}{'ours is better by':>19}"]
+        lines = [f"  {'':<40}{'':<38}{'median':>10} {'':<7}{'least':>10}{'most':>10}{'ours is better by':>19}"]
         workload = ""
         for figure in self.of(database):
             shown, workload = figure.workload if figure.workload != workload else "", figure.workload
             ratio = self.ratio(figure)
             numbers = "".join(number(value) for value in (min(figure.values), max(figure.values)))
             better = "" if ratio is None else f"{ratio:.2f}"
-            lines.append(f"  {shown:<40}{figure.contestant:<28}{number(figure.median)} {figure.unit:<7}{numbers}{better:>19}")
+            lines.append(f"  {shown:<40}{figure.contestant:<38}{number(figure.median)} {figure.unit:<7}{numbers}{better:>19}")
         return "\n".join(lines)
 
 

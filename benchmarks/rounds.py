@@ -1,21 +1,25 @@
 """
-W1 to W4: measured in rounds, in which each contestant has its turn at each workload, so that a slow minute of the machine meets all.
+W1 to W4 and W8: measured in rounds, in which each contestant has its turn at each workload, so that a slow minute of the machine meets all.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 from .arena import Contestant, Entry
 from .figures import Figures
+from .mix import RATE, WORKERS
 from .stamps import Reader
 
-W1, W2, W4 = "W1 push with a business row", "W2 bulk push", "W4 latency when idle"
+W1, W2, W4 = "W1 push, peers on their bare driver", "W2 bulk push", "W4 latency when idle"
+W1S = "W1 push, all through SQLAlchemy"
+W8 = "W8 wait with mixed durations"
 W3T = "W3t drain, each job writes a row"
 LEAST = 200  # jobs, however slow a contestant is
-PACED = 15
+LEAST_FOR_P99 = 300  # samples; with fewer, one or two outliers decide it
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +28,8 @@ class Sizes:
     jobs: int
     pushes: int
     writing: int
+    wakes: int
+    mixed: int
     workloads: frozenset[str]
     processes: tuple[int, ...] = (1, 2, 4)
 
@@ -47,11 +53,23 @@ def run_rounds(database: str, contestants: Sequence[Contestant], sizes: Sizes, f
         if "W3t" in sizes.workloads:
             each(turns, lambda entry: entry.writes, partial(drain_writing, database=database, most=sizes.writing, figures=figures))
         if "W4" in sizes.workloads:
-            each(turns, lambda entry: entry.waits, partial(wake, database=database, figures=figures))
+            # Without NOTIFY, the hand-written loop would only measure its own polling interval.
+            each(
+                turns,
+                lambda entry: entry.waits and (entry.module != "by_hand" or database == "postgresql"),
+                partial(wake, database=database, count=sizes.wakes, figures=figures),
+            )
+        if "W8" in sizes.workloads:
+            each(
+                turns,
+                lambda entry: entry.waits and entry.module != "by_hand",
+                partial(mixed, database=database, count=sizes.mixed, figures=figures),
+            )
         turns = [*turns[1:], *turns[:1]]
     for processes in sizes.processes[1:]:
         figures.compare(database, f"W3 {processes} processes to 1", w3(processes), w3(1))
-    add_percentiles(database, contestants, figures)
+    for workload in (W4, W8):
+        add_percentiles(database, workload, contestants, figures)
 
 
 def each(turns: list[Contestant], wanted: Callable[[Entry], bool], measure: Callable[[Contestant], None]) -> None:
@@ -69,6 +87,9 @@ def each(turns: list[Contestant], wanted: Callable[[Entry], bool], measure: Call
 def push(one: Contestant, database: str, count: int, figures: Figures) -> None:
     one.ask("clear")
     figures.add(database, W1, one.entry.short, "jobs/s", count / one.ask("push_each", count))
+    if one.entry.module != "by_hand":
+        one.ask("clear")
+        figures.add(database, W1S, one.entry.short, "jobs/s", count / one.ask("push_each_sqlalchemy", count))
 
 
 def drain(one: Contestant, database: str, most: int, processes: int, figures: Figures) -> None:
@@ -108,24 +129,45 @@ def emptied(one: Contestant, jobs: int, stamps: Reader) -> float:
     return float(empty - min(moment for _, moment in stamps.found))
 
 
-def wake(one: Contestant, database: str, figures: Figures) -> None:
+def wake(one: Contestant, database: str, count: int, figures: Figures) -> None:
     """From the commit of a push to the start of the job, where nothing else is to be done."""
     one.ask("clear")
     stamps = one.start(1)
     try:
         one.ask("push_paced", 3, 1)
         one.wait_for(stamps, 3)
-        sent = dict(one.ask("push_paced", PACED, 1000))
-        one.wait_for(stamps, PACED + 3)
+        sent = dict(one.ask("push_paced", count, 1000))
+        one.wait_for(stamps, count + 3)
     finally:
         one.stop()
     latencies = [(moment - sent[number]) * 1000 for number, moment in stamps.found if number in sent]
     figures.add(database, W4, one.entry.short, "ms", *latencies)
 
 
-def add_percentiles(database: str, contestants: Sequence[Contestant], figures: Figures) -> None:
+def mixed(one: Contestant, database: str, count: int, figures: Figures) -> None:
+    """From the commit of a push to the start of the job, while short and long jobs arrive at a steady rate."""
+    one.ask("clear")
+    stamps = one.start(WORKERS, "work_mixed")
+    warm_up = RATE // 4
+    try:
+        # The first batch shows that one worker is up. The second gives the other one time to follow.
+        for batch in (1, 2):
+            one.ask("push_steadily", warm_up, -batch * warm_up)
+            one.wait_for(stamps, batch * warm_up)
+        sent = dict(one.ask("push_steadily", count, 0))
+        one.wait_for(stamps, count + 2 * warm_up)
+    finally:
+        one.stop()
+    figures.add(database, W8, one.entry.short, "ms", *((moment - sent[number]) * 1000 for number, moment in stamps.found if number >= 0))
+    # A producer that cannot keep the rate gives its workers an easier task, so the rate is shown.
+    figures.add(database, f"{W8}, arrivals", one.entry.short, "jobs/s", (count - 1) / (sent[count - 1] - sent[0]))
+
+
+def add_percentiles(database: str, workload: str, contestants: Sequence[Contestant], figures: Figures) -> None:
     for one in contestants:
-        values = sorted(figures.take(database, W4, one.entry.short))
-        for percent in (50, 95, 99) if values else ():
-            place = min(len(values) - 1, round(percent / 100 * (len(values) - 1)))
-            figures.add(database, f"{W4}, p{percent}", one.entry.short, "ms", values[place])
+        values = sorted(figures.take(database, workload, one.entry.short))
+        if not values:
+            continue
+        for percent in (50, 95, 99) if len(values) >= LEAST_FOR_P99 else (50, 95):
+            figures.add(database, f"{workload}, p{percent}", one.entry.short, "ms", values[math.ceil(percent * len(values) / 100) - 1])
+        figures.add(database, f"{workload}, samples", one.entry.short, "", len(values))

@@ -22,6 +22,10 @@ class Stamps:
     """
 
     def __init__(self, folder: Path) -> None:
+        self._open(folder)
+        os.register_at_fork(after_in_child=lambda: self._open(folder))  # each process of a prefork pool needs its own file
+
+    def _open(self, folder: Path) -> None:
         with (folder / f"{os.getpid()}.stamps").open("w+b") as file:
             file.truncate(RECORD.size * CAPACITY)
             self._memory = mmap.mmap(file.fileno(), RECORD.size * CAPACITY)

@@ -20,6 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from ..mix import RATE
 from ..stamps import Stamps
 
 GRACE = 8.0  # seconds that a worker has to end after SIGTERM
@@ -46,6 +47,10 @@ class Contestant:
         """Push so many, each in a transaction with a business row; the seconds that it took, without the connecting."""
         raise NotImplementedError
 
+    def push_each_sqlalchemy(self, count: int) -> float:
+        """The same, with the business row written through SQLAlchemy."""
+        raise NotImplementedError
+
     def analyze(self) -> None:
         """Let the server count what has been pushed: by what it takes the table for, it may choose a plan that never ends."""
 
@@ -70,6 +75,10 @@ class Contestant:
         """The same with jobs that write a business row, in one transaction with their settlement; four at once."""
         raise NotImplementedError
 
+    def work_mixed(self, stamp: Callable[[int], None]) -> None:
+        """Run jobs that sleep for `mix.duration` after their stamp, `mix.SLOTS` at once."""
+        raise NotImplementedError
+
     def watch(self, flag: str, timeout: float) -> float:
         """
         The moment at which the last job was settled. Connects at once, and asks only when the file `flag` is there: a look
@@ -82,6 +91,17 @@ class Contestant:
                 raise TimeoutError("jobs are left")
             time.sleep(0.004)
         return time.time()
+
+    def push_steadily(self, count: int, first: int) -> list[tuple[int, float]]:
+        """Push on a fixed timetable, however far behind the workers are. Returns when each job was committed."""
+        sent = []
+        with self.pusher() as push:
+            began = time.monotonic()
+            for place in range(count):
+                time.sleep(max(began + place / RATE - time.monotonic(), 0))
+                push(first + place)
+                sent.append((first + place, time.time()))
+        return sent
 
     def push_paced(self, count: int, first: int) -> list[tuple[int, float]]:
         """Push one job after the other with pauses in which an idle worker falls asleep; when each was committed."""

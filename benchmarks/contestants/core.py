@@ -19,7 +19,8 @@ from sqlqueue._database import after, now
 
 from .base import seconds_of, serve
 from .by_hand import PAUSE
-from .ours import BUSINESS, ORDER, Ours, engine_for
+from .orders import place_orders
+from .ours import ORDER, Ours, engine_for
 
 
 def job_row(number: int, moment: Any) -> dict[str, Any]:
@@ -29,16 +30,10 @@ def job_row(number: int, moment: Any) -> dict[str, Any]:
 
 class Core(Ours):
     def push_each(self, count: int) -> float:
-        engine, table = engine_for(self.url), self.queue._database.tables.jobs
+        def push(connection: sa.Connection, number: int) -> None:
+            connection.execute(self.jobs.insert().values(job_row(number, now())))
 
-        def push_all(numbers: range) -> None:
-            for number in numbers:
-                with engine.begin() as connection:
-                    connection.execute(BUSINESS.insert().values(note="an order"))
-                    connection.execute(table.insert().values(job_row(number, now())))
-
-        push_all(range(20))
-        return seconds_of(lambda: push_all(range(count)))
+        return place_orders(self.url, count, inside=push)
 
     def push_bulk(self, count: int) -> float:
         engine, table = engine_for(self.url), self.queue._database.tables.jobs

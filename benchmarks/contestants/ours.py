@@ -15,10 +15,11 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Queue, Worker
 
+from ..mix import SLOTS, sleeping
 from .base import Contestant, seconds_of, serve
+from .orders import BUSINESS, place_orders
 
 COUNTS = struct.Struct("<qq")
-BUSINESS = sa.Table("bench_orders", sa.MetaData(), sa.Column("id", sa.Integer(), primary_key=True), sa.Column("note", sa.String(50)))
 ORDER = BUSINESS.insert().inline()  # nobody asks for its number
 
 
@@ -43,11 +44,14 @@ class Ours(Contestant):
         self.queue = Queue()
         self.stamp: Callable[[int], None] = lambda number: None
 
-        @self.queue.job(name="noop")
         def noop(number: int) -> None:
             self.stamp(number)
 
-        self.noop = noop
+        async def noop_async(number: int) -> None:
+            self.stamp(number)
+
+        self.noop = self.queue.job(name="noop")(noop_async if settings.get("handler") == "async" else noop)
+        self.jobs = self.queue.metadata.tables["sqlqueue_jobs"]  # public names only: --against runs this file on older commits
 
     def install(self) -> None:
         engine = engine_for(self.url)
@@ -60,19 +64,13 @@ class Ours(Contestant):
         engine.dispose()
 
     def clear(self) -> None:
-        clear_tables(engine_for(self.url), self.queue._database.tables.jobs, BUSINESS)
+        clear_tables(engine_for(self.url), self.jobs, BUSINESS)
 
     def push_each(self, count: int) -> float:
-        engine = engine_for(self.url)
+        return place_orders(self.url, count, inside=self.noop.push)
 
-        def push_all(numbers: range) -> None:
-            for number in numbers:
-                with engine.begin() as connection:
-                    connection.execute(BUSINESS.insert().values(note="an order"))
-                    self.noop.push(connection, number)
-
-        push_all(range(20))
-        return seconds_of(lambda: push_all(range(count)))
+    def push_each_sqlalchemy(self, count: int) -> float:
+        return self.push_each(count)
 
     def push_bulk(self, count: int) -> float:
         engine = engine_for(self.url)
@@ -88,7 +86,7 @@ class Ours(Contestant):
         engine = engine_for(self.url)
         if engine.dialect.name == "postgresql":
             with engine.begin() as connection:
-                connection.exec_driver_sql(f"ANALYZE {self.queue._database.tables.jobs.name}")
+                connection.exec_driver_sql(f"ANALYZE {self.jobs.name}")
 
     @contextlib.contextmanager
     def pusher(self) -> Iterator[Callable[[int], object]]:
@@ -106,7 +104,7 @@ class Ours(Contestant):
         if self._watching is None:
             self._watching = engine_for(self.url)
         with self._watching.connect() as connection:
-            return connection.execute(sa.select(self.queue._database.tables.jobs.c.id).limit(1)).first() is None
+            return connection.execute(sa.select(self.jobs.c.id).limit(1)).first() is None
 
     def work(self, stamp: Callable[[int], None]) -> None:
         self.stamp = stamp
@@ -114,6 +112,11 @@ class Ours(Contestant):
             count_statements(Path(self.settings["count_into"]))
         self.queue.configure(self.url)
         Worker(self.queue).run()
+
+    def work_mixed(self, stamp: Callable[[int], None]) -> None:
+        self.stamp = sleeping(stamp)
+        self.queue.configure(self.url)
+        Worker(self.queue, concurrency=SLOTS).run()
 
     def work_writing(self, stamp: Callable[[int], None]) -> None:
         queue = Queue(self.url)

@@ -12,7 +12,10 @@ from typing import Any
 
 from huey import SqliteHuey
 
+from ..mix import SLOTS, sleeping
 from .base import Contestant, seconds_of, serve
+from .orders import place_orders
+from .peers import ORDER
 
 
 class Huey(Contestant):
@@ -36,15 +39,21 @@ class Huey(Contestant):
 
     def install(self) -> None:
         self.huey()
+        self.execute("CREATE TABLE bench_orders (id INTEGER PRIMARY KEY, note TEXT)")
 
     def clear(self) -> None:
         self.execute("DELETE FROM task")
+        self.execute("DELETE FROM bench_orders")
         self.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
     def push_each(self, count: int) -> float:
         _, noop = self.huey()
         noop(0)
-        return seconds_of(lambda: [noop(number) for number in range(count)])
+        with contextlib.closing(sqlite3.connect(self.file, isolation_level=None)) as connection:
+            return seconds_of(lambda: [(connection.execute(ORDER), noop(number)) for number in range(count)])
+
+    def push_each_sqlalchemy(self, count: int) -> float:
+        return place_orders(self.url, count, after=self.huey()[1])
 
     def push_bulk(self, count: int) -> float:
         _, noop = self.huey()
@@ -57,10 +66,13 @@ class Huey(Contestant):
     def is_empty(self) -> bool:
         return self.execute("SELECT 1 FROM task LIMIT 1") is None
 
-    def work(self, stamp: Callable[[int], None]) -> None:
+    def work_mixed(self, stamp: Callable[[int], None]) -> None:
+        self.work(sleeping(stamp), SLOTS)
+
+    def work(self, stamp: Callable[[int], None], threads: int = 1) -> None:
         self.stamp = stamp
         huey, _ = self.huey()
-        huey.create_consumer(workers=1, periodic=False).run()
+        huey.create_consumer(workers=threads, periodic=False).run()
 
 
 if __name__ == "__main__":

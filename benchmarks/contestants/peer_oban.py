@@ -14,7 +14,9 @@ import psycopg
 from oban import Oban, worker
 from oban.schema import install
 
+from ..mix import SLOTS, duration
 from .base import serve
+from .orders import place_orders_async
 from .peers import BUSINESS, ORDER, PsycopgPeer, chunks, run_fast, until_sigterm
 
 LIMIT = 100
@@ -23,8 +25,12 @@ stamps: list[Callable[[int], None]] = []
 
 @worker(queue="default")
 class Noop:
+    mixed = False
+
     async def process(self, job: Any) -> None:
         stamps[0](job.args["number"])
+        if self.mixed:
+            await asyncio.sleep(duration(job.args["number"]))
 
 
 class ObanPeer(PsycopgPeer):
@@ -58,6 +64,14 @@ class ObanPeer(PsycopgPeer):
 
         return float(self.pooled(push_all))
 
+    def push_each_sqlalchemy(self, count: int) -> float:
+        async def push_all(pool: Any, oban: Oban) -> float:
+            return await place_orders_async(
+                self.url, "psycopg", count, lambda connection, number: oban.enqueue(Noop.new({"number": number}), conn=connection)
+            )
+
+        return float(self.pooled(push_all))
+
     def push_bulk(self, count: int) -> float:
         async def push_all(pool: Any, oban: Oban) -> float:
             began = time.perf_counter()
@@ -77,14 +91,18 @@ class ObanPeer(PsycopgPeer):
         oban = loop.run_until_complete(connect())
         yield lambda number: loop.run_until_complete(oban.enqueue(Noop.new({"number": number})))
 
-    def work(self, stamp: Callable[[int], None]) -> None:
+    def work_mixed(self, stamp: Callable[[int], None]) -> None:
+        self.work(stamp, mixed=True)
+
+    def work(self, stamp: Callable[[int], None], mixed: bool = False) -> None:
+        Noop.mixed = mixed
         stamps.append(stamp)
 
         async def run() -> None:
             pool = await Oban.create_pool(self.url)
             stop = asyncio.Event()
             await until_sigterm(stop.set)
-            async with Oban(pool=pool, queues={"default": LIMIT}):
+            async with Oban(pool=pool, queues={"default": SLOTS if mixed else LIMIT}):
                 await stop.wait()
             await pool.close()
 

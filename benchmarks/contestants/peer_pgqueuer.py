@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Coroutine, Iterator
+from functools import cache
 from typing import Any
 
 import asyncpg
@@ -15,7 +16,9 @@ from pgqueuer import PgQueuer
 from pgqueuer.db import AsyncpgDriver
 from pgqueuer.queries import Queries
 
+from ..mix import SLOTS, duration
 from .base import serve
+from .orders import place_orders_async
 from .peers import BUSINESS, ORDER, PostgreSQLPeer, chunks, run_fast, until_sigterm
 
 
@@ -53,6 +56,14 @@ class Pgqueuer(PostgreSQLPeer):
 
         return float(self.connected(push_all))
 
+    def push_each_sqlalchemy(self, count: int) -> float:
+        queries = cache(lambda connection: Queries(AsyncpgDriver(connection)))
+
+        async def push(connection: Any, number: int) -> None:
+            await queries(connection).enqueue("noop", str(number).encode())
+
+        return float(run_fast(place_orders_async(self.url, "asyncpg", count, push)))
+
     def push_bulk(self, count: int) -> float:
         async def push_all(connection: Any, queries: Queries) -> float:
             began = time.perf_counter()
@@ -68,16 +79,24 @@ class Pgqueuer(PostgreSQLPeer):
         queries = Queries(AsyncpgDriver(self._connection))
         yield lambda number: self._loop.run_until_complete(queries.enqueue("noop", str(number).encode()))
 
-    def work(self, stamp: Callable[[int], None]) -> None:
+    def work_mixed(self, stamp: Callable[[int], None]) -> None:
+        self.work(stamp, mixed=True)
+
+    def work(self, stamp: Callable[[int], None], mixed: bool = False) -> None:
+        # pgqueuer requires a limit of at least twice its batch size.
+        limits = {"batch_size": SLOTS // 2, "max_concurrent_tasks": SLOTS} if mixed else {"batch_size": self.settings["group"]}
+
         async def run() -> None:
             worker = PgQueuer(AsyncpgDriver(await asyncpg.connect(self.url)))
 
             @worker.entrypoint("noop")
             async def noop(job: Any) -> None:
                 stamp(int(job.payload))
+                if mixed:
+                    await asyncio.sleep(duration(int(job.payload)))
 
             await until_sigterm(worker.shutdown.set)
-            await worker.run(batch_size=self.settings["group"])
+            await worker.run(**limits)
 
         run_fast(run())
 

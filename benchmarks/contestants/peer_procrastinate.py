@@ -4,6 +4,7 @@ procrastinate: asynchronous worker on psycopg, 20 jobs at once, finished jobs de
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -11,13 +12,16 @@ from typing import Any
 import procrastinate
 import psycopg
 
+from ..mix import SLOTS, duration
 from .base import seconds_of, serve
+from .orders import place_orders
 from .peers import BUSINESS, ORDER, PsycopgPeer, chunks
 
 CONCURRENCY = 20
 
 
 class Procrastinate(PsycopgPeer):
+    mixed = False
     tables = "procrastinate_jobs, procrastinate_events, procrastinate_periodic_defers"
     left = "SELECT FROM procrastinate_jobs WHERE status IN ('todo', 'doing')"
 
@@ -27,6 +31,8 @@ class Procrastinate(PsycopgPeer):
         @app.task(name="noop")
         async def noop(number: int) -> None:
             stamp(number)
+            if self.mixed:
+                await asyncio.sleep(duration(number))
 
         return app, noop
 
@@ -53,6 +59,14 @@ class Procrastinate(PsycopgPeer):
             push_all(range(20))
             return seconds_of(lambda: push_all(range(count)))
 
+    def push_each_sqlalchemy(self, count: int) -> float:
+        with self.opened() as (_, noop):
+
+            def push(connection: Any, number: int) -> None:
+                noop.configure(connection=connection.connection.driver_connection).defer(number=number)
+
+            return place_orders(self.url, count, inside=push)
+
     def push_bulk(self, count: int) -> float:
         with self.opened() as (_, noop):
             return seconds_of(lambda: [noop.batch_defer(*({"number": number} for number in chunk)) for chunk in chunks(count)])
@@ -62,9 +76,13 @@ class Procrastinate(PsycopgPeer):
         with self.opened() as (_, noop):
             yield lambda number: noop.defer(number=number)
 
+    def work_mixed(self, stamp: Callable[[int], None]) -> None:
+        self.mixed = True
+        self.work(stamp)
+
     def work(self, stamp: Callable[[int], None]) -> None:
         app, _ = self.app(procrastinate.PsycopgConnector(conninfo=self.url, min_size=CONCURRENCY + 2, max_size=CONCURRENCY + 2), stamp)
-        app.run_worker(concurrency=CONCURRENCY, delete_jobs="always")
+        app.run_worker(concurrency=SLOTS if self.mixed else CONCURRENCY, delete_jobs="always")
 
 
 if __name__ == "__main__":
