@@ -34,6 +34,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import BoundJob, Chain, Discard, Fail, Fixed, Job, JobContext, Key, LockTimeout, Queue, Release, Worker, batch, chain
 from sqlqueue.middleware import WithoutOverlapping
+from tests.chaos import chunks
 from tests.chaos.operators import Operator
 from tests.support.internals import ErrorKind, is_failover, kind_of, maintenance, running_job, tables_of
 
@@ -222,7 +223,7 @@ def build_queue(source: Any) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
         Handler.here().run(context, push, kind, session)
 
     jobs: list[Job[[str, str], Any]] = [run, run_once, run_in_session, run_async, run_in_async_session]
-    jobs += [run_limited, run_exclusive, run_with_both]
+    jobs += [run_limited, run_exclusive, run_with_both, *chunks.register(queue, lambda **facts: Handler.here().note_call(**facts))]
     return queue, {job.name: job for job in jobs}
 
 
@@ -355,6 +356,9 @@ class Handler:
             self._journal.note("left", run=fate.run, interrupted=time.time())
             raise
         self._leave(fate, kind)
+
+    def note_call(self, **facts: Any) -> None:
+        self._journal.note("call", worker=self._role.name, **facts)
 
     def _pause(self, fate: Fate, session: Session | AsyncSession | None) -> float:
         return min(fate.pause, LONGEST_WITH_THE_LOCK) if session is not None and self._role.url.startswith("sqlite") else fate.pause
@@ -493,6 +497,8 @@ class Producer:
             is_plain = shape == "plain" or len(wishes) == len(BURST)
             rows = self._push(session, wishes) if is_plain else self._push_workflow(session, wishes, shape)
             session.execute(sa.insert(pushes), [row | {"order_id": order} for row in rows])
+            if self._dice.random() < 0.15:
+                chunks.push_items(self._queue, self._jobs, session, self._dice)
             time.sleep(self._dice.choice((0, 0, 0, self._dice.uniform(0, 0.3))))
             if fate == "die":
                 self._journal.note("died before its commit", pushes=[wish.push for wish in wishes])

@@ -19,6 +19,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from tests.chaos import chunks
 from tests.chaos.actors import CLEARED, LEASE, LIMITS, account_of, effects, metadata, pushes
 from tests.chaos.operators import push_of
 from tests.support.internals import Tables
@@ -76,6 +77,7 @@ class Journals:
     """
 
     runs: list[Run] = field(default_factory=list)
+    calls: list[chunks.Call] = field(default_factory=list)
     undone: dict[str, str] = field(default_factory=dict)
     """What became of pushes that did not commit, as far as their producers could write it down."""
     retries: dict[str, list[float]] = field(default_factory=dict)
@@ -132,6 +134,7 @@ class Evidence:
     incidents: Incidents
     batches: Sequence[Row] = ()
     turns: Sequence[Row] = ()
+    chunked: chunks.ChunkEvidence | None = None
 
     def may_be_skipped(self, push: str) -> bool:
         row = self.pushes[push]
@@ -239,6 +242,7 @@ class Evidence:
                 "cancelled": len(self.journals.cancelled),
                 "batches cancelled": len(self.journals.cancelled_batches),
                 "forgotten": len(self.journals.forgotten),
+                "calls of chunked handlers": len(self.journals.calls),
                 "effects": len(self.effects),
                 "failed": len(self.failed),
                 **{f"failed: {reason}": number for reason, number in sorted(Counter(row["reason"] for row in self.failed).items())},
@@ -290,6 +294,8 @@ def read_journals(folder: Path) -> Journals:
             case "cleared":
                 journals.cleared += math.inf if note["count"] is None else note["count"]
                 journals.others["cleared"] += note["count"] or 0
+            case "call":
+                journals.calls.append(chunks.Call(**note))
             case "lost":
                 journals.lost.add((note["job_id"], note["attempt"]))
             case what if "pushes" in note:
@@ -315,10 +321,21 @@ def collect(connection: sa.Connection, tables: Tables, journals: Journals, incid
     def rows(table: sa.Table) -> list[Row]:
         return [dict(row) for row in connection.execute(sa.select(table)).mappings()]
 
+    jobs, failed = rows(tables.jobs), rows(tables.failed)
+    chunked = chunks.ChunkEvidence(
+        {row["push"]: row for row in rows(chunks.items)},
+        journals.calls,
+        Counter(row["push"] for row in rows(chunks.effects)),
+        left={push_of(row["payload"]) for row in jobs if row["name"] in chunks.NAMES},
+        failed={push_of(row["payload"]) for row in failed} | journals.forgotten,
+        retried=journals.retries.keys(),
+        cut_short=incidents.cut_short,
+    )
     return Evidence(
+        chunked=chunked,
         pushes={row["push"]: row for row in rows(pushes)},
-        jobs=rows(tables.jobs),
-        failed=rows(tables.failed),
+        jobs=[row for row in jobs if row["name"] not in chunks.NAMES],
+        failed=[row for row in failed if row["name"] not in chunks.NAMES],
         keys=rows(tables.keys),
         effects=rows(effects),
         journals=journals,
@@ -339,7 +356,7 @@ def create_tables(engine: sa.Engine, tables: Tables) -> None:
     """
     The business tables and the queue's, empty.
     """
-    for known in (metadata, tables.metadata):
+    for known in (metadata, chunks.metadata, tables.metadata):
         known.drop_all(engine)
         known.create_all(engine)
 
@@ -453,6 +470,11 @@ def check_limits(evidence: Evidence) -> Iterator[Violation]:
             if len(others) >= size:
                 yield Violation("limits", f"job {run.job_id} began while {[id for _, id in others]} held {name}", run.push)
             running[name] = [*others, (until, run.job_id)]
+
+
+def check_chunks(evidence: Evidence) -> Iterator[Violation]:
+    if evidence.chunked is not None:
+        yield from (Violation("chunks", text) for text in evidence.chunked.violations())
 
 
 def check_order(evidence: Evidence) -> Iterator[Violation]:
@@ -705,4 +727,5 @@ CHECKS: Sequence[Callable[[Evidence], Iterator[Violation]]] = (
     check_batches,
     check_limits,
     check_order,
+    check_chunks,
 )

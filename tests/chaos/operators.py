@@ -23,7 +23,8 @@ def push_of(payload: str) -> str:
     """
     What a job is known by: ids of rows that were rolled back may be used again.
     """
-    return str(json.loads(payload)["push"])
+    arguments = json.loads(payload)
+    return str(arguments.get("item", arguments)["push"])
 
 
 def attempt(call: Callable[[], T]) -> T | None:
@@ -58,7 +59,7 @@ class Operator:
         if not jobs or (arguments := self.queue.arguments(id := self.dice.choice(jobs).id)) is None:
             return
         if attempt(lambda: self.queue.cancel(id)) is not False:
-            self.note("cancelled", which=arguments["push"])
+            self.note("cancelled", which=push_of(json.dumps(arguments)))
         if self.dice.random() < 0.3 and (failed := self.queue.failed.get(id)):  # while its handler may still run
             self._retry(failed)
 

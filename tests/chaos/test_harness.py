@@ -7,6 +7,7 @@ The gate lets a storm of a minute rage over each database. Longer ones: `nox -s 
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -16,6 +17,7 @@ import pytest
 
 from tests.chaos.actors import CLEARED
 from tests.chaos.checker import Evidence, Incidents, Journals, Run, judge
+from tests.chaos.chunks import Call, ChunkEvidence
 from tests.chaos.cluster import Arena, restarts_of
 from tests.chaos.harness import Storm
 from tests.support.servers import Database, Server
@@ -199,6 +201,21 @@ def test_the_checker_compares_the_counts_of_a_batch_with_its_members(wrong: dict
     member = {"m": {"batch": "x", "part": "member"}}
     assert not violations(member, ended("m", 100), batches=[row])
     assert violations(member, ended("m", 100), batches=[row | wrong]) == [("batches", None)]
+
+
+def test_the_checker_judges_the_items_of_chunks() -> None:
+    def wrong(*calls: tuple[str, float], effects: str = "ab") -> str:
+        item = {"job": "chunked-transactional", "ordered_by": "k"}
+        items = {"a": item | {"push": "a", "follows": None}, "b": item | {"push": "b", "follows": "a"}}
+        made = [Call(list(pushes), "w1", entered, entered + 1, succeeded=True) for pushes, entered in calls]
+        return "\n".join(ChunkEvidence(items, made, Counter(effects)).violations())
+
+    assert not wrong(("ab", 100))
+    assert "b ran before a" in wrong(("ba", 100))
+    assert "at once" in wrong(("a", 100), ("b", 100.5))
+    assert "b is gone" in wrong(("a", 100))
+    assert "2 times" in wrong(("ab", 100), effects="abb")
+    assert "did not commit" in wrong(("abc", 100))
 
 
 @pytest.mark.chaos
