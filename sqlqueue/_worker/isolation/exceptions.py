@@ -49,6 +49,7 @@ def pack(error: BaseException, depth: int = MAX_DEPTH) -> PackedError:
     kind, _, message = words_of(error).partition(": ")
     packed = PackedError(kind, message)
     with contextlib.suppress(BaseException):  # the attributes of an application's exception may raise
+        packed.kind = f"{type(error).__module__}.{type(error).__qualname__}"  # the stored name may be a former one
         packed.frames = [
             Frame(frame.f_code.co_filename, line or 0, frame.f_code.co_name, str(frame.f_globals.get("__name__")))
             for frame, line in traceback.walk_tb(error.__traceback__)
