@@ -23,6 +23,8 @@ __all__ = ["Quarantine", "checked_headers", "judge", "quarantine_of"]
 
 
 SMALL = 16 * 1024
+# Most jobs have nothing in the columns from `headers` to `chained`, and need fewer checks.
+ORDINARY_COLUMNS, ORDINARY = slice(ClaimedRow._fields.index("headers"), ClaimedRow._fields.index("due")), (*[None] * 6, False)
 
 
 class Quarantine(IntEnum):
@@ -57,58 +59,56 @@ def judge(
     """
     Decide what becomes of a leased row: a delivery that runs, the reason why the job fails, or None if it has to wait.
     """
-    abandoned = row.reserved_until is not None
-    deadline = None if row.deadline is None else in_utc(row.deadline)
-    damage = _find_damage(row, lane)
-    if damage is None:
-        used = row.attempts >= row.max_attempts
-        failure = None
-        if abandoned and (used or row.name in never_rerun):
-            why = f" of {row.max_attempts}" if used else ", and this job is not to be repeated then"
-            text = f"worker {row.reserved_by} died or lost its lease during attempt {row.attempts}{why}"
-            failure = Failure(Reason.WORKER_LOST, None, text)
-        elif used:
-            failure = Failure(Reason.MAX_ATTEMPTS_EXCEEDED, None, f"all {row.max_attempts} attempts are used")
-        elif deadline is not None and deadline <= now:
-            failure = Failure(Reason.DEADLINE_EXCEEDED, None, f"the deadline passed before attempt {row.attempts + 1} could start")
-        if failure is not None:
-            return replace(failure, message=f"{failure.message}; the last error was: {row.last_error}") if row.last_error else failure
-        last_attempt = row.attempts + 1 >= row.max_attempts
-        if abandoned and (quarantine is Quarantine.LAST_ATTEMPT or (quarantine is Quarantine.ABANDONED and last_attempt)):
-            return None
-        try:
-            payload = from_json(row.payload)
-            headers = {} if row.headers is None else checked_headers(row.headers)
-        except ArgumentError as error:
-            damage = str(error)
-    if damage is not None:
-        return Failure(Reason.DAMAGED, None, f"the row is damaged: {damage}")
-    return Delivery(
-        id=row.id,
-        name=row.name,
-        queue=lane.queue,
-        payload=payload,
-        attempt=row.attempts + 1,
-        max_attempts=row.max_attempts,
-        token=lease.token,
-        lease_until=_lease_end(now, lease.seconds),
-        headers=headers,
-        deadline=deadline,
-        unique=row.unique_key is not None,
-        reclaimed_from=(row.reserved_by or "an unknown worker") if abandoned else None,
-        held_until=in_utc(row.reserved_until) if abandoned else None,
-        batch=row.batch_id,
-        priority=lane.priority,
-        due=row.due,
-        callback_of=pop_callback_header(headers) if headers else None,
-        is_chained=bool(row.chained),
-        ordered_by=row.ordered_by,
-        may_wait=not (last_attempt or abandoned or row.name in never_rerun or len(row.payload) > SMALL),
-        last_error=row.last_error,
-        expires=None if deadline is None else lease.began + (deadline - now).total_seconds(),
-        claimed_at=lease.began,
-        lease_seconds=lease.seconds,
-    )
+    is_ordinary = row[ORDINARY_COLUMNS] == ORDINARY and row.reserved_until is None and row.reserved_by is None
+    if (damage := _find_damage(row, lane, is_ordinary)) is not None:
+        return _damaged(damage)
+    id, name, text, attempts, max_attempts = row[:5]
+    is_last = attempts + 1 >= max_attempts
+    if (is_last or not is_ordinary) and (failure := _find_failure(row, now, never_rerun)) is not None:
+        return replace(failure, message=f"{failure.message}; the last error was: {row.last_error}") if row.last_error else failure
+    if row.reserved_until is not None and (quarantine is Quarantine.LAST_ATTEMPT or (quarantine is Quarantine.ABANDONED and is_last)):
+        return None
+    try:
+        payload, headers = from_json(text), {} if row.headers is None else checked_headers(row.headers)
+    except ArgumentError as error:
+        return _damaged(str(error))
+    # Without keywords, which take longer to match than all the rest.
+    delivery = Delivery(id, name, lane.queue, payload, attempts + 1, max_attempts, lease.token, _lease_end(now, lease.seconds), headers)
+    delivery.priority, delivery.due = lane.priority, row.due
+    delivery.claimed_at, delivery.lease_seconds = lease.began, lease.seconds
+    delivery.may_wait = not (is_last or name in never_rerun or len(text) > SMALL)
+    if not is_ordinary:
+        delivery.callback_of = pop_callback_header(headers) if headers else None
+        _add_details(delivery, row, now)
+    return delivery
+
+
+def _find_failure(row: ClaimedRow, now: datetime, never_rerun: Collection[str]) -> Failure | None:
+    used = row.attempts >= row.max_attempts
+    if row.reserved_until is not None and (used or row.name in never_rerun):
+        why = f" of {row.max_attempts}" if used else ", and this job is not to be repeated then"
+        return Failure(Reason.WORKER_LOST, None, f"worker {row.reserved_by} died or lost its lease during attempt {row.attempts}{why}")
+    if used:
+        return Failure(Reason.MAX_ATTEMPTS_EXCEEDED, None, f"all {row.max_attempts} attempts are used")
+    if row.deadline is not None and in_utc(row.deadline) <= now:
+        return Failure(Reason.DEADLINE_EXCEEDED, None, f"the deadline passed before attempt {row.attempts + 1} could start")
+    return None
+
+
+def _add_details(delivery: Delivery, row: ClaimedRow, now: datetime) -> None:
+    delivery.unique, delivery.ordered_by = row.unique_key is not None, row.ordered_by
+    delivery.batch, delivery.is_chained = row.batch_id, bool(row.chained)
+    delivery.last_error = row.last_error
+    if row.deadline is not None:
+        delivery.deadline = in_utc(row.deadline)
+        delivery.expires = delivery.claimed_at + (delivery.deadline - now).total_seconds()
+    if row.reserved_until is not None:
+        delivery.reclaimed_from, delivery.held_until = row.reserved_by or "an unknown worker", in_utc(row.reserved_until)
+        delivery.may_wait = False
+
+
+def _damaged(what: str) -> Failure:
+    return Failure(Reason.DAMAGED, None, f"the row is damaged: {what}")
 
 
 @lru_cache(maxsize=8)  # the same for all rows of a claim
@@ -116,24 +116,31 @@ def _lease_end(now: datetime, seconds: float) -> datetime:
     return now + timedelta(seconds=seconds)
 
 
-def _find_damage(row: ClaimedRow, lane: Lane) -> str | None:
+def _find_damage(row: ClaimedRow, lane: Lane, is_ordinary: bool) -> str | None:
     """
     Look for values that no job can have. The payload is not read yet.
     """
-    if not (  # SQLite stores any value in any column
+    # SQLite stores any value in any column.
+    has_types = (
         type(row.attempts) is type(row.max_attempts) is type(lane.priority) is int
         and type(row.name) is type(row.payload) is type(lane.queue) is str
-        and (row.batch_id is None or type(row.batch_id) is int)
+    )
+    if not (has_types and (is_ordinary or _has_optional_types(row))):
+        return "a column holds a value of another type"
+    if row.attempts < 0 or row.max_attempts < 1:
+        return f"attempts is {row.attempts} and max_attempts is {row.max_attempts}"
+    return None if row.name.isascii() and (row.unique_key or "").isascii() else "its name or its unique key is not ASCII"
+
+
+def _has_optional_types(row: ClaimedRow) -> bool:
+    return (
+        (row.batch_id is None or type(row.batch_id) is int)
         and (row.unique_key is None or type(row.unique_key) is str)
         and (row.ordered_by is None or type(row.ordered_by) is str)
         and (row.last_error is None or type(row.last_error) is str)
         and (row.reserved_by is None or type(row.reserved_by) is str)
         and (row.deadline is None or isinstance(row.deadline, str | datetime))
-    ):
-        return "a column holds a value of another type"
-    if row.attempts < 0 or row.max_attempts < 1:
-        return f"attempts is {row.attempts} and max_attempts is {row.max_attempts}"
-    return None if row.name.isascii() and (row.unique_key or "").isascii() else "its name or its unique key is not ASCII"
+    )
 
 
 def checked_headers(text: Any) -> dict[str, str]:

@@ -169,7 +169,7 @@ def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: C
         wanted = replace(wanted, after=after)
     reach = microseconds(lease.seconds * (1 + database.lease_grace))
     values = {"token": lease.token, "worker": lease.worker, "lease": microseconds(lease.seconds), "reach": reach}
-    return [ClaimedRow._make(row) for row in database.lease_due(connection, tables, values, wanted)]
+    return list(map(ClaimedRow._make, database.lease_due(connection, tables, values, wanted)))
 
 
 def put_back(connection: sa.Connection, tables: Tables, rows: Iterable[tuple[ClaimedRow, datetime | None]]) -> None:

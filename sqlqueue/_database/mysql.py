@@ -139,28 +139,32 @@ class MySQL(Database):
         conditions = [wanted.is_due("UTC_TIMESTAMP(6)"), *wanted.conditions("length")]
         if wanted.after is not None:
             conditions.append("available_at >= :after")  # InnoDB finds no range in a comparison of tuples
-        # As text: PyMySQL takes a regular expression to every datetime.
-        rows = connection.execute(
+        # PyMySQL parses each column of each row in Python, which is much slower than reading them from JSON.
+        found = connection.execute(
             text(
                 f"""
-                SELECT id, name, payload, attempts, max_attempts, headers, CAST(deadline AS CHAR) AS deadline, unique_key, last_error,
-                    batch_id, ordered_by, chain IS NOT NULL AS chained,
-                    CAST({wanted.due_column} AS CHAR) AS due, CAST(reserved_until AS CHAR) AS reserved_until,
-                    reserved_by, reserved_token, CAST(UTC_TIMESTAMP(6) AS CHAR) AS now
+                SELECT payload, JSON_ARRAY(
+                    id, name, NULL, attempts, max_attempts, headers, CAST(deadline AS CHAR), unique_key, last_error, batch_id, ordered_by,
+                    chain IS NOT NULL, CAST({wanted.due_column} AS CHAR), CAST(reserved_until AS CHAR), reserved_by, reserved_token,
+                    CAST(UTC_TIMESTAMP(6) AS CHAR)
+                ) AS others
                 FROM {jobs} FORCE INDEX (`{"PRIMARY" if wanted.ids else tables.ready_index}`)
                 WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit FOR UPDATE SKIP LOCKED""",
-                *CLAIMED,
-                "now",
+                "payload",
+                "others",
             ),
             wanted.values,
         ).all()
+        rows: list[list[Any]] = json.loads(f"[{','.join(others for _, others in found)}]", strict=False)
+        for row, (payload, _) in zip(rows, found, strict=True):
+            row[CLAIMED.index("payload")] = payload
         if rows:
             connection.exec_driver_sql(
                 f"""UPDATE {jobs} SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts END,
                     reserved_until = UTC_TIMESTAMP(6) + INTERVAL %(lease)s MICROSECOND,
                     available_at = UTC_TIMESTAMP(6) + INTERVAL %(reach)s MICROSECOND,
                     reserved_by = %(worker)s, reserved_token = %(token)s
-                WHERE id IN ({", ".join(str(row.id) for row in rows)})""",
+                WHERE id IN ({", ".join(str(row[0]) for row in rows)})""",
                 dict(lease),
             )
         return rows

@@ -6,7 +6,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import threading
+from collections import deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from contextvars import ContextVar
@@ -54,6 +56,8 @@ class HandlerLoop:
         self._tasks: set[Task] = set()  # a loop keeps no reference of its own
         self._loop: asyncio.AbstractEventLoop | None = None
         """None until the first task."""
+        self._pending: deque[tuple[contextvars.Context, Work, Callable[[Task], object]]] = deque()
+        self._is_woken = False
         self._thread: threading.Thread | None = None
         self._closing: Task | None = None
         self._closed = threading.Event()
@@ -65,7 +69,11 @@ class HandlerLoop:
         if self._loop is None:
             with self._guard:
                 self._loop = self._loop or (self._start_thread() if self._host is None else self._host.get_loop())
-        self._loop.call_soon_threadsafe(self._create, work, ended)
+        self._pending.append((contextvars.copy_context(), work, ended))
+        # Waking the loop is a system call and a thread switch, so one wakeup serves all tasks that come until it runs.
+        if not self._is_woken or self._loop.is_closed():
+            self._is_woken = True
+            self._loop.call_soon_threadsafe(self._create_pending)
 
     def close(self, timeout: float | None = None) -> None:
         """
@@ -105,6 +113,12 @@ class HandlerLoop:
             if not started.done():
                 started.set_exception(error)
             self._on_death(error)
+
+    def _create_pending(self) -> None:
+        self._is_woken = False  # first, or a task that is added meanwhile could be left without a wakeup
+        for _ in range(len(self._pending)):
+            variables, work, ended = self._pending.popleft()
+            variables.run(self._create, work, ended)
 
     def _create(self, work: Work, ended: Callable[[Task], object]) -> None:
         _host.set(self._host)

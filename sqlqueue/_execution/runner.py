@@ -31,6 +31,7 @@ from .._jobs.logs import log
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
 from .._jobs.registry import Registry
+from .._jobs.signature import Signature
 from .._lifecycle.in_handler import complete_in_handler
 from ..errors import JobTimeout, UnknownJob
 from ..events import JobAttempted, JobTimedOut
@@ -221,22 +222,24 @@ class _Run:
         running.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
         if self._registry.keeps_jobs and self._registry.retention(self._delivery.name):
             self._delivery.started = time.monotonic()
+        layers = self._layers()
+        if not (layers or signature.takes_context) and job.name == self._delivery.name:
+            make_current(running)
+            return self._caller(signature, in_session, partial(job.function, **arguments))
         context = running.make_context()
         context.name = job.name  # the row may have an old name, by which middleware would count and lock apart from the others
         make_current(context)
+        running.on_loop = partial(await_on, loop)
+        call = self._caller(signature, in_session, partial(job.function, *((context,) if signature.takes_context else ()), **arguments))
+        return wrap(
+            call, [adapted(layer, is_async=signature.is_async, loop=loop) for layer in layers], context, is_async=signature.is_async
+        )
 
-        handler = partial(job.function, *((context,) if signature.takes_context else ()), **arguments)
-        call: CallNext
+    def _caller(self, signature: Signature, in_session: InSession, handler: Callable[..., Any]) -> CallNext:
         if signature.session_type is None:
-            call = partial(self._call_async if signature.is_async else self._call, handler)
-        elif signature.is_async:
-            call = partial(greenlet_spawn, self._call_transactional, in_session, signature.session_type, handler, is_async=True)
-        else:
-            call = partial(self._call_transactional, in_session, signature.session_type, handler, is_async=False)
-        if layers := self._layers():
-            running.on_loop = partial(await_on, loop)
-            layers = tuple(adapted(layer, is_async=signature.is_async, loop=loop) for layer in layers)
-        return wrap(call, layers, context, is_async=signature.is_async)
+            return partial(self._call_async if signature.is_async else self._call, handler)
+        call = partial(self._call_transactional, in_session, signature.session_type, handler, is_async=signature.is_async)
+        return partial(greenlet_spawn, call) if signature.is_async else call
 
     def _layers(self) -> tuple[Layer, ...]:
         """

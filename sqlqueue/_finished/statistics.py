@@ -41,14 +41,20 @@ class Tally:
     _stride: int = 1
     _unsampled: int = 0
 
-    def add_run(self, status: str, took: float, waited: float) -> None:
-        if status in self.counts:
-            self.counts[status] += 1
-            self._unsampled += 1
-            if self._unsampled >= self._stride:
-                self.run_times.add(took, self._unsampled)
-                self.wait_times.add(waited, self._unsampled)
-                self._unsampled, self._stride = 0, 1 + sum(self.counts.values()) // FULLY_SAMPLED_RUNS
+    def count_run(self, status: str) -> bool:
+        """
+        Returns whether its times are wanted for `add_sample`.
+        """
+        if status not in self.counts:
+            return False
+        self.counts[status] += 1
+        self._unsampled += 1
+        return self._unsampled >= self._stride
+
+    def add_sample(self, took: float, waited: float) -> None:
+        self.run_times.add(took, self._unsampled)
+        self.wait_times.add(waited, self._unsampled)
+        self._unsampled, self._stride = 0, 1 + sum(self.counts.values()) // FULLY_SAMPLED_RUNS
 
     def merge(self, other: Tally) -> None:
         for status, count in other.counts.items():

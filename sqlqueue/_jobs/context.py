@@ -286,7 +286,7 @@ class JobContext:
         """
         if self._job is None:
             return self._lost
-        if _current.get() is self:
+        if (current := _current.get()) is self or current is self._job:
             self._job.saw_lost = self._job.lost
         return self._job.lost
 
@@ -449,14 +449,17 @@ Middleware: TypeAlias = Layer | Callable[[JobContext], Iterator[None]]
 A layer; or a generator function that yields once, where the handler runs.
 """
 
-_current: contextvars.ContextVar[JobContext | None] = contextvars.ContextVar("sqlqueue_current_job", default=None)
+_current: contextvars.ContextVar[JobContext | RunningJob | None] = contextvars.ContextVar("sqlqueue_current_job", default=None)
 
 
 def current_job() -> JobContext | None:
     """
     The context of the job that this code runs in, or None outside a worker.
     """
-    return _current.get()
+    current = _current.get()
+    if isinstance(current, RunningJob):
+        _current.set(current := current.make_context())
+    return current
 
 
 def running_job(context: JobContext) -> RunningJob | None:
@@ -466,8 +469,9 @@ def running_job(context: JobContext) -> RunningJob | None:
     return context._job  # noqa: SLF001  # hidden from users, not from this module
 
 
-def make_current(context: JobContext) -> None:
+def make_current(context: JobContext | RunningJob) -> None:
     """
     Make `context` the current job, for the rest of a copy of the context variables that is thrown away after the run.
+    A RunningJob gets its context only if some code asks for it.
     """
     _current.set(context)

@@ -105,7 +105,7 @@ def as_base(value: Any) -> Any:
         if not value.isascii() and SURROGATE.search(value):
             raise Misfit("has a lone surrogate, which is not valid Unicode")
     elif kind is int:
-        if not -INT_BOUND < value < INT_BOUND:
+        if abs(value) >= INT_BOUND:
             raise Misfit(f"is an integer of more than {MOST_DIGITS} digits")
     elif kind is float:
         if not isfinite(value):

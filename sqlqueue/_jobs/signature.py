@@ -128,8 +128,10 @@ class Signature:
         """
         if not self.is_resolved:
             self.resolve()
-        self._check_names(payload)
-        return {name: self._serializers[name].decode(value) for name, value in payload.items()}
+        serializers = self._serializers
+        if payload.keys() != serializers.keys():
+            self._check_names(payload)
+        return {name: serializers[name].decode(value) for name, value in payload.items()}
 
     def result_serializer(self) -> Serializer:
         """

@@ -256,7 +256,7 @@ class Claimer:
                 self._settler.put(held)
             else:
                 claimed.append(held)
-                self._in_flight.add(held)
+        self._in_flight.add(*claimed)
         return claimed
 
     def _reached_limit(self, seconds: float) -> str | None:

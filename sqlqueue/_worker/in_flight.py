@@ -24,6 +24,8 @@ class InFlight:
     def __init__(self) -> None:
         self._guard = threading.Lock()
         self._held: dict[int, RunningJob] = {}
+        self._unended: dict[RunningJob, bool] = {}
+        """`pop` is atomic. A lock that every slot takes for every job would make the threads queue up behind each other."""
         self.counts: Counter[str] = Counter()
         """How the jobs that are not held any more have ended."""
         self._recent: defaultdict[tuple[str, str], Tally] = defaultdict(Tally)
@@ -38,34 +40,34 @@ class InFlight:
         """
         return isinstance(lease, tuple) and (held := self._held.get(lease[0])) is not None and held.lease == lease
 
-    def add(self, held: RunningJob) -> None:
+    def add(self, *jobs: RunningJob) -> None:
+        self._unended.update(dict.fromkeys(jobs, True))
         with self._guard:
-            self._held[held.delivery.id] = held
+            self._held.update({held.delivery.id: held for held in jobs})
 
     def end(self, held: RunningJob, outcome: Outcome) -> bool:
         """
         Note how a job has ended. Returns False if it had ended before: its worker has handed it back while the handler went on.
         """
-        with self._guard:
-            if held.outcome is not None:
-                return False
+        if is_first := self._unended.pop(held, False):
             held.outcome = outcome
-            return True
+        return is_first
 
-    def remove(self, held: RunningJob, status: str) -> None:
+    def remove(self, settled: Iterable[tuple[RunningJob, str]]) -> None:
         """
-        Forget a job that is settled, and count how it has ended.
+        Forget jobs that are settled, and count the status with which each has ended.
         """
-        delivery = held.delivery
         with self._guard:
-            self.counts[status] += 1
-            if held.started is not None:
-                waited = delivery.waited + held.started - delivery.claimed_at
-                self._recent[delivery.queue, delivery.name].add_run(status, held.took, waited)
-            elif status == Status.FAILED:
-                self._recent[delivery.queue, delivery.name].counts[status] += 1
-            if self._held.get(held.delivery.id) is held:  # else it was claimed again meanwhile
-                del self._held[held.delivery.id]
+            for held, status in settled:
+                delivery = held.delivery
+                self.counts[status] += 1
+                tally = self._recent[delivery.queue, delivery.name]
+                if held.started is None:
+                    tally.counts[Status.FAILED] += status == Status.FAILED
+                elif tally.count_run(status):
+                    tally.add_sample(held.took, delivery.waited + held.started - delivery.claimed_at)
+                if self._held.get(delivery.id) is held:  # else it was claimed again meanwhile
+                    del self._held[delivery.id]
 
     def take_recent(self) -> dict[tuple[str, str], Tally]:
         """
@@ -115,4 +117,4 @@ class InFlight:
         """
         Which abandoned jobs run here.
         """
-        return quarantine_of(held.delivery for held in self.running())
+        return quarantine_of([held.delivery for held in list(self._unended)])

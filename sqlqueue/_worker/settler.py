@@ -181,9 +181,7 @@ class Settler:
         self._writing = 0
         if results.batches:
             self._fold_later(results.batches, at_once=any(one.outcome.status is Status.FAILED for one in settlements))
-        for held in group:
-            if held.outcome is not None and held.delivery.id not in results.blocked:
-                self.finish(held, held.outcome, None if held.delivery.id in results.settled or held.outcome.committed else problem)
+        self._finish_group(group, results, problem)
         if sum(1 for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits) > len(results.successors):
             self._wakeup.set()  # there may be others to claim now
         return [held for held in group if held.delivery.id in results.blocked]
@@ -214,9 +212,26 @@ class Settler:
         self._fold_at = now if at_once else min(now + FOLD_AFTER, self._fold_by)
         self._batches |= batches
 
-    def finish(self, held: RunningJob, outcome: Outcome, problem: str | None = None) -> None:
+    def finish(self, held: RunningJob) -> None:
         """
-        Log how a job has ended, emit its event, and forget it.
+        Report and forget a job whose handler has committed its end.
+        """
+        self._finish_group([held], Results(), "")
+
+    def _finish_group(self, group: list[RunningJob], results: Results, problem: str) -> None:
+        reports_all = bool(self._listeners.kinds) or job_log.speaks(logging.INFO)
+        statuses = []
+        for held in group:
+            if (outcome := held.outcome) is not None and held.delivery.id not in results.blocked:
+                is_written = outcome.committed or held.delivery.id in results.settled
+                if reports_all or not is_written or outcome.status in LEVELS:
+                    self._report(held, outcome, None if is_written else problem)
+                statuses.append((held, outcome.status if is_written else Status.LOST))
+        self._in_flight.remove(statuses)
+
+    def _report(self, held: RunningJob, outcome: Outcome, problem: str | None) -> None:
+        """
+        Log how a job has ended, and emit its event.
 
         Args:
             problem: why the outcome is not written.
@@ -247,4 +262,3 @@ class Settler:
         listeners = self._listeners
         if listeners.kinds and held.started is not None:  # of a job that had not started there is nothing to tell
             listeners.emit_outcome(delivery, self._settings.name, outcome, lost=problem is not None)
-        self._in_flight.remove(held, Status.LOST if problem is not None else outcome.status)

@@ -79,8 +79,8 @@ class Slots:
         self._runs_at_overdue: int | None = None
         """How many jobs had run when one last waited too long."""
         self._last_async_start = 0.0
-        self.busy = 0
-        """How many single jobs and chunks wait for a slot or have one."""
+        self._busy: deque[None] = deque()
+        """A counter that needs no lock."""
         self.given = 0
         """How many jobs have been put here and were not returned."""
         self.wake_at = -1
@@ -93,6 +93,13 @@ class Slots:
         """A semaphore for async jobs that run without a slot. threading.Semaphore is written in Python, and is slow for every job."""
         for _ in range(settings.async_concurrency - settings.concurrency):
             self._places.put(None)
+
+    @property
+    def busy(self) -> int:
+        """
+        How many single jobs and chunks wait for a slot or have one.
+        """
+        return len(self._busy)
 
     @property
     def prefetch(self) -> int:
@@ -115,7 +122,7 @@ class Slots:
         start_by = self._last_start + MAX_WAIT  # not counted from the claim: on a slow database nothing would ever start
         runs = into_runs(jobs)
         with self._guard:
-            self.busy += len(runs)
+            self._busy.extend([None] * len(runs))
             self.given += len(jobs)
             for run in runs:
                 self._waiting.put((run, start_by))
@@ -139,9 +146,8 @@ class Slots:
                 self._run_async(held, start_by)
             else:
                 self.run_here(held)
-            with self._guard:
-                self.busy -= 1
-            if self.busy <= self.wake_at:
+            self._busy.pop()
+            if len(self._busy) <= self.wake_at:
                 self.wake_at = -1
                 self._wakeup.set()
 
@@ -190,8 +196,7 @@ class Slots:
         """
         with contextlib.suppress(Empty):
             while (waiting := self._waiting.get_nowait()) is not None:
-                with self._guard:
-                    self.busy -= 1
+                self._busy.pop()
                 self._return(waiting[0])
             self._waiting.put(None)  # which asks a slot to end
 
@@ -245,7 +250,8 @@ class Slots:
             until = "" if delivery.held_until is None else f" until {delivery.held_until:%Y-%m-%d %H:%M:%S} UTC"
             attempt = f"attempt {delivery.attempt} of {delivery.max_attempts}"
             log.warning("job %d (%s) was held by %s%s, runs again as %s", *held.label, delivery.reclaimed_from, until, attempt)
-        self._listeners.emit(JobProcessing, delivery, worker=self._settings.name)
+        if self._listeners.kinds:
+            self._listeners.emit(JobProcessing, delivery, worker=self._settings.name)
 
     def _end(self, held: RunningJob, outcome: Outcome, share: float = 1.0) -> None:
         """
@@ -266,7 +272,7 @@ class Slots:
                 emit_attempted(self._listeners, held.delivery, settings.name, outcome, held.took)
         if self._in_flight.end(held, outcome):
             if outcome.committed and not held.delivery.has_followers and not held.is_async:  # listeners must not block an event loop
-                self._settler.finish(held, outcome)
+                self._settler.finish(held)
             else:
                 self._settler.put(held)
         if held.delivery.reclaimed_from is not None:
@@ -297,8 +303,14 @@ class Slots:
                 # An error that reaches the task is raised again in each coroutine around the handler, also where the job has its outcome.
                 with contextlib.suppress(GeneratorExit):
                     held.interrupt = current_task_canceller()
-                    options: Any = {"timeouts": self._timeouts, "lifespan": loop.lifespan, "in_thread": loop.blocking_calls.run}
-                    await run_delivery_async(self._app, held, ended=outcomes.append, **options)
+                    await run_delivery_async(
+                        self._app,
+                        held,
+                        ended=outcomes.append,
+                        timeouts=self._timeouts,
+                        lifespan=loop.lifespan,
+                        in_thread=loop.blocking_calls.run,
+                    )
 
         def end(task: Any) -> None:
             self._places.put(None)
