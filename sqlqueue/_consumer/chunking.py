@@ -4,13 +4,16 @@ Puts the jobs of chunked handlers together at their claim.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import takewhile
+from operator import attrgetter
 from typing import Any
 
 from .._lifecycle.transition import Transition
-from .._waiting.turns import jobs_behind
+from .._waiting.lines import read_line, read_lines
 from .leases import Lane
 from .requests import ClaimRequest
 from .screening import Candidate
@@ -90,24 +93,34 @@ class Chunker:
             for id in takewhile(lambda id: id not in decided, self._lease_followers(one, count, chunk.bytes_left)):
                 follower = self._leased.get(id)
                 # One that is locked elsewhere, or has been replaced meanwhile, ends the run.
-                if (
-                    follower is None
-                    or (follower.row.name, follower.row.ordered_by) != (delivery.name, delivery.ordered_by)
-                    or not chunk.fits(follower)
-                ):
+                if follower is None or _kind(follower.delivery) != _kind(delivery) or not chunk.fits(follower):
                     break
                 chunk.add(follower)
                 added.append(follower)
         self.joined.update(member.id for member in added)
         return added
 
+    @cached_property
+    def _leased_lines(self) -> dict[str, list[int]]:
+        """
+        Of keys without parked jobs, only what the claim has leased anyway travels along. One statement shows that nothing lies between.
+        """
+        transition = self._transition
+        leased = Counter(one.row.ordered_by for one in self._leased.values() if one.row.name in self._request.chunk_sizes)
+        lines: dict[str, list[int]] = {key: [] for key in leased if key is not None and not transition.admission.had_waiters(key)}
+        return lines | read_lines(transition.connection, transition.tables, {key for key in lines if leased[key] > 1}, max(self._leased))
+
     def _lease_followers(self, one: Candidate, count: int, bytes_left: int) -> list[int]:
         """
         Returns the ids of the jobs that directly follow this one, as far as they have its name and its lane.
         """
         delivery, ids = one.delivery, list[int]()
+        key = str(delivery.ordered_by)
+        if key in self._leased_lines:
+            return [id for id in self._leased_lines[key] if id != one.id][:count]
         kind: tuple[Any, ...] = (delivery.name, delivery.queue, delivery.priority)
-        for row in jobs_behind(self._transition.connection, self._transition.tables, str(delivery.ordered_by), one.id, count):
+        line = read_line(self._transition.connection, self._transition.tables, key, count + 1)
+        for row in [row for row in line if row[0] != one.id][:count]:
             bytes_left -= row[-1]
             if row[1:-1] != kind or bytes_left < 0:
                 break
@@ -115,6 +128,9 @@ class Chunker:
         if missing := [id for id in ids if id not in self._leased]:
             self._leased |= {other.id: other for other in self._lease(Lane(delivery.queue, delivery.priority), missing)}
         return ids
+
+
+_kind = attrgetter("name", "queue", "priority", "ordered_by")
 
 
 def _runs_alone(one: Candidate) -> bool:

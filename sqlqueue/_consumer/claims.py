@@ -59,6 +59,7 @@ class Claim:
         self._unfiltered = self._wanted if lookahead else request.limit
         self._candidates: list[Candidate] = []
         self._parked: list[Candidate] = []
+        self._parked_unread = 0
         self._surplus: list[Candidate] = []
 
     @property
@@ -75,6 +76,8 @@ class Claim:
         """
         if self._surplus or len(self._parked) <= len(self.deliveries):
             return 0
+        if self._parked_unread > len(self._parked):
+            return 1  # that way is cheaper
         largest = max(len(one.row.payload) for one in self._parked)
         return min(2 * len(self._parked), MAX_ROWS_PER_STATEMENT, MAX_LOOKAHEAD_BYTES // largest)
 
@@ -116,10 +119,11 @@ class Claim:
 
     def _fill_chunks(self, lane: Lane, rows: Sequence[ClaimedRow], **filters: bool) -> None:
         """
-        Lease a chunk for each of these rows that has a chunked handler, as far as one claim may.
+        Lease a chunk for each of these rows that has a chunked handler, as far as one claim may. Not for ordered ones that are likely
+        to be blocked.
         """
         sizes = self._request.chunk_sizes
-        for name, count in Counter(row.name for row in rows if row.name in sizes).items():
+        for name, count in Counter(row.name for row in rows if row.name in sizes and not (self._has_lookahead and row.ordered_by)).items():
             room = min(MAX_JOBS_PER_CLAIM, self._request.max_jobs) - len(self._candidates) + count
             whole_chunks = min(count, room // sizes[name]) * sizes[name]
             if (more := (whole_chunks or room) - count) > 0:
@@ -163,6 +167,8 @@ class Claim:
         if self._surplus:
             put_back(self._transition.connection, self._transition.tables, [(one.row, None) for one in self._surplus])
             self.passed.clear()
+        if self._parked and not self.deliveries:
+            self._parked_unread = admission.park_backlog()
         if request.starting:
             self._free_keys_at_start()
 

@@ -143,6 +143,8 @@ class PostgreSQL(Database):
         return text if encoding in (None, "UTF8") else text.encode("ascii", "backslashreplace").decode()
 
     def among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
+        if isinstance(column.type, sa.BigInteger):
+            return column == sa.any_(sa.cast(sa.bindparam("ids", type_=_IdArray()), sa.ARRAY(sa.BigInteger())))
         return column == sa.any_(sa.bindparam("ids", type_=sa.ARRAY(column.type)))
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
@@ -257,6 +259,14 @@ def _id_array(ids: Iterable[int]) -> str:
     As a literal: psycopg takes a microsecond for each element of a list.
     """
     return f"{{{','.join(map(str, ids))}}}"
+
+
+class _IdArray(sa.TypeDecorator[Iterable[int]]):
+    impl = sa.Text
+    cache_ok = True
+
+    def process_bind_param(self, value: Iterable[int] | None, dialect: sa.Dialect) -> str:
+        return _id_array(value or ())
 
 
 def _insert_rows(connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], update: tuple[str, ...] | None) -> None:

@@ -32,6 +32,7 @@ __all__ = [
     "JOB_NAME",
     "NO_HANDLER_OPTIONS",
     "NO_PUSH_OPTIONS",
+    "SURROGATE",
     "HandlerOptions",
     "JobOptionValues",
     "Key",

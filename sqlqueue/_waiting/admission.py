@@ -16,6 +16,7 @@ from .._jobs.delivery import Delivery, Limit
 from .cancelled import cancelled_leases
 from .limit_rows import has_lease
 from .limits import Limits
+from .lines import lock_backlog
 from .parking import park, unpark
 from .turns import Turns
 
@@ -53,6 +54,7 @@ class Admission:
         self._settled: set[tuple[int, str]] = set()
         self._rows_exist = True
         self._blocked: defaultdict[str | None, list[int]] = defaultdict(list)
+        self._blocked_keys: set[str] = set()
         self._leased: set[int] = set()
 
     def settled(self, delivery: Delivery, *, keeps_turn: bool) -> None:
@@ -103,6 +105,7 @@ class Admission:
         """
         if delivery.ordered_by is not None and not self._turns.has_turn(delivery.ordered_by, delivery.id):
             self._blocked[None].append(delivery.id)
+            self._blocked_keys.add(delivery.ordered_by)
             return True
         return any(self.park_if_full(delivery, limit) for limit in delivery.limits)
 
@@ -112,6 +115,19 @@ class Admission:
         self._limits.add_waiter(limit.key, delivery)
         self._blocked[limit.key].append(delivery.id)
         return True
+
+    def park_backlog(self) -> int:
+        """
+        Also park unclaimed jobs of the order keys that have blocked some. Their rows need not be read for that. Returns how many.
+        """
+        if not self._blocked_keys:
+            return 0
+        ids = lock_backlog(self._connection, self._tables, self._blocked_keys, min(self._blocked[None]), self._turns.holders())
+        self._blocked[None] += ids
+        return len(ids)
+
+    def had_waiters(self, key: str) -> bool:
+        return self._turns.had_waiters(key)
 
     def admit(self, delivery: Delivery) -> None:
         """

@@ -6,7 +6,7 @@ A row of `sqlqueue_turns` names that job, from its first claim through all its r
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence, Set
+from collections.abc import Callable, Iterable, Set
 from dataclasses import dataclass
 from functools import cache
 from typing import Any
@@ -17,7 +17,7 @@ from .._database import MAX_IDS_PER_STATEMENT, Database, by_ordered_index, datab
 from .._database.schema import Query, Tables, built_once
 from .parking import is_parked
 
-__all__ = ["Turns", "in_line", "jobs_behind", "stalled_turns"]
+__all__ = ["Turns", "in_line", "stalled_turns"]
 
 NOBODY = 0
 
@@ -96,6 +96,15 @@ class Turns:
         turn.has_waiting = True
         return False
 
+    def had_waiters(self, key: str) -> bool:
+        """
+        Whether jobs of a key may have been parked before this transaction.
+        """
+        return bool(self._turns[key].stored.has_waiting)
+
+    def holders(self) -> set[int]:
+        return {turn.holder for turn in self._turns.values()}
+
     def successors(self) -> dict[int, str]:
         """
         The jobs that have their turn and may be parked, with their keys.
@@ -124,13 +133,6 @@ def stalled_turns(connection: sa.Connection, tables: Tables, cancelled: Iterable
     running = {id for id, _ in cancelled}
     query = sa.select(turns.key, turns.job_id).where(is_stalled).limit(MAX_IDS_PER_STATEMENT + len(running))
     return {row.key: row.job_id for row in connection.execute(query) if row.job_id not in running}
-
-
-def jobs_behind(connection: sa.Connection, tables: Tables, key: str, holder: int, count: int) -> Sequence[Any]:
-    """
-    The next jobs of a key: id, name, queue, priority and the length of the payload.
-    """
-    return connection.execute(_behind(tables), {"key": key, "holder": holder, "count": count}).all()
 
 
 def in_line(tables: Tables) -> sa.ColumnElement[bool]:
@@ -162,11 +164,3 @@ def _reading(tables: Tables, database: Database) -> Query:
     first = by_ordered_index(sa.select(jobs.id).where(jobs.ordered_by == turns.key, in_line(tables)).order_by(jobs.id).limit(1), tables)
     columns = (turns.key, first.scalar_subquery().label("first"), _holder_is_parked(tables).label("holder_is_parked"))
     return sa.select(*columns).where(database.among(turns.key))
-
-
-@built_once
-def _behind(tables: Tables) -> Query:
-    jobs = tables.jobs.c
-    query = sa.select(jobs.id, jobs.name, jobs.queue, jobs.priority, sa.func.length(jobs.payload))
-    query = query.where(jobs.ordered_by == sa.bindparam("key"), jobs.id != sa.bindparam("holder"), in_line(tables))
-    return by_ordered_index(query.order_by(jobs.id).limit(sa.bindparam("count", type_=sa.Integer())), tables)

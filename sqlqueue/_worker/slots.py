@@ -246,7 +246,7 @@ class Slots:
         held.renew = self._renewer.renew_one
         if JobProgressed in self._listeners.kinds:
             held.emit_progress = self._listeners.progress_of(delivery, self._settings.name)
-        if delivery.reclaimed_from is not None:
+        if delivery.reclaimed_from is not None and delivery.chunk in (None, delivery.id):  # one line for a chunk
             until = "" if delivery.held_until is None else f" until {delivery.held_until:%Y-%m-%d %H:%M:%S} UTC"
             attempt = f"attempt {delivery.attempt} of {delivery.max_attempts}"
             log.warning("job %d (%s) was held by %s%s, runs again as %s", *held.label, delivery.reclaimed_from, until, attempt)

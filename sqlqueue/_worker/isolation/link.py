@@ -15,7 +15,7 @@ from ..._jobs.context import Progress, RunningJob
 from ..._jobs.delivery import Delivery
 from ..channel import Channel
 from ..child_process import die_with_subprocesses
-from .messages import AskLease, Finished, LeaseState, Run, RunState
+from .messages import AskLease, Finished, Run, RunState
 
 __all__ = ["ReportedTimeouts", "WorkerLink"]
 

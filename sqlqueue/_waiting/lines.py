@@ -1,0 +1,70 @@
+"""
+The jobs of order keys, read through their index instead of being claimed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence, Set
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import MAX_IDS_PER_STATEMENT, Database, by_ordered_index, database_of, in_groups, now
+from .._database.schema import Query, Tables, built_once
+from .turns import in_line
+
+__all__ = ["lock_backlog", "read_line", "read_lines"]
+
+MAX_ROWS = 2000
+
+
+def read_line(connection: sa.Connection, tables: Tables, key: str, count: int) -> Sequence[Any]:
+    """
+    The first jobs of a key: id, name, queue, priority and the length of the payload.
+    """
+    return connection.execute(_line(tables), {"key": key, "count": count}).all()
+
+
+def read_lines(connection: sa.Connection, tables: Tables, keys: Set[str], last_id: int) -> dict[str, list[int]]:
+    """
+    The ids of the first jobs of many keys, up to `last_id`. A line may be cut short, but has no gaps.
+    """
+    lines: dict[str, list[int]] = {}
+    for group in in_groups(sorted(keys)):
+        for row in connection.execute(_lines(tables, database_of(connection.dialect)), {"ids": group, "last": last_id}).all():
+            lines.setdefault(row[0], []).append(row[1])
+    return lines
+
+
+def lock_backlog(connection: sa.Connection, tables: Tables, keys: Set[str], first_id: int, holders: Set[int]) -> list[int]:
+    """
+    Lock some due jobs of these keys from `first_id` on, except for those that have their turn. Returns their ids.
+    """
+    finding, locking = _backlog(tables, database_of(connection.dialect))
+    ids = set(connection.scalars(finding, {"ids": sorted(keys)[:MAX_IDS_PER_STATEMENT], "first": first_id}).all()) - holders
+    # A push may have given one another key meanwhile.
+    return [row[0] for group in in_groups(sorted(ids)) for row in connection.execute(locking, {"ids": group}).all() if row[1] in keys]
+
+
+@built_once
+def _line(tables: Tables) -> Query:
+    jobs = tables.jobs.c
+    query = sa.select(jobs.id, jobs.name, jobs.queue, jobs.priority, sa.func.length(jobs.payload))
+    query = query.where(jobs.ordered_by == sa.bindparam("key"), in_line(tables))
+    return by_ordered_index(query.order_by(jobs.id).limit(sa.bindparam("count", type_=sa.Integer())), tables)
+
+
+@built_once
+def _lines(tables: Tables, database: Database) -> Query:
+    jobs = tables.jobs.c
+    query = sa.select(jobs.ordered_by, jobs.id).where(database.among(jobs.ordered_by), jobs.id <= sa.bindparam("last"), in_line(tables))
+    return by_ordered_index(query.order_by(jobs.ordered_by, jobs.id).limit(MAX_ROWS), tables)
+
+
+@built_once
+def _backlog(tables: Tables, database: Database) -> tuple[Query, Query]:
+    jobs = tables.jobs.c
+    is_due = jobs.reserved_until.is_(None), jobs.available_at <= now()
+    finding = sa.select(jobs.id).where(database.among(jobs.ordered_by), jobs.id >= sa.bindparam("first"), *is_due)
+    finding = by_ordered_index(finding.order_by(jobs.ordered_by, jobs.id).limit(MAX_ROWS), tables)
+    return finding, database.lock_by_key(sa.select(jobs.id, jobs.ordered_by).where(*is_due), tables.jobs)
