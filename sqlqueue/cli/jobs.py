@@ -22,6 +22,8 @@ from .._jobs.serialization import from_json
 from .._queue import Queue, parts_of
 from ..errors import ArgumentError, UnknownJob
 from .app import Failure, WrongUsage, main, open_queue, takes_database, user_code
+from .controls import clear, pause, restart, resume
+from .failed import failed
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
 from .output import (
     cut,
@@ -33,9 +35,11 @@ from .output import (
     table,
     terminal_width,
 )
+from .status import health, status, workers
 from .types import DURATION, TIMESTAMP, choice
 
-__all__ = ["jobs", "push"]
+# With the commands that release 0.2 had here, which programs may import.
+__all__ = ["clear", "failed", "health", "jobs", "pause", "push", "restart", "resume", "status", "workers"]
 
 
 @main.command()

@@ -16,7 +16,6 @@ EXEMPT = {
     r"\S+\(_": "private parameters",
     r"(Job|BoundJob|Death|InlineRuns)\.__init__": "only the library makes them, from its private parts",
     r"(FailedJobs|Batches|Schedules|Headers)\.__init__": "only a Queue makes them, from its private parts",
-    r"sqlqueue\.cli\.(jobs|work)\.": "the functions behind commands; the commands and their flags are compared below",
     r"Delivery\.__init__\(until_started\) moved": "the releases differ in the 13th position, and the later one stands",
     r"Queue removed base": "private mixins",
     r"(Queue\.(wakes|interception|subscribers|routing|effective)|BoundJob\.producer) removed": "they took or returned private types",
