@@ -50,6 +50,8 @@ class Results:
     """Somebody else's open transaction holds the row or its key: try again."""
     has_woken: bool = False
     """Some jobs are back at their old positions in the queue."""
+    has_released: bool = False
+    """Some jobs have a new due time."""
     batches: set[int] = field(default_factory=set)
     """To fold after the commit."""
     successors: list[Delivery] = field(default_factory=list)
@@ -60,6 +62,7 @@ class Results:
         self.stale |= other.stale
         self.blocked |= other.blocked
         self.has_woken |= other.has_woken
+        self.has_released |= other.has_released
         self.batches |= other.batches
         self.successors += other.successors
 
@@ -97,6 +100,7 @@ def settle(
     results.blocked = transition.remove(endings, ignore_locked_keys=is_last_try)
     results.settled |= {one.delivery.id for one in ours} - results.blocked
     results.has_woken = _put_back(connection, tables, staying, worker)
+    results.has_released = any(one.outcome.status is not Status.RETURNED for one in staying)
     if len(results.settled) < len(group):
         _end_cancelled(transition, _sort_out_rest(connection, tables, group, results, repeated))
     _give_up_slots(admission, staying)

@@ -47,7 +47,12 @@ def enqueue(connection: sa.Connection, tables: Tables, items: Sequence[tuple[Wor
         items: each with the batch that it is a member of. That batch has to be folded later: an empty batch in it ends at once.
         wakes: whether statements can wake idle workers, if the caller knows.
     """
-    writer = _Writer(connection, tables, database_of(connection.dialect).wakes_by_push(connection) if wakes is None else wakes)
+    wakes = database_of(connection.dialect).wakes_by_push(connection) if wakes is None else wakes
+    match items:
+        case [(BoundJob() as job, None)] if not job.options.unique:  # the usual push
+            id = insert_job(connection, tables, job, wakes)
+            return Written(1, Pushed(id, created=True), [(job, id)])
+    writer = _Writer(connection, tables, wakes)
     written = writer.write(items)
     writer.end_empty_batches()
     return written

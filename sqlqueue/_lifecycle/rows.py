@@ -100,8 +100,8 @@ class RowKind(NamedTuple):
     due: type
     """The type of the time at which it is due: a datetime, microseconds from now, or None."""
     deadline: type
-    is_member: bool
-    """It is part of a chain or batch, or has to run in order."""
+    has_extras: bool
+    """It has a key, headers, a chain or a batch."""
 
 
 def row_values(job: BoundJob, key: str | None, membership: Membership) -> tuple[RowKind, dict[str, Any]]:
@@ -121,15 +121,14 @@ def row_values(job: BoundJob, key: str | None, membership: Membership) -> tuple[
         "payload": job.payload,
         "priority": options.priority,
         "max_attempts": options.max_attempts,
-        "unique_key": key,
-        "headers": to_json(options.headers) if options.headers else None,
         "due": due,
         "until": deadline,
     }
-    is_member = membership is not STANDALONE or options.ordered_by is not None
-    if is_member:  # most jobs are not, and each parameter takes time
+    has_extras = membership is not STANDALONE or bool(key or options.headers or options.ordered_by)
+    if has_extras:  # most jobs have none, and each parameter takes time
+        values |= {"unique_key": key, "headers": to_json(options.headers) if options.headers else None}
         values |= {"ordered_by": stored_order(options.ordered_by), "chain": membership.chain, "batch_id": membership.batch}
-    return RowKind(type(due), type(deadline), is_member), values
+    return RowKind(type(due), type(deadline), has_extras), values
 
 
 def _columns(job: BoundJob, moment: datetime) -> dict[str, Any]:
@@ -168,12 +167,12 @@ def new_row(tables: Tables, kind: RowKind) -> dict[str, sa.ColumnElement[Any]]:
         return after(sa.bindparam(name)) if kind is int else sa.bindparam(name, type_=jobs.due_at.type)
 
     due_at = time("due", kind.due, now())
-    given = ["queue", "name", "payload", "priority", "max_attempts", "unique_key", "headers"]
-    if kind.is_member:
-        given += ["ordered_by", "chain", "batch_id"]
+    given = ["queue", "name", "payload", "priority", "max_attempts"]
+    if kind.has_extras:
+        given += ["unique_key", "headers", "ordered_by", "chain", "batch_id"]
     row: dict[str, sa.ColumnElement[Any]] = {name: sa.bindparam(name, type_=jobs[name].type) for name in given}
     times = {"due_at": due_at, "available_at": due_at, "deadline": time("until", kind.deadline, sa.null()), "created_at": now()}
-    return row | {"attempts": sa.literal(0)} | times
+    return row | {"attempts": sa.literal_column("0", sa.Integer())} | times
 
 
 @built_once

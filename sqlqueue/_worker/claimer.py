@@ -42,6 +42,7 @@ IN_ORDER_EVERY = 1.0  # seconds during which jobs that may wait for a slot overt
 LIMITS_EVERY = 1.0  # seconds after which `max_time` and `max_memory` are looked at again
 FULL_PAUSE = 0.1  # until the next look for room, if no slot tells before that there is some
 FIRST_PAUSE = 0.02
+NOTIFIED_SILENCE = 0.5
 LONGEST_LINGER = 0.05
 LONGEST_IDLE_PAUSE = 3.0
 TROUBLE_PAUSE = 0.5
@@ -92,6 +93,7 @@ class Claimer:
         self._last_found = self._next_poll = self._prefetch_until = 0.0
         self._not_before = 0.0
         """A wakeup does not bring the next poll forward beyond this."""
+        self._was_woken = False
         self._is_full = False
         """The last claim brought as many jobs as it asked for, so there are more."""
         self._is_gated = False
@@ -153,6 +155,7 @@ class Claimer:
         pause = min(self._next_poll - now, LIMITS_EVERY if demand.free else FULL_PAUSE) if demand.wanted else FULL_PAUSE
         if self._listener.wait(pause, has_room=demand.wanted > 0 and not self._is_full):
             self._next_poll = min(self._next_poll, self._not_before)
+            self._was_woken = True
 
     def _poll(self, demand: Demand, began: float) -> bool:
         """
@@ -188,9 +191,13 @@ class Claimer:
             # claims bring any of them nothing overtakes the others.
             self._prefetch_until = now + IN_ORDER_EVERY if all(held.delivery.may_wait for held in claimed) else 0.0
         self._is_full = len(claimed) >= demand.wanted
-        # After a claim, wait as long as it took, so that more jobs come together. After empty polls, back off.
-        self._not_before = now + min(now - began if claimed else (now - self._last_found) / 20, LONGEST_LINGER)
-        self._next_poll = self._not_before if self._is_full else now + self._pause(now - self._last_found)
+        # After a claim, wait as long as it took, so that more jobs come together. After a wakeup for nothing, back off.
+        silence = now - self._last_found
+        self._not_before = now + min(now - began if claimed else silence / 20 if self._was_woken else 0.0, LONGEST_LINGER)
+        self._was_woken = False
+        if not claimed:  # a notification that arrives during a poll has to wait for it, so poll rarely while pushes notify
+            silence = max(silence, min(self._listener.notified_for, NOTIFIED_SILENCE))
+        self._next_poll = self._not_before if self._is_full else now + self._pause(silence)
         if self._listener.polled(bool(claimed)) or self._consumer.lookahead:
             self._next_poll = now
 

@@ -182,7 +182,8 @@ class Settler:
         if results.batches:
             self._fold_later(results.batches, at_once=any(one.outcome.status is Status.FAILED for one in settlements))
         self._finish_group(group, results, problem)
-        if sum(1 for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits) > len(results.successors):
+        following = sum(1 for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits)
+        if following > len(results.successors) or results.has_released:
             self._wakeup.set()  # there may be others to claim now
         return [held for held in group if held.delivery.id in results.blocked]
 

@@ -79,7 +79,15 @@ class ChangeListener:
         self._can_listen = settings.notify and not settings.stop_when_empty
         self._watch: Listener | None = None
         self._busy_since: float | None = None
-        self._retry_at = 0.0
+        self._retry_at = self._idle_since = 0.0
+
+    @property
+    def notified_for(self) -> float:
+        """
+        For how many seconds every new push has sent a NOTIFY.
+        """
+        is_notified = self.is_idle and self._watch is not None and self._watch.connection is not None
+        return time.monotonic() - self._idle_since if is_notified else 0.0
 
     def polled(self, found: bool) -> bool:
         """
@@ -145,7 +153,7 @@ class ChangeListener:
             if self._watch.connection is not None:
                 set_asleep(self._watch.connection, self._database.tables, self._settings.name, asleep=is_idle)
                 self._watch.connection.commit()
-            self.is_idle = is_idle
+            self.is_idle, self._idle_since = is_idle, time.monotonic()
 
     def _lose(self, error: Exception) -> None:
         """
