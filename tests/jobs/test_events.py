@@ -127,7 +127,7 @@ def test_a_base_class_stands_for_all_events_below_it() -> None:
     queue.on(WorkerEvent)(print)
     assert set(listeners_of(queue).kinds) == {SettlementFailed, WorkerStarting, WorkerLooping, WorkerStopping, WorkerInterrupted}
     queue.on(Event)(repr)
-    assert len(listeners_of(queue).kinds) == 17
+    assert len(listeners_of(queue).kinds) == 18
 
 
 @pytest.mark.parametrize("kind", [int, "JobFailed", JobPushing(name="a", queue="b")])
