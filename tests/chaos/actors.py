@@ -138,6 +138,9 @@ ACCOUNTS = 2
 JOBS = {"plain": 32, "transactional": 13, "async-transactional": 13, "async": 13, "once": 8, **dict.fromkeys(LIMITS, 7)}
 """How frequent each job is; `once` is not to be repeated after its worker has died."""
 
+KEPT = ("transactional", "async", "once", "limited", "limited-exclusive")
+"""Jobs with `keep`. Their result is the id of their run."""
+
 SHAPES = {"plain": 74, "chain": 14, "batch": 12}
 """How the jobs of a transaction belong together."""
 BURST = ("instant",) * 120 + ("slow",) * 6 + ("steady",) * 20
@@ -189,41 +192,43 @@ def build_queue(source: Any) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
     backoff = Fixed(0.1)
 
     @queue.job(name="plain", backoff=backoff)
-    def run(context: JobContext, push: str, kind: str) -> None:
-        Handler.here().run(context, push, kind)
+    def run(context: JobContext, push: str, kind: str) -> str:
+        return Handler.here().run(context, push, kind)
 
     @queue.job(name="once", backoff=backoff, on_worker_lost="fail")
-    def run_once(context: JobContext, push: str, kind: str) -> None:
-        Handler.here().run(context, push, kind)
+    def run_once(context: JobContext, push: str, kind: str) -> str:
+        return Handler.here().run(context, push, kind)
 
     @queue.job(name="transactional", backoff=backoff)
-    def run_in_session(context: JobContext, session: Session, push: str, kind: str) -> None:
-        Handler.here().run(context, push, kind, session)
+    def run_in_session(context: JobContext, session: Session, push: str, kind: str) -> str:
+        return Handler.here().run(context, push, kind, session)
 
     @queue.job(name="async", backoff=backoff)
-    async def run_async(context: JobContext, push: str, kind: str) -> None:
-        await Handler.here().run_async(context, push, kind)
+    async def run_async(context: JobContext, push: str, kind: str) -> str:
+        return await Handler.here().run_async(context, push, kind)
 
     @queue.job(name="async-transactional", backoff=backoff)
-    async def run_in_async_session(context: JobContext, session: AsyncSession, push: str, kind: str) -> None:
-        await Handler.here().run_async(context, push, kind, session)
+    async def run_in_async_session(context: JobContext, session: AsyncSession, push: str, kind: str) -> str:
+        return await Handler.here().run_async(context, push, kind, session)
 
     lock = WithoutOverlapping(lambda context: account_of(str(context.arguments["push"])))
 
     @queue.job(name="limited", backoff=backoff, limit=LIMIT, limit_key=Key("shared"))
-    def run_limited(context: JobContext, push: str, kind: str) -> None:
-        Handler.here().run(context, push, kind)
+    def run_limited(context: JobContext, push: str, kind: str) -> str:
+        return Handler.here().run(context, push, kind)
 
     @queue.job(name="exclusive", backoff=backoff, middleware=[lock])
-    async def run_exclusive(context: JobContext, push: str, kind: str) -> None:
-        await Handler.here().run_async(context, push, kind)
+    async def run_exclusive(context: JobContext, push: str, kind: str) -> str:
+        return await Handler.here().run_async(context, push, kind)
 
     @queue.job(name="limited-exclusive", backoff=backoff, limit=LIMIT, limit_key=Key("shared"), middleware=[lock])
-    def run_with_both(context: JobContext, session: Session, push: str, kind: str) -> None:
-        Handler.here().run(context, push, kind, session)
+    def run_with_both(context: JobContext, session: Session, push: str, kind: str) -> str:
+        return Handler.here().run(context, push, kind, session)
 
     jobs: list[Job[[str, str], Any]] = [run, run_once, run_in_session, run_async, run_in_async_session]
     jobs += [run_limited, run_exclusive, run_with_both, *chunks.register(queue, lambda **facts: Handler.here().note_call(**facts))]
+    for name in KEPT:
+        queue.route(name, keep=7 * 86_400)
     return queue, {job.name: job for job in jobs}
 
 
@@ -339,14 +344,15 @@ class Handler:
         assert cls.current is not None
         return cls.current
 
-    def run(self, context: JobContext, push: str, kind: str, session: Session | None = None) -> None:
+    def run(self, context: JobContext, push: str, kind: str, session: Session | None = None) -> str:
         fate = self._enter(context, push, kind)
         if session is not None:
             self._take_effect(fate, context, push, session)
         time.sleep(self._pause(fate, session))
         self._leave(fate, kind)
+        return fate.run
 
-    async def run_async(self, context: JobContext, push: str, kind: str, session: AsyncSession | None = None) -> None:
+    async def run_async(self, context: JobContext, push: str, kind: str, session: AsyncSession | None = None) -> str:
         fate = self._enter(context, push, kind)
         try:
             if session is not None:
@@ -356,6 +362,7 @@ class Handler:
             self._journal.note("left", run=fate.run, interrupted=time.time())
             raise
         self._leave(fate, kind)
+        return fate.run
 
     def note_call(self, **facts: Any) -> None:
         self._journal.note("call", worker=self._role.name, **facts)

@@ -20,7 +20,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from tests.chaos import chunks
-from tests.chaos.actors import CLEARED, LEASE, LIMITS, account_of, effects, metadata, pushes
+from tests.chaos.actors import CLEARED, KEPT, LEASE, LIMITS, account_of, effects, metadata, pushes
 from tests.chaos.operators import push_of
 from tests.support.internals import Tables
 
@@ -135,6 +135,7 @@ class Evidence:
     batches: Sequence[Row] = ()
     turns: Sequence[Row] = ()
     chunked: chunks.ChunkEvidence | None = None
+    finished: Sequence[Row] | None = None
 
     def may_be_skipped(self, push: str) -> bool:
         row = self.pushes[push]
@@ -342,6 +343,7 @@ def collect(connection: sa.Connection, tables: Tables, journals: Journals, incid
         incidents=incidents,
         batches=rows(tables.batches),
         turns=rows(tables.turns),
+        finished=rows(tables.finished),
     )
 
 
@@ -643,6 +645,29 @@ def check_effects(evidence: Evidence) -> Iterator[Violation]:
             yield Violation("effects", f"its handler's row is there {written[push]} times, not {wanted}", push)
 
 
+def check_kept(evidence: Evidence) -> Iterator[Violation]:
+    if evidence.finished is None:
+        return
+    records = {push_of(row["payload"]): row for row in evidence.finished}
+    committed = {row["push"]: row["id"] for row in evidence.effects}
+    endings = {(run.push, run.attempt, run.outcome) for run in evidence.journals.runs}
+    for push in (evidence.gone.keys() & evidence.ran) - records.keys():
+        if evidence.pushes[push]["job"] in KEPT:
+            yield Violation("kept", "it has finished and has no record", push)
+    for push, row in records.items():
+        outcome = {"done": "return", "discarded": "discard"}.get(row["state"])
+        if push not in evidence.created or push in evidence.jobs_of or push in evidence.failed_of:
+            yield Violation("kept", "it has a record and has not finished", push)
+        elif outcome and (push, row["attempts"], outcome) not in endings:
+            yield Violation("kept", f"it is recorded as {row['state']} by a run that did not end so", push)
+        elif not outcome and not evidence.may_be_removed(push):
+            yield Violation("kept", "it is recorded as skipped without cause", push)
+        elif (row["result"] is not None) != (outcome == "return"):
+            yield Violation("kept", "exactly the jobs that are done must have a result", push)
+        elif row["name"] in TRANSACTIONAL and json.loads(row["result"] or "null") != committed.get(push):
+            yield Violation("kept", "its result and its writes were not committed together", push)
+
+
 def check_failed(evidence: Evidence) -> Iterator[Violation]:
     """
     A failed job was failed by its last claim, for the reason that is told.
@@ -719,6 +744,7 @@ CHECKS: Sequence[Callable[[Evidence], Iterator[Violation]]] = (
     check_leases,
     check_completed,
     check_effects,
+    check_kept,
     check_failed,
     check_nothing_is_left,
     check_keys,

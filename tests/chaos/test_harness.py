@@ -218,6 +218,17 @@ def test_the_checker_judges_the_items_of_chunks() -> None:
     assert "did not commit" in wrong(("abc", 100))
 
 
+def test_the_checker_compares_kept_jobs_with_their_runs_and_writes() -> None:
+    def is_accepted(*records: dict[str, Any]) -> bool:
+        return "kept" not in found(run(1, 100, "return"), push=TRANSACTIONAL, effects=[EFFECT], finished=records)
+
+    record = {"payload": '{"push": "p"}', "name": "transactional", "state": "done", "worker": "w1", "attempts": 1, "result": '"r"'}
+    assert is_accepted(record)
+    assert not is_accepted()
+    for name, wrong in (("result", '"other"'), ("result", None), ("attempts", 2), ("state", "skipped")):
+        assert not is_accepted(record | {name: wrong})
+
+
 @pytest.mark.chaos
 @pytest.mark.own_server
 def test_a_storm_breaks_no_promise(server: Server, fresh_database: Database, tmp_path: Path) -> None:

@@ -112,6 +112,8 @@ def check_nothing_is_left(model: Model, system: System) -> None:
 
 
 def is_retained(model: Model, system: System, table: str, row: dict[str, object]) -> bool:
+    if table == "finished_jobs":
+        return any(job.id == row["id"] for job, _, _ in model.finished)
     if table == "controls":
         return row["name"] in (*system.initial_controls, "copied_from", "last_batch_id") or str(row["name"]).startswith(
             ("cancel:", "stopping:")

@@ -103,6 +103,8 @@ class Model:
         self.hour = self.step = 0
         self.jobs: list[Job] = []
         self.failed: list[Job] = []
+        self.finished: list[tuple[Job, str, int]] = []
+        """Each job that left without failing, with its state and the hour."""
         self.batches: list[Batch] = []
         self.runs: list[Run] = []
         self.keys: dict[str, Job] = {}
@@ -199,7 +201,7 @@ class Model:
         if job.run is not run:
             return "lost"
         if outcome in ("done", "discarded"):
-            self.leave(job, "done")
+            self.leave(job, outcome)
             return outcome
         delay = {"error": BACKOFF, "postpone": 1}.get(outcome, 0)
         if outcome == "fail":
@@ -225,7 +227,9 @@ class Model:
         self.jobs.remove(job)
         job.until_started &= self._free_key(job)
         job.run, job.may_have_turn = None, False
-        self._end_link(job, state)
+        if state not in ("failed", "deleted"):
+            self.finished.append((job, state, self.hour))
+        self._end_link(job, "done" if state == "discarded" else state)
 
     def _free_key(self, job: Job) -> bool:
         if job.key is None or self.keys.get(job.key) is not job:

@@ -71,11 +71,13 @@ class System:
         self._jobs = self._register()
 
     def _register(self) -> dict[str, Any]:
-        def plain(context: JobContext, label: str, tenant: int, secret: Annotated[str, Sensitive]) -> None:
+        def plain(context: JobContext, label: str, tenant: int, secret: Annotated[str, Sensitive]) -> str:
             self._obey(Handler(label, context))
+            return f"{label}/{context.attempt}"
 
-        def transactional(context: JobContext, session: Session, label: str, tenant: int, secret: Annotated[str, Sensitive]) -> None:
+        def transactional(context: JobContext, session: Session, label: str, tenant: int, secret: Annotated[str, Sensitive]) -> str:
             self._obey(Handler(label, context))
+            return f"{label}/{context.attempt}"
 
         single, lock = {"limit": 1, "limit_key": Key("single")}, {"middleware": [WithoutOverlapping("lock")]}
         options: dict[str, dict[str, Any]] = {

@@ -15,6 +15,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
+from tests.model.kept_jobs import KeptJobs
 from tests.model.operators import Operators
 from tests.model.system import System
 from tests.support.servers import Server
@@ -29,7 +30,7 @@ SETTINGS = settings(
 )
 
 
-class Everything(Operators):
+class Everything(KeptJobs, Operators):
     """Inherits from each class of operations."""
 
 
