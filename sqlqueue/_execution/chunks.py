@@ -78,7 +78,7 @@ class _ChunkRun:
         self._answers = 0
         """How many calls have shown that there is no outage."""
         self._held_up: set[str] = set()
-        """Order keys with a job that is not done. Those behind it must not run."""
+        """Order keys whose remaining jobs must not run."""
 
     def resolve(self, jobs: Sequence[RunningJob]) -> None:
         if (error := self._try(jobs)) is not None:
@@ -120,6 +120,8 @@ class _ChunkRun:
         self._answers += outcome.failure is None or outcome.failure.reason is Reason.FAILED_BY_JOB
         if outcome.status is Status.DONE:
             self.outcomes.update(dict.fromkeys(members, outcome))
+            if outcome.committed:  # the jobs that had the turns are gone, so the rest of their keys has to be claimed again
+                self._held_up.update(key for job in members if (key := job.delivery.ordered_by) is not None)
             for index, verdict in (lead.item_outcomes or ItemOutcomes()).items():
                 self._end(members[index], _outcome_of(members[index].delivery, verdict))
         else:

@@ -338,3 +338,28 @@ def test_a_handler_has_to_take_one_list():
     for function in (single, lambda: None, lambda a, b: None):
         with pytest.raises(RegistrationError, match="list"):
             Queue().chunked(name="job")(function)
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("action", ["cancel", "retry"])
+def test_no_job_of_the_key_starts_beside_the_rest_of_a_chunk_that_was_partly_committed(queue: Queue, action: str) -> None:
+    overlapping: list[int] = []
+
+    @queue.job(name="other")
+    def other() -> None: ...
+
+    @queue.chunked(name="items", size=2)
+    def items(session: Session, numbers: list[int]) -> None:
+        if len(numbers) == 2:
+            raise ValueError
+        if numbers == [2]:
+            assert queue.cancel(second) if action == "cancel" else queue.failed.retry(id=older)
+            overlapping.extend(run.id for run in queue.drain())
+
+    with queue.begin() as session:
+        older = other.options(ordered_by="key").push(session).id
+        _, second = (items.options(ordered_by="key").push(session, number).id for number in (1, 2))
+        other.options(ordered_by="key").push(session)
+    queue.cancel(older)
+    queue.drain()
+    assert not overlapping

@@ -222,7 +222,7 @@ def test_each_of_many_is_told(queue: Queue, note: sqlqueue.Job[[], None], engine
         assert queue.push_many(session, bound) == 3
     assert heard.names == ["JobPushing"] * 4 + ["JobPushed"] * 3 + ["JobCommitted"] * 4
     ids = [one.id for one in heard.of(JobPushed)]
-    assert ids[1:] == [None, None]
+    assert ids == sorted(ids)
     assert ids[0] > first.id
 
 
