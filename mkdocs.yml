@@ -44,6 +44,7 @@ markdown_extensions:
   - toc: {permalink: true}
 nav:
   - Home: index.md
+  - Install: install.md
   - Tutorial: tutorial.md
   - Guides:
       - guides/pushing.md
@@ -72,6 +73,7 @@ nav:
       - recipes/sentry.md
       - recipes/celery.md
       - recipes/rq.md
+      - recipes/arq.md
   - Operations:
       - operations/workers.md
       - operations/connections.md
@@ -102,4 +104,3 @@ nav:
       - background/claiming.md
       - background/benchmarks.md
       - background/architecture.md
-      - background/faults.md

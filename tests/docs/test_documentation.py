@@ -133,10 +133,12 @@ def test_the_two_commands_of_the_readme_install_show_and_test() -> None:
     assert f"{tests} || failed=1" in lines((ROOT / ".ci/run").read_text())
 
 
-def test_every_extra_that_a_page_installs_exists() -> None:
+def test_the_install_page_lists_every_extra_and_pages_install_no_other() -> None:
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    named = {extra for page in PAGES for extra in re.findall(r"pip install '[\w.-]+\[(\w+)\]'", (ROOT / page).read_text())}
-    assert {"postgresql", "mysql", "web"} <= named <= set(extras)
+    table = (ROOT / "docs/install.md").read_text().split("\n## Extras\n")[1].split("\n## ")[0]
+    assert set(re.findall(r"`(\w+)`", table)) == set(extras)
+    lists = [found for page in PAGES for found in re.findall(r"pip install \S+\[([\w,]+)\]", (ROOT / page).read_text())]
+    assert {"postgresql", "web"} <= set(",".join(lists).split(",")) <= set(extras)
 
 
 def test_every_public_name_has_its_place_in_the_reference() -> None:

@@ -1,5 +1,5 @@
 """
-The page about faults of other queues names tests that exist.
+FAULTS.md names tests that exist.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 TESTS = Path(__file__).parents[1]
-ROWS = [line for line in (TESTS.parent / "docs/background/faults.md").read_text().splitlines() if line.startswith("| B")]
+ROWS = [line for line in (TESTS / "FAULTS.md").read_text().splitlines() if line.startswith("| B")]
 NAMED = re.compile(r"`([\w/]+\.py)::(test_\w+)`")
 
 

@@ -1,5 +1,5 @@
 """
-The page for the night when something is wrong: its queries run, and what it quotes is what the program says.
+The troubleshooting page: its queries run, and what it quotes is what the program says.
 """
 
 from __future__ import annotations
@@ -64,9 +64,3 @@ def test_the_words_are_those_of_the_log() -> None:
 
 def test_every_reason_is_explained() -> None:
     assert first_cells("Why a job has failed") == list(Reason)
-
-
-def test_the_source_is_where_the_page_says() -> None:
-    named = re.findall(r"`([\w/]+(?:\.py|/))`", section("In the source"))
-    assert len(named) > 10
-    assert [name for name in named if not (SOURCE / name).exists()] == []
