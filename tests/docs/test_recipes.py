@@ -131,8 +131,8 @@ def test_an_application_with_fastapi_answers_and_runs_its_jobs(follow, fresh_dat
             return json.load(answer)
 
     eventually(lambda: answers(lambda: curl("curl localhost:8000/openapi.json")))
-    assert curl(order) == {"id": 1}
-    eventually(lambda: curl(show) == {"receipts": 1})
+    assert curl(order) == {"id": 1, "job": 1}
+    eventually(lambda: curl(show) == {"state": "done", "result": "receipt 1-1"})
 
     def place_orders():
         with ThreadPoolExecutor(4) as customers:
