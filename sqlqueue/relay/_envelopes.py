@@ -46,6 +46,11 @@ class Envelope:
     base64: bool = False
 
     def __post_init__(self) -> None:
+        # push_named skips the checks of a push, and a client library's error about them would pass for an endless outage.
+        _check_string(self.id, "id", len(NO_ID))
+        _check_string(self.topic, "topic", MAX_TOPIC_BYTES)
+        if self.key is not None:
+            _check_string(self.key, "key", MAX_KEY_BYTES)
         if self.base64:
             self.body = base64.b64decode(self.body, validate=True)
 

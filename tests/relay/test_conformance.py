@@ -38,6 +38,16 @@ def test_bodies_keys_headers_and_ids_arrive_unchanged(queue, observer, broker):
     assert not jobs(observer, queue)
 
 
+def test_no_odd_message_passes_for_an_outage(queue, observer, broker):
+    events, topic = queue.relay("events", broker.destination(timeout=PATIENCE)), broker.new_topic()
+    oddities = [{"key": "a\0b"}, {"topic": "é\0"}, {"body": b""}, {"headers": {"": "", "a\0": "\0", "é": "é", "content-type": "é\n"}}]
+    with queue.begin() as session:
+        for oddity in oddities:
+            events.push(session, **{"topic": topic, "body": 1, **oddity})
+    work_off(queue)
+    assert not jobs(observer, queue)
+
+
 def test_keys_keep_their_order_across_chunks_and_around_a_refused_message(queue, observer, broker):
     events, topic = queue.relay("events", broker.destination(timeout=PATIENCE), size=8, connections=2), broker.new_topic()
     push_steps(queue, events, topic, "abc", range(5))

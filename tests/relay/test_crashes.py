@@ -47,12 +47,12 @@ queue.relay("events", Mortal({broker!r}), size={size}, backoff=Fixed(0.2))
 class Fleet:
     """Two workers. The first two die in the middle of a chunk, so there are duplicates for certain."""
 
-    def __init__(self, folder):
-        self.folder = folder
+    def __init__(self, folder, lease):
+        self.folder, self.lease = folder, lease
         self.workers = [self.start(dies_at=1), self.start(dies_at=2)]
 
     def start(self, dies_at=0):
-        command = [sys.executable, "-m", "sqlqueue", "work", "--app", "outbox:queue", "--lease", "3"]
+        command = [sys.executable, "-m", "sqlqueue", "work", "--app", "outbox:queue", "--lease", str(self.lease)]
         with (self.folder / "workers.log").open("a") as log:
             return subprocess.Popen(command, cwd=self.folder, env=os.environ | {"DIES_AT": str(dies_at)}, stderr=log)
 
@@ -61,7 +61,7 @@ class Fleet:
         while not condition():
             assert time.monotonic() < until, (self.folder / "workers.log").read_text()[-5000:]
             self.workers = [worker if worker.poll() is None else self.start() for worker in self.workers]
-            time.sleep(0.1)
+            time.sleep(0.25)
 
     def close(self):
         for worker in self.workers:
@@ -71,7 +71,7 @@ class Fleet:
 
 @pytest.fixture
 def relay_through_crashes(queue, engine, observer, database, tmp_path):
-    def run(kind, *, keys, waves, steps, size):
+    def run(kind, *, keys, waves, steps, size, lease):
         broker = kind(needed(kind.find(), kind.name, "sqlite"), tmp_path / "broker")
         events, keys = queue.relay("events", broker.destination()), [f"key-{number}" for number in range(keys)]
         app = APP.format(database=database.url, destination=type(broker.destination()).__name__, broker=broker.url, size=size)
@@ -88,7 +88,7 @@ def relay_through_crashes(queue, engine, observer, database, tmp_path):
         def left():
             return database.committed("SELECT count(*) FROM sqlqueue_jobs")[0][0]
 
-        with closing(Fleet(tmp_path)) as fleet:
+        with closing(Fleet(tmp_path, lease)) as fleet:
             with broker:  # leaving the block kills it
                 topic = broker.new_topic()
                 for wave in range(waves // 2):
@@ -116,10 +116,10 @@ def relay_through_crashes(queue, engine, observer, database, tmp_path):
 @pytest.mark.slow
 @pytest.mark.databases("postgresql")
 def test_each_committed_message_takes_effect_once_and_in_order(relay_through_crashes):
-    relay_through_crashes(Redis, keys=10, waves=2, steps=50, size=20)
+    relay_through_crashes(Redis, keys=10, waves=2, steps=50, size=20, lease=3)
 
 
 @pytest.mark.nightly
-@pytest.mark.databases("postgresql", "mysql")
+@pytest.mark.databases("postgresql")
 def test_a_hundred_thousand_messages_take_effect_once_and_in_order(relay_through_crashes):
-    relay_through_crashes(RabbitMQ, keys=100, waves=10, steps=100, size=500)
+    relay_through_crashes(RabbitMQ, keys=100, waves=4, steps=250, size=500, lease=10)

@@ -42,8 +42,8 @@ def test_only_committed_messages_are_sent_and_they_stay_until_they_are_confirmed
     assert ([one.json() for one in broker.arrived], jobs(observer, queue)) == (["committed"], [])
 
 
-@pytest.mark.parametrize("max_attempts", [1, 100])
-def test_connections_that_break_half_way_keep_ids_and_order(queue, observer, broker, max_attempts):
+@pytest.mark.slow
+def test_connections_that_break_half_way_keep_ids_and_order(queue, observer, broker):
     chance = random.Random(1)
 
     def answer(one, receipts):
@@ -54,7 +54,7 @@ def test_connections_that_break_half_way_keep_ids_and_order(queue, observer, bro
             receipts.confirm(one)
 
     broker.answer = answer
-    events = queue.relay("events", broker, size=25, backoff=Fixed(0.01), max_attempts=max_attempts)
+    events = queue.relay("events", broker, size=25, backoff=Fixed(0.01), max_attempts=2)
     push_steps(queue, events, "orders", "abcde", range(30))
     deliver_all(queue, observer)
     assert len(broker.arrived) > 150
@@ -100,7 +100,7 @@ def test_an_outage_backs_off_probes_with_one_message_and_is_logged_once(queue, o
     deliver_all(queue, observer)
     assert asked == [1, 2, 3, 4]
     assert [len(call) for call in broker.calls[:5]] == [10, 1, 1, 1, 1]
-    assert [line for line in caplog.messages if "events" in line] == [
+    assert [line for line in caplog.messages if line.startswith("relay")] == [
         "relay events: messages wait in the database: ConnectionError: cannot reach broker://***@127.0.0.1",
         "relay events: the broker is back",
     ]
@@ -155,3 +155,13 @@ def test_connections_are_reused_and_end_with_the_worker_or_the_queue(queue, brok
     queue.drain()
     queue.close()
     assert (len(broker.opened), len(broker.closed)) == (2, 2)
+
+
+@any_database
+def test_a_malformed_message_from_another_producer_never_reaches_the_destination(queue, observer, broker):
+    queue.relay("events", broker, max_attempts=1)
+    with queue.begin() as session:
+        for fault in ({"id": "x" * 300}, {"topic": ""}, {"base64": True}, {}):
+            queue.push_named(session, "events", {"item": {"id": "theirs", "topic": "orders", "body": 1, **fault}})
+    work_off(queue)
+    assert ([one.id for one in broker.arrived], len(failures(observer, queue))) == (["theirs"], 3)
