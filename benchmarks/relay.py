@@ -1,0 +1,137 @@
+"""
+The relay from PostgreSQL to a durable RabbitMQ queue beside faststream-outbox, and chunked transactional jobs beside single ones.
+
+    python -m benchmarks.relay             rates, from a full table to an empty one, with one worker process
+    python -m benchmarks.relay --memory    the worker's memory over a million messages
+"""
+
+from __future__ import annotations
+
+import argparse
+import multiprocessing
+import os
+import statistics
+import threading
+import time
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from sqlqueue import Queue, Worker
+from sqlqueue._worker.claimer import memory_in_use
+from sqlqueue.relay import RabbitMQ
+from tests.support import brokers
+
+from .environments import python_of, run, version_of
+from .servers import BenchServers
+
+PEER, SINGLE, CHUNKED = "faststream-outbox", "single transactional jobs", "chunked transactional jobs"
+KEYS = {"relay, no key": 0, "relay, 100 keys": 100, "relay, one key": 1}
+BASELINES = {CHUNKED: SINGLE, **dict.fromkeys(KEYS, PEER)}
+SLOW_SHARE = 4  # the baselines get a quarter of the messages, so that all runs take about as long
+
+
+class App:
+    def __init__(self, url: str, broker_url: str) -> None:
+        self.engine = sa.create_engine(url, pool_size=12)
+        self.queue = queue = Queue(self.engine)
+        self.ledger = ledger = sa.Table("ledger", queue.metadata, sa.Column("n", sa.Integer, primary_key=True, autoincrement=False))
+        self.events = queue.relay("events", RabbitMQ(broker_url))
+
+        @queue.job(name="write")
+        def write(session: Session, n: int) -> None:
+            session.execute(ledger.insert(), {"n": n})
+
+        @queue.chunked(name="write_many", size=200)
+        def write_many(session: Session, numbers: list[int]) -> None:
+            session.execute(ledger.insert(), [{"n": n} for n in numbers])
+
+        self.writers = {SINGLE: write, CHUNKED: write_many}
+
+    def fill(self, case: str, count: int, topic: str) -> None:
+        def bind(n: int) -> Any:
+            if case in self.writers:
+                return self.writers[case].bind(n)
+            return self.events.bind(topic, {"n": n}, key=f"key-{n % KEYS[case]}" if KEYS[case] else None)
+
+        self.queue.metadata.drop_all(self.engine)
+        self.queue.metadata.create_all(self.engine)
+        with self.queue.begin() as session:
+            for start in range(0, count, 10_000):
+                self.queue.push_many(session, map(bind, range(start, min(start + 10_000, count))))
+            session.execute(sa.text("ANALYZE sqlqueue_jobs"))
+
+    def rows_written(self) -> int:
+        with self.engine.connect() as connection:
+            return connection.execute(sa.select(sa.func.count()).select_from(self.ledger)).scalar_one()
+
+
+def drain(url: str, broker_url: str) -> tuple[float, float, list[float]]:
+    """Returns seconds, CPU seconds, and the MiB in use after each tenth of the time."""
+    import amqp  # noqa: F401  # imports are not measured, here or for the peer
+
+    worker, memory = Worker(App(url, broker_url).queue, stop_when_empty=True), []
+    running = threading.Thread(target=worker.run)
+    began, cpu = time.monotonic(), time.process_time()
+    running.start()
+    while running.is_alive():
+        running.join(0.5)
+        memory.append(memory_in_use())
+    return time.monotonic() - began, time.process_time() - cpu, [memory[(len(memory) - 1) * tenth // 10] for tenth in range(1, 11)]
+
+
+def measure(case: str, count: int, url: str, broker: brokers.RabbitMQ) -> tuple[float, float, list[float]]:
+    topic = broker.new_topic()
+    if case == PEER:
+        script = Path(__file__).with_name("relay_faststream.py")
+        seconds, cpu = map(float, run([str(python_of(PEER)), "-P", str(script), url, broker.url, topic, str(count)]).split())
+        memory, arrived = [], broker.count(topic)
+    else:
+        app = App(url, broker.url)
+        app.fill(case, count, topic)
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+            seconds, cpu, memory = process.submit(drain, url, broker.url).result()
+        arrived = broker.count(topic) + app.rows_written()
+        app.engine.dispose()
+    assert arrived == count, f"{case}: {arrived} of {count} have arrived"
+    with broker.channel() as channel:
+        channel.queue_delete(topic)
+    return count / seconds, cpu / count * 1e6, memory
+
+
+def compare(url: str, broker: brokers.RabbitMQ, count: int, rounds: int) -> None:
+    results: dict[str, list[Any]] = {case: [] for case in (PEER, *KEYS, SINGLE, CHUNKED)}
+    for _ in range(rounds):
+        for case, found in results.items():
+            found.append(measure(case, count if case in BASELINES else count // SLOW_SHARE, url, broker))
+    medians = {case: statistics.median(rate for rate, _, _ in found) for case, found in results.items()}
+    print(f"medians of {rounds} rounds, {PEER} {version_of(PEER)}")
+    for case, found in results.items():
+        rates, cpu, _ = zip(*found, strict=True)
+        ratio = f", {medians[case] / medians[BASELINES[case]]:.1f} times {BASELINES[case]}" if case in BASELINES else ""
+        print(f"{case}: {medians[case]:,.0f}/s ({min(rates):,.0f} to {max(rates):,.0f}), {statistics.median(cpu):.0f} µs of CPU{ratio}")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--messages", type=int, help="default: 20,000, or a million with --memory")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--memory", action="store_true")
+    options = parser.parse_args()
+    if (program := brokers.RabbitMQ.find()) is None:
+        parser.error("RabbitMQ is not installed")
+    with closing(BenchServers(os.environ)) as servers, brokers.RabbitMQ(program, servers.file("rabbitmq")) as broker:
+        url = servers.get("postgresql").create_database().url
+        if options.memory:
+            rate, _, memory = measure("relay, no key", options.messages or 1_000_000, url, broker)
+            print(f"{rate:,.0f}/s, MiB after each tenth:", *(f"{size:.0f}" for size in memory))
+        else:
+            compare(url, broker, options.messages or 20_000, options.rounds)
+
+
+if __name__ == "__main__":
+    main()
