@@ -2,11 +2,14 @@
 The receiving service: `python -m outbox.warehouse`.
 """
 
+# kombu is only partly typed.
+# mypy: disable-error-code="attr-defined, no-untyped-call"
+
 import os
 from datetime import timedelta
 from typing import Any
 
-import kombu  # type: ignore[import-untyped]
+import kombu
 from sqlalchemy import String, create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
