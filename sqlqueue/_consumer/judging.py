@@ -60,9 +60,11 @@ def judge(
     Decide what becomes of a leased row: a delivery that runs, the reason why the job fails, or None if it has to wait.
     """
     is_ordinary = row[ORDINARY_COLUMNS] == ORDINARY and row.reserved_until is None and row.reserved_by is None
-    if (damage := _find_damage(row, lane, is_ordinary)) is not None:
-        return _damaged(damage)
     id, name, text, attempts, max_attempts = row[:5]
+    # SQLite stores any value in any column.
+    has_types = type(attempts) is type(max_attempts) is type(lane.priority) is int and type(name) is type(text) is type(lane.queue) is str
+    if not (has_types and is_ordinary and 0 <= attempts < max_attempts and name.isascii()) and (damage := _find_damage(row, has_types)):
+        return _damaged(damage)
     is_last = attempts + 1 >= max_attempts
     if (is_last or not is_ordinary) and (failure := _find_failure(row, now, never_rerun)) is not None:
         return replace(failure, message=f"{failure.message}; the last error was: {row.last_error}") if row.last_error else failure
@@ -116,16 +118,11 @@ def _lease_end(now: datetime, seconds: float) -> datetime:
     return now + timedelta(seconds=seconds)
 
 
-def _find_damage(row: ClaimedRow, lane: Lane, is_ordinary: bool) -> str | None:
+def _find_damage(row: ClaimedRow, has_types: bool) -> str | None:
     """
     Look for values that no job can have. The payload is not read yet.
     """
-    # SQLite stores any value in any column.
-    has_types = (
-        type(row.attempts) is type(row.max_attempts) is type(lane.priority) is int
-        and type(row.name) is type(row.payload) is type(lane.queue) is str
-    )
-    if not (has_types and (is_ordinary or _has_optional_types(row))):
+    if not (has_types and _has_optional_types(row)):
         return "a column holds a value of another type"
     if row.attempts < 0 or row.max_attempts < 1:
         return f"attempts is {row.attempts} and max_attempts is {row.max_attempts}"

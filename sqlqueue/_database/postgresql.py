@@ -60,6 +60,8 @@ SETTINGS = {
     "jit": "off",
 }
 POOLED = "sqlqueue_pooled"
+# The subquery hides the number of ids. If the planner sees that there are few, it plans each execution anew, which doubles its time.
+AMONG_IDS = "id = ANY(CAST((SELECT CAST(CAST(:ids AS text) AS bigint[])) AS bigint[]))"
 
 
 class PostgreSQL(Database):
@@ -143,9 +145,9 @@ class PostgreSQL(Database):
         return text if encoding in (None, "UTF8") else text.encode("ascii", "backslashreplace").decode()
 
     def among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
-        if isinstance(column.type, sa.BigInteger):
-            return column == sa.any_(sa.cast(sa.bindparam("ids", type_=_IdArray()), sa.ARRAY(sa.BigInteger())))
-        return column == sa.any_(sa.bindparam("ids", type_=sa.ARRAY(column.type)))
+        kind = sa.ARRAY(column.type)
+        ids = sa.bindparam("ids", type_=_IdArray()) if isinstance(column.type, sa.BigInteger) else sa.bindparam("ids", type_=kind)
+        return column == sa.any_(sa.cast(sa.select(sa.cast(ids, kind)).scalar_subquery(), kind))  # see AMONG_IDS
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         level = connection.exec_driver_sql("SELECT reset_val FROM pg_settings WHERE name = 'default_transaction_isolation'").scalar()
@@ -181,7 +183,7 @@ class PostgreSQL(Database):
         jobs = table_name(connection, tables.jobs)
         conditions = [
             wanted.is_due("statement_timestamp()"),
-            *wanted.conditions("octet_length", "id = ANY(CAST(CAST(:ids AS text) AS bigint[]))"),
+            *wanted.conditions("octet_length", AMONG_IDS),
         ]
         if wanted.after is not None:
             conditions.append("(available_at, id) >= (:after, :after_id)")
@@ -196,7 +198,7 @@ class PostgreSQL(Database):
             WITH due AS MATERIALIZED (
                 SELECT id, ctid AS place, {", ".join(old)} FROM {jobs}
                 WHERE {" AND ".join(conditions)}
-                ORDER BY available_at, id LIMIT :limit FOR UPDATE SKIP LOCKED
+                ORDER BY available_at, id LIMIT {"ALL" if wanted.ids else ":limit"} FOR UPDATE SKIP LOCKED
             )
             UPDATE {jobs} AS job SET
                 attempts = CASE WHEN job.attempts < 2147483647 THEN job.attempts + 1 ELSE job.attempts END,
@@ -215,7 +217,7 @@ class PostgreSQL(Database):
         statement = f"""
             WITH ours AS MATERIALIZED (
                 SELECT id, ctid AS place FROM {jobs}
-                WHERE id = ANY(CAST(CAST(:ids AS text) AS bigint[])) AND reserved_token = :token AND reserved_until IS NOT NULL
+                WHERE {AMONG_IDS} AND reserved_token = :token AND reserved_until IS NOT NULL
                 ORDER BY id FOR UPDATE SKIP LOCKED
             )
             DELETE FROM {jobs} AS job USING ours WHERE job.id = ours.id AND job.ctid = ours.place RETURNING job.id"""

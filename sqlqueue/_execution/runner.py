@@ -33,7 +33,7 @@ from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome,
 from .._jobs.registry import Registry
 from .._jobs.signature import Signature
 from .._lifecycle.in_handler import complete_in_handler
-from ..errors import JobTimeout, UnknownJob
+from ..errors import JobTimeout
 from ..events import JobAttempted, JobTimedOut
 from ..middleware.concurrency import ConcurrencyLimit
 from ..middleware.keys import free_key_at_start
@@ -47,7 +47,7 @@ from .lifespan import REOPEN_PAUSE, Lifespan
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts, Watch
 from .transactional import InSession, run_in_session
 
-__all__ = ["Application", "emit_attempted", "is_async", "retry_or_fail", "run_delivery", "run_delivery_async"]
+__all__ = ["Application", "emit_attempted", "retry_or_fail", "run_delivery", "run_delivery_async"]
 
 NOT_STARTED_DELAY = 1.0
 
@@ -64,16 +64,6 @@ class Application(Protocol):
     def registry(self) -> Registry: ...
     @property
     def database(self) -> QueueDatabase: ...
-
-
-def is_async(registry: Registry, name: str) -> bool:
-    """
-    Whether a job's handler runs on an event loop.
-    """
-    try:
-        return registry.find(name).signature.is_async
-    except UnknownJob:
-        return False
 
 
 def run_delivery(
@@ -99,7 +89,7 @@ def run_delivery(
     if timeouts is None:
         with closing(Timeouts()) as own:
             return run_delivery(app, running, caught=caught, timeouts=own, in_session=in_session, loop=loop)
-    if is_async(app.registry, running.delivery.name):
+    if running.delivery.name in app.registry.async_names:
         options = {"caught": caught, "timeouts": timeouts, "in_session": in_session}
         return await_only(_run_on_this_loop(app, running, **options)) if can_await() else _run_on_own_loop(app, running, **options)
     run = _Run(app, running, timeouts, caught)

@@ -86,6 +86,8 @@ class Registry:
         self._late_checks: list[Callable[[], None]] = []
         self.lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None
         """What is open while async handlers run."""
+        self.async_names: set[str] = set()
+        """The present and former names of the jobs that run on an event loop."""
         self.chunk_sizes: Mapping[str, int] = {}
         """Of the chunked handlers, by their present and former names."""
         self.outlets: Mapping[str, Outlet] = {}
@@ -140,6 +142,7 @@ class Registry:
                     chunk_sizes[known_as] = job.size
                 if merged.limit_key is not None and merged.limit is None:
                     raise OptionError(f"limit_key: {known_as} has no limit; say with limit how many may run at once")
+        self.async_names = {name for name in (*jobs, *renamed) if jobs[renamed.get(name, name)].signature.is_async}
         self._jobs, self._routes, self._renamed, self.chunk_sizes = jobs, routes, renamed, chunk_sizes
         self._handler_options = {}
         self.keeps_jobs |= any(job.code.keep for job in jobs.values()) or any(code.keep for _, code in routes.values())

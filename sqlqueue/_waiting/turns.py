@@ -20,6 +20,7 @@ from .parking import is_parked
 __all__ = ["Turns", "in_line", "stalled_turns"]
 
 NOBODY = 0
+ONE = sa.literal_column("1", sa.Integer())  # with a parameter as its LIMIT, PostgreSQL plans each execution anew
 
 
 @dataclass(slots=True)
@@ -72,11 +73,15 @@ class Turns:
             exist: the rows are expected to be there.
         """
         new = [{"key": key, "job_id": NOBODY, "has_waiting": False} for key in (wanted | left) - self._turns.keys()]
-        rows = lock_or_insert(self._connection, self._tables.turns, _locking(self._tables, self._database), new, exist=exist)
+        rows = lock_or_insert(self._connection, self._tables.turns, _locking(self._tables, self._database, exist), new, exist=exist)
         self._turns |= {row.key: _Turn(row, row.job_id, row.has_waiting) for row in rows}
+        # The usual settlement has read the successor along with the lock. If that one is gone by now, its wakeup fails and is repeated.
+        passed = {row.key for row in rows if exist and row.job_id in settled and (row.first is not None or not row.has_waiting)}
+        for key in passed:
+            self._turns[key].update(self._turns[key].stored, is_wanted=False)
         vacant = {key for key in wanted if self._turns[key].holder == NOBODY}
-        # In a statement of its own, which sees what was committed while we waited for the lock.
-        for keys in in_groups(sorted({row.key for row in rows} | left | vacant)):
+        # The others are read in a statement of their own, which sees what was committed while we waited for the lock.
+        for keys in in_groups(sorted(({row.key for row in rows} | left | vacant) - passed)):
             cancelled = cache(self._cancelled)
             for state in self._connection.execute(_reading(self._tables, self._database), {"ids": keys}).all():
                 turn = self._turns[state.key]
@@ -153,14 +158,17 @@ def _holder_is_parked(tables: Tables) -> sa.ScalarSelect[int]:
     return sa.select(parked).where(jobs.id == turns.job_id, jobs.ordered_by == turns.key, in_line(tables)).scalar_subquery()
 
 
+def _state(tables: Tables) -> tuple[sa.Label[int], ...]:
+    jobs = tables.jobs.c
+    first = sa.select(jobs.id).where(jobs.ordered_by == tables.turns.c.key, in_line(tables)).order_by(jobs.id).limit(ONE)
+    return by_ordered_index(first, tables).scalar_subquery().label("first"), _holder_is_parked(tables).label("holder_is_parked")
+
+
 @built_once
-def _locking(tables: Tables, database: Database) -> Query:
-    return database.lock_by_key(sa.select(tables.turns), tables.turns, wait=True)
+def _locking(tables: Tables, database: Database, with_state: bool) -> Query:
+    return database.lock_by_key(sa.select(tables.turns, *(_state(tables) if with_state else ())), tables.turns, wait=True)
 
 
 @built_once
 def _reading(tables: Tables, database: Database) -> Query:
-    jobs, turns = tables.jobs.c, tables.turns.c
-    first = by_ordered_index(sa.select(jobs.id).where(jobs.ordered_by == turns.key, in_line(tables)).order_by(jobs.id).limit(1), tables)
-    columns = (turns.key, first.scalar_subquery().label("first"), _holder_is_parked(tables).label("holder_is_parked"))
-    return sa.select(*columns).where(database.among(turns.key))
+    return sa.select(tables.turns.c.key, *_state(tables)).where(database.among(tables.turns.c.key))

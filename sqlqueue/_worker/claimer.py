@@ -43,6 +43,7 @@ LIMITS_EVERY = 1.0  # seconds after which `max_time` and `max_memory` are looked
 FULL_PAUSE = 0.1  # until the next look for room, if no slot tells before that there is some
 FIRST_PAUSE = 0.02
 NOTIFIED_SILENCE = 0.5
+HANDOVER_PAUSE = 0.1
 LONGEST_LINGER = 0.05
 LONGEST_IDLE_PAUSE = 3.0
 TROUBLE_PAUSE = 0.5
@@ -90,7 +91,7 @@ class Claimer:
         self._outages = outages
         self._listener = listener
         self._stop = threading.Event()
-        self._last_found = self._next_poll = self._prefetch_until = 0.0
+        self._last_found = self._last_handover = self._next_poll = self._prefetch_until = 0.0
         self._not_before = 0.0
         """A wakeup does not bring the next poll forward beyond this."""
         self._was_woken = False
@@ -198,6 +199,8 @@ class Claimer:
         if not claimed:  # a notification that arrives during a poll has to wait for it, so poll rarely while pushes notify
             silence = max(silence, min(self._listener.notified_for, NOTIFIED_SILENCE))
         self._next_poll = self._not_before if self._is_full else now + self._pause(silence)
+        if not claimed and now - self._last_handover < HANDOVER_PAUSE:  # empty polls would only slow the settler down
+            self._next_poll = max(self._next_poll, now + HANDOVER_PAUSE)
         if self._listener.polled(bool(claimed)) or self._consumer.lookahead:
             self._next_poll = now
 
@@ -225,6 +228,7 @@ class Claimer:
         """
         Run what a settlement has leased.
         """
+        self._last_handover = time.monotonic()
         self._slots.put(self._hold(deliveries, self._stop))
 
     def _request(self, limit: int, **options: Any) -> ClaimRequest:

@@ -17,7 +17,7 @@ from typing import Any
 from .._execution.chunks import into_runs, run_chunk
 from .._execution.event_loop import HandlerLoop, current_task_canceller
 from .._execution.loop_pools import use_separate_pools
-from .._execution.runner import Application, emit_attempted, is_async, run_delivery, run_delivery_async
+from .._execution.runner import Application, emit_attempted, run_delivery, run_delivery_async
 from .._execution.timeouts import Timeouts
 from .._jobs.context import RunningJob
 from .._jobs.event_bus import Listeners
@@ -36,7 +36,7 @@ __all__ = ["Slots"]
 PREFETCH_SECONDS = 0.1  # how much work to prefetch, estimated from recent jobs
 MAX_WAIT = 0.5  # seconds after which a job that has not started is returned, because that estimate was wrong
 RUNS_PER_PREFETCH = 4  # from then on, how many jobs have to run for the prefetch to grow by one
-LONG = 10.0  # longer jobs count as that long
+MAX_SAMPLE_SECONDS = 10.0  # longer jobs count as that long
 MOST_PREFETCHED = 3000
 
 
@@ -142,7 +142,7 @@ class Slots:
                 self._return(jobs)
             elif held.delivery.chunk is not None:
                 self._run_chunk(jobs)
-            elif is_async(self._app.registry, held.delivery.name) and not self._children.is_isolated(held.delivery.name):
+            elif held.delivery.name in self._app.registry.async_names and not self._children.is_isolated(held.delivery.name):
                 self._run_async(held, start_by)
             else:
                 self.run_here(held)
@@ -178,7 +178,7 @@ class Slots:
 
     def _call_and_wait(self, held: RunningJob) -> Outcome:
         loop = self._loop
-        if not is_async(self._app.registry, held.delivery.name):
+        if held.delivery.name not in self._app.registry.async_names:
             return run_delivery(self._app, held, timeouts=self._timeouts, loop=loop)
         outcomes, ended = list[Outcome](), threading.Event()
         options: Any = {"timeouts": self._timeouts, "lifespan": loop.lifespan, "in_thread": loop.blocking_calls.run}
@@ -266,7 +266,7 @@ class Slots:
                 self.given -= 1
         if held.started is not None:
             held.took = time.monotonic() - held.started
-            took = min(held.took * share, LONG)
+            took = min(held.took * share, MAX_SAMPLE_SECONDS)
             self._average = took if self._average is None else self._average + (took - self._average) / (settings.concurrency + 6)
             if self._listeners.kinds:
                 emit_attempted(self._listeners, held.delivery, settings.name, outcome, held.took)

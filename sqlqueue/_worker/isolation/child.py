@@ -14,7 +14,7 @@ from queue import SimpleQueue
 from ..._execution.adapters import await_on
 from ..._execution.event_loop import HandlerLoop
 from ..._execution.loop_pools import use_separate_pools
-from ..._execution.runner import Application, is_async, run_delivery, run_delivery_async
+from ..._execution.runner import Application, run_delivery, run_delivery_async
 from ..._execution.timeouts import Timeouts
 from ..._jobs.context import RunningJob
 from ..._jobs.failure import words_of
@@ -55,7 +55,7 @@ def serve(loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | 
 
 
 def _run(app: Application, running: RunningJob, timeouts: Timeouts, loop: HandlerLoop) -> Outcome:
-    if not is_async(app.registry, running.delivery.name):
+    if running.delivery.name not in app.registry.async_names:
         return run_delivery(app, running, timeouts=timeouts, loop=loop)
     outcomes: list[Outcome] = []
     in_thread = loop.blocking_calls.run
