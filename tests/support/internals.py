@@ -56,6 +56,7 @@ from sqlqueue._database.versions import has_v2
 from sqlqueue._execution import timeouts
 from sqlqueue._execution.blocking_calls import MOST_THREADS, BlockingCalls
 from sqlqueue._execution.event_loop import HandlerLoop
+from sqlqueue._execution.limit_keys import find_limits
 from sqlqueue._execution.runner import run_delivery
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
@@ -180,6 +181,7 @@ __all__ = [
     "delay_after",
     "failed_jobs",
     "failing",
+    "find_limits",
     "from_json",
     "has_v2",
     "held",
