@@ -15,6 +15,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
+from tests.model.checkpoints import Checkpoints
 from tests.model.kept_jobs import KeptJobs
 from tests.model.operators import Operators
 from tests.model.system import System
@@ -30,7 +31,7 @@ SETTINGS = settings(
 )
 
 
-class Everything(KeptJobs, Operators):
+class Everything(Checkpoints, KeptJobs, Operators):
     """Inherits from each class of operations."""
 
 
