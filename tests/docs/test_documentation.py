@@ -145,7 +145,7 @@ def test_every_public_name_has_its_place_in_the_reference() -> None:
     reference = "".join(page.read_text() for page in (ROOT / "docs/reference").glob("*.md"))
     described = set(re.findall(r"^::: (sqlqueue[\w.]*)$", reference, re.MULTILINE))
     modules = {name for _, name, _ in pkgutil.iter_modules(sqlqueue.__path__) if not name.startswith("_")}
-    for module in modules - {"cli", "demo", "install", "migrations"}:
+    for module in modules - {"cli", "demo"}:
         names = importlib.import_module(f"sqlqueue.{module}").__all__
         assert f"sqlqueue.{module}" in described or {f"sqlqueue.{module}.{name}" for name in names} <= described
     errors = set(importlib.import_module("sqlqueue.errors").__all__)
@@ -153,7 +153,7 @@ def test_every_public_name_has_its_place_in_the_reference() -> None:
 
 
 def test_every_link_leads_somewhere() -> None:
-    for page in [*PAGES, "examples/README.md", "SECURITY.md"]:
+    for page in [*PAGES, "CHANGELOG.md", "examples/README.md", "SECURITY.md"]:
         folder = (ROOT / page).parent
         for target, anchor in re.findall(r"\]\((?!http)([^)#]*)#?([^)]*)\)", (ROOT / page).read_text()):
             path = folder / target if target else ROOT / page
