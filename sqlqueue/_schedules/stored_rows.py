@@ -18,6 +18,7 @@ from .._database import database_of, first_line, now
 from .._database.schema import Query, Tables, built_once
 from .._database.versions import has_v2
 from .._jobs.job import BoundJob
+from .._jobs.messages import BoundMessage
 from .._jobs.options import Key, check_job_name
 from .._jobs.workflows import Workflow, pack, replace_jobs, unpack
 from .._producer.pusher import Pusher
@@ -55,13 +56,14 @@ def encode(schedule: Schedule) -> dict[str, Any]:
         OptionError: a job has a fixed time.
         ArgumentError: it is too large.
     """
-    unique: list[list[Any] | None] = []  # `pack` leaves these options out
+    unique: list[list[Any] | None] = []  # what `pack` leaves out: the unique options, and whether each push needs a new message id
 
     def visit(job: BoundJob) -> BoundJob:
         options, key = job.options, job.options.unique
         if options.available_at is not None or isinstance(options.deadline, datetime):
             raise OptionError("available_at, deadline: a fixed time does not suit a job that repeats; use delay or a deadline in seconds")
-        unique.append([{"key": key.text} if isinstance(key, Key) else key, options.unique_until, options.unique_for] if key else None)
+        stored_key, is_message = {"key": key.text} if isinstance(key, Key) else key, isinstance(job, BoundMessage)
+        unique.append([stored_key, options.unique_until, options.unique_for, is_message] if key or is_message else None)
         headers = {name: value for name, value in (options.headers or {}).items() if name not in TRACE_HEADERS}
         return replace(job, options=replace(options, headers=headers or None))
 
@@ -81,9 +83,10 @@ def _decode(payload: str, unique_options: str | None, pusher: Pusher) -> Workflo
         unique = json.loads(unique_options)[::-1]
 
         def restore(job: BoundJob) -> BoundJob:
-            key, until, kept_for = unique.pop() or (None, None, None)
+            key, until, kept_for, is_message = unique.pop() or (None, None, None, False)
             key = Key(key["key"]) if isinstance(key, dict) else key
-            return replace(job, pusher=pusher, options=replace(job.options, unique=key, unique_until=until, unique_for=kept_for))
+            options = replace(job.options, unique=key, unique_until=until, unique_for=kept_for)
+            return (BoundMessage if is_message else BoundJob)(job.name, job.payload, options, pusher)
 
         return replace_jobs(work, restore)
     except (AttributeError, LookupError, TypeError, ValueError):

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import base64
 import dataclasses
-import uuid
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -18,19 +17,17 @@ from .._jobs.annotations import UnsupportedAnnotation, is_event_class, is_row
 from .._jobs.chunked import ITEM
 from .._jobs.class_codecs import BUILTIN_CODECS
 from .._jobs.codec_choice import codec_for
-from .._jobs.job import BoundJob
 from .._jobs.json_codecs import ANY_CODEC, MOST_LEVELS, STR_CODEC, Codec, Misfit, WrongType, any_json, dict_codec, sequence_codec, type_name
+from .._jobs.messages import NO_ID
 from .._jobs.options import SURROGATE
 from .._jobs.serialization import to_json
 from ..errors import ArgumentError
 from ._destination import Message
 
-__all__ = ["BoundMessage", "Envelope", "payload_of"]
+__all__ = ["Envelope", "payload_of"]
 
 MAX_TOPIC_BYTES = 255
 MAX_KEY_BYTES = 1024
-NO_ID = str(uuid.UUID(int=0))
-ID_START = to_json({ITEM: {"id": NO_ID}}).index(NO_ID)
 
 
 @dataclass(slots=True)
@@ -57,25 +54,6 @@ class Envelope:
     def to_message(self, headers: Mapping[str, str]) -> Message:
         body, content_type = (self.body, "application/octet-stream") if self.base64 else (to_json(self.body).encode(), "application/json")
         return Message(self.id, self.topic, body, self.key, headers, headers.get("content-type") or content_type)
-
-
-class BoundMessage(BoundJob):
-    """
-    It gets its id at each push: a schedule pushes one bound message many times, and receivers would drop all but the first.
-    """
-
-    __slots__ = ()
-
-    def for_push(self) -> BoundJob:
-        return BoundMessage(self.name, self._payload_with(str(uuid.uuid4())), self.options, self.pusher)
-
-    @property
-    def key(self) -> str | None:
-        # For unique=True, equal messages must have equal keys.
-        return BoundJob(self.name, self._payload_with(NO_ID), self.options, self.pusher).key if self.options.unique else None
-
-    def _payload_with(self, id: str) -> str:
-        return self.payload[:ID_START] + id + self.payload[ID_START + len(id) :]
 
 
 def payload_of(topic: object, body: object, key: object) -> str:

@@ -14,11 +14,12 @@ from .._jobs.backoff import Exponential, delay_after
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import JobContext, running_job
 from .._jobs.job import BoundJob, Pushed, PushTarget
+from .._jobs.messages import BoundMessage
 from .._jobs.options import HandlerOptions, PushOptions, check_integer
 from .._jobs.registry import Registry
 from ..errors import OptionError, RegistrationError
 from ._destination import Destination, Message
-from ._envelopes import BoundMessage, Envelope, payload_of
+from ._envelopes import Envelope, payload_of
 from ._sender import Sender
 
 if TYPE_CHECKING:

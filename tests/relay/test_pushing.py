@@ -129,6 +129,19 @@ def test_a_bound_message_gets_a_new_id_at_each_push(queue, events, broker):
     assert [uuid.UUID(id).version for id in {one.id for one in broker.arrived}] == [4] * 7
 
 
+def test_a_stored_schedule_gives_each_message_a_new_id(queue, engine, events, broker):
+    tick, without_code = events.options(unique=True).bind("ticks", None), Queue(engine)
+    with queue.begin() as session:
+        queue.schedules.set(session, "plain", events.bind("ticks", None), every=3600)
+        queue.schedules.set(session, "unique", chain(tick, events.bind("tocks", None)), every=3600)
+    for name in ("plain", "unique"):
+        queue.schedules.pause(name)  # or the full hour would add a run
+    for _ in range(2):
+        assert [without_code.schedules.run(name).created for name in ("plain", "unique", "unique")] == [True, True, False]
+        queue.drain()
+    assert len({one.id for one in broker.arrived}) == 6
+
+
 def test_unique_compares_messages_without_their_ids(queue, events):
     with queue.begin() as session:
         assert [events.options(unique=True).push(session, "orders", body).created for body in (1, 1, 2)] == [True, False, True]

@@ -1,0 +1,35 @@
+"""
+A relay's message before its push.
+"""
+
+from __future__ import annotations
+
+import uuid
+
+from .chunked import ITEM
+from .job import BoundJob
+from .serialization import to_json
+
+__all__ = ["NO_ID", "BoundMessage"]
+
+NO_ID = str(uuid.UUID(int=0))
+ID_START = to_json({ITEM: {"id": NO_ID}}).index(NO_ID)
+
+
+class BoundMessage(BoundJob):
+    """
+    It gets its id at each push: a schedule pushes one bound message many times, and receivers would drop all but the first.
+    """
+
+    __slots__ = ()
+
+    def for_push(self) -> BoundJob:
+        return BoundMessage(self.name, self._payload_with(str(uuid.uuid4())), self.options, self.pusher)
+
+    @property
+    def key(self) -> str | None:
+        # For unique=True, equal messages must have equal keys.
+        return BoundJob(self.name, self._payload_with(NO_ID), self.options, self.pusher).key if self.options.unique else None
+
+    def _payload_with(self, id: str) -> str:
+        return self.payload[:ID_START] + id + self.payload[ID_START + len(id) :]
