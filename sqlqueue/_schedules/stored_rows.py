@@ -44,7 +44,7 @@ __all__ = [
 
 GROUP_SIZE = 500
 MAX_BYTES = 256 * 1024
-TRACE_HEADERS = ("traceparent", "tracestate")
+TRACE_HEADERS = ("traceparent", "tracestate", "sentry-trace")
 """Not stored: every future run would join the trace of the request that made the schedule."""
 
 

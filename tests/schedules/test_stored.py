@@ -73,7 +73,7 @@ def test_a_running_worker_picks_up_stored_and_late_declared_schedules(queue):
 
 
 def test_a_worker_without_the_code_pushes_it_in_its_time_zone_with_its_options(queue, engine, observer, report):
-    queue.headers.fill(lambda name: {"tenant": "acme", "traceparent": "of the request"})
+    queue.headers.fill(lambda name: {"tenant": "acme", "traceparent": "of the request", "sentry-trace": "too"})
     job = report.options(queue="mail", priority=3, unique=Key("k"), max_attempts=2).bind(7)
     store(queue, "report:7", "0 9 * * monday", job, timezone=ZoneInfo("America/New_York"))
     for days in (0, 7):
