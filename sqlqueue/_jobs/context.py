@@ -393,13 +393,13 @@ class JobContext:
 
         Args:
             done: how much is done, in any unit.
-            total: how much there is to do, if that is known.
+            total: how much there is to do, if that is known. Anything but a finite number counts as unknown.
             note: a short text for people.
 
         Example:
             `context.progress(40, 100, "rows read")`
         """
-        said = Progress(done, total, " ".join(str(note).split())[:NOTE_LENGTH])
+        said = Progress(_amount(done) or 0, None if total is None else _amount(total), " ".join(str(note).split())[:NOTE_LENGTH])
         if self._job is not None and said != self._job.progress:
             self._job.progress = said
             self._job.emit_progress(said)
@@ -422,6 +422,17 @@ class JobContext:
         """
         in_thread = None if self._job is None else self._job.in_thread
         return bool(await (in_thread or asyncio.to_thread)(self.renew))
+
+
+def _amount(value: Any) -> float | None:
+    """
+    A number that JSON can carry, or None. Progress is written with the lease renewals, where an error would stop the worker.
+    """
+    try:
+        number = float(value)
+    except (OverflowError, TypeError, ValueError):
+        return None
+    return value if type(value) is int else number if math.isfinite(number) else None
 
 
 def _encode_cursor(cursor: Any) -> str:

@@ -5,7 +5,10 @@ Long jobs and batches: how far they are, in Python and on the command line.
 from __future__ import annotations
 
 import json
+import math
 import re
+from decimal import Decimal
+from typing import Any
 
 import pytest
 from sqlalchemy import Engine
@@ -17,7 +20,7 @@ from tests.cli.test_cli import done, refused
 from tests.support.internals import consumer_of
 from tests.support.rows import statements_of
 from tests.support.servers import Database
-from tests.support.workers import Gate, eventually, push, working
+from tests.support.workers import Gate, eventually, push, work_off, working
 
 
 def test_a_handler_says_how_far_it_is(queue: Queue, database: Database) -> None:
@@ -46,6 +49,24 @@ def test_a_handler_says_how_far_it_is(queue: Queue, database: Database) -> None:
     assert [(event.done, event.total, event.note) for event in heard] == [(row, 1000, "rows read") for row in range(1, 1001)]
     assert queue.get(id) is None
     assert refused(1, "jobs", "show", str(id), "--url", database.url).startswith(f"no job {id} waits or runs")
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(
+    ("given", "stored"),
+    [((Decimal("1.5"), Decimal(5)), Progress(1.5, 5)), ((math.nan, math.inf), Progress(0)), ((1, object()), Progress(1))],
+)
+def test_progress_that_json_cannot_carry_does_not_stop_the_worker(queue: Queue, given: Any, stored: Progress) -> None:
+    @queue.job(name="read", keep=3600, max_attempts=1)
+    def read(context: JobContext) -> None:
+        context.progress(*given)
+        context.renew()
+
+    (id,) = push(queue, "read")
+    work_off(queue)
+    job = queue.lookup(id)
+    assert job is not None
+    assert (job.state, job.progress) == ("done", stored)
 
 
 def test_progress_is_gone_when_the_job_is_tried_again(queue: Queue) -> None:
