@@ -93,6 +93,7 @@ class Results:
                 yield value
 
     def _pages(self, id: int, name: str | None) -> Iterator[list[Any]]:
+        self._registry.import_all()
         stack = [id]
         while stack:
             batch = stack.pop()
@@ -129,7 +130,14 @@ class Results:
 
     def _has_result(self, name: str | None) -> sa.ColumnElement[bool]:
         finished = self._tables.finished.c
-        return (finished.state == "done") & (sa.true() if name is None else finished.name == name)
+        return (finished.state == "done") & (sa.true() if name is None else finished.name.in_(self._names_of(name)))
+
+    def _names_of(self, name: str) -> tuple[str, ...]:
+        """
+        With its former names: a deploy may rename a job while its batch runs.
+        """
+        registry = self._registry
+        return (name, registry.find(name).name, *(registry.code(name).aliases or ())) if registry.knows(name) else (name,)
 
     def _read(self, operation: Callable[[sa.Connection], T]) -> T:
         """

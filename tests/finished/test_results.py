@@ -197,6 +197,15 @@ def test_results_of_a_batch_are_never_silently_incomplete(queue: Queue) -> None:
 
 
 @pytest.mark.databases("sqlite")
+def test_results_by_name_include_members_pushed_under_a_former_name(queue: Queue) -> None:
+    old, new = Queue().job(name="old")(lambda n: n), queue.job(name="new", aliases=["old"], keep=DAY)(lambda n: n)
+    with queue.begin() as session:
+        id = batch([new.bind(1), old.bind(2)]).push(session).id
+    queue.drain()
+    assert list(queue.batches.results(id, name="new")) == list(queue.batches.results(id, name="old")) == [1, 2]
+
+
+@pytest.mark.databases("sqlite")
 def test_the_async_forms(queue: Queue) -> None:
     job = queue.job(name="export", keep=DAY)(export)
     with queue.begin() as session:
