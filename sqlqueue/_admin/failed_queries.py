@@ -5,6 +5,7 @@ Reading the failed table.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, TypeAlias
@@ -13,6 +14,9 @@ import sqlalchemy as sa
 
 from .._database.schema import Query, Tables, built_once
 from .._jobs.failure import Reason
+from .._jobs.serialization import from_json, to_json
+from .._jobs.workflows import CALLBACK_HEADER
+from ..errors import ArgumentError
 
 __all__ = [
     "FailedGroup",
@@ -126,4 +130,7 @@ def _failed_job(row: sa.Row[Any]) -> FailedJob:
     values = row._asdict()
     if values["reason"] in set(Reason):
         values["reason"] = Reason(values["reason"])
+    with suppress(ArgumentError, ValueError):  # damaged headers are shown as they are
+        if (headers := from_json(values["headers"] or "{}")).pop(CALLBACK_HEADER, None) is not None:
+            values["headers"] = to_json(headers) if headers else None
     return FailedJob(**values)
