@@ -175,6 +175,11 @@ def test_every_index_has_the_name_that_the_prefix_gives_it(queue: Queue, engine:
         "sqlqueue_history_ended_at",
         "sqlqueue_batches_batch",
         "sqlqueue_batch_changes_batch",
+        "sqlqueue_finished_jobs_batch",
+        "sqlqueue_finished_jobs_expires_at",
+        "sqlqueue_finished_jobs_finished_at",
+        "sqlqueue_job_stats_ended_at",
+        "sqlqueue_stored_schedules_due",
     }
     with engine.connect() as connection:
         assert database_of(connection.dialect).poll_max <= 1

@@ -133,7 +133,7 @@ def test_a_lock_that_middleware_of_the_other_kind_takes_is_held_while_the_handle
     middleware = locking if kinds[0] == "a" else lambda context, call_next: lock(context, call_next)
     queue.job(name="tested", middleware=[middleware])(handler(kinds[1], lambda context: held.extend(keys_in(observer, queue))))
     push(queue, "tested")
-    assert (work_off(queue).counts["done"], len(held)) == (1, 1)
+    assert (work_off(queue).counts["done"], sum(key.endswith("/0") for key in held)) == (1, 1)
 
 
 def test_async_middleware_of_plain_handlers_shares_the_loop_of_the_worker(queue):
@@ -391,7 +391,7 @@ def test_what_is_built_in_may_stand_inside_of_an_own_middleware(queue: Queue, ob
     register(queue, kind, lambda context: seen.append(set(keys_in(observer, queue))), "job", middleware=[middleware])
     push(queue, "job")
     assert work_off(queue).counts == {"done": 1}
-    assert seen == [{"overlap:/a/0"}]
+    assert seen == [{"overlap:/a/0", "overlap:/a/lock"}]
 
 
 def everything() -> dict[str, Any]:

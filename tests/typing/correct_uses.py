@@ -312,3 +312,17 @@ queue.on(FinalEvent)(print)
 @queue.headers.fill
 def fill(name: str) -> dict[str, str]:
     return {"tenant": name}
+
+
+@queue.chunked(size=200)
+def counted(numbers: list[int]) -> None: ...
+
+
+@queue.chunked()
+async def stored(session: AsyncSession, names: list[str]) -> None: ...
+
+
+def chunks_take_one_item(session: Session) -> None:
+    assert_type(counted.options(delay=1).push(session, 1), Pushed)
+    assert_type(stored.bind("name"), BoundJob)
+    counted([1, 2])
