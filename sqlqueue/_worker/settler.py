@@ -34,7 +34,7 @@ from .wakeups import Wakeup
 __all__ = ["Settler"]
 
 RETRY_PAUSE = 0.1
-PACE = 0.005  # seconds from one group to the next, at least
+PACE, CHAIN_PACE = 0.02, 0.005  # the least seconds from one group to the next, and while the next links of chains wait for it
 FOLD_AFTER = 0.05  # seconds from the end of a member until its batch counts, if no other member ends here meanwhile
 FOLD_EVERY = 1.0
 LINGER = 0.001  # seconds for which an unpaced group waits for the other running jobs
@@ -79,8 +79,8 @@ class Settler:
         """Batches that have to count."""
         self._fold_at = self._fold_by = 0.0
         self._writing = 0
-        self._is_paced = True
-        """False while other jobs may be parked behind those that end."""
+        self._pace = PACE
+        """0 while other jobs may be parked behind those that end."""
         self.handover: Handover | None = None
 
     @property
@@ -125,8 +125,8 @@ class Settler:
                 self._wakeup.set()
             # Groups that follow each other more slowly are larger. Asleep, not at the queue, where each job that ends would wake this
             # thread.
-            if self._is_paced and self.backlog < MAX_IDS_PER_STATEMENT:
-                give_up.wait(max(PACE - (time.monotonic() - began), 0.0))
+            if self._pace and self.backlog < MAX_IDS_PER_STATEMENT:
+                give_up.wait(max(self._pace - (time.monotonic() - began), 0.0))
         if self._again:
             self._settle(self._again, is_last_try=True)
 
@@ -143,7 +143,7 @@ class Settler:
                 self._writing += 1
                 if len(group) >= most:
                     return True
-                lingers = not self._is_paced and len(group) < len(self._in_flight)
+                lingers = not self._pace and len(group) < len(self._in_flight)
                 held = self._ended.get(timeout=max(until - time.monotonic(), 0)) if lingers else self._ended.get_nowait()
             return False
         return True
@@ -197,7 +197,7 @@ class Settler:
         handover = self.handover if time.monotonic() - began < HANDOVER_SECONDS else None
         request = handover.successor_request(len(gated)) if handover else None
         results = self._consumer.settle(settlements, worker=self._settings.name, is_last_try=is_last_try, handover=request)
-        self._is_paced = not gated
+        self._pace = 0.0 if gated else CHAIN_PACE if any(one.is_chained for one, _ in settlements) else PACE
         if handover and results.successors:
             for successor in results.successors:
                 successor.handovers_began = began
