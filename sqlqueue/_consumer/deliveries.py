@@ -29,7 +29,7 @@ __all__ = ["DEFAULT_LEASE", "Deliveries", "check_lease", "check_queues"]
 
 DEFAULT_LEASE = 60.0
 SHORTEST_LEASE, LONGEST_LEASE = 1.0, 86_400.0
-MOST_CLAIMED = 1000
+MAX_CLAIMED = 1000
 LONGEST_DELAY = 10 * 366 * 86_400
 BLOCKED_PAUSE = 0.05
 REPAIR_INTERVAL = 10.0
@@ -59,7 +59,7 @@ class Deliveries:
         Take ready jobs, for one's own loop instead of a worker.
         """
         names = check_queues(queues)
-        check_integer(limit, "limit", most=MOST_CLAIMED)
+        check_integer(limit, "limit", most=MAX_CLAIMED)
         length = check_lease(lease)
         until = time.monotonic() + seconds(wait, "wait")
         pause = 0.01

@@ -11,6 +11,7 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Any
 
+from .._database.claim_filter import SMALL
 from .._database.schema import in_utc
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
@@ -22,7 +23,6 @@ from .leases import ClaimedRow, Lane, Lease
 __all__ = ["Quarantine", "checked_headers", "judge", "quarantine_of"]
 
 
-SMALL = 16 * 1024
 # Most jobs have nothing in the columns from `headers` to `chained`, and need fewer checks.
 ORDINARY_COLUMNS, ORDINARY = slice(ClaimedRow._fields.index("headers"), ClaimedRow._fields.index("due")), (*[None] * 6, False)
 

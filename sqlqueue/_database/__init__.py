@@ -6,7 +6,8 @@ All that knows one database from another, apart from the column types in the sch
 
 from __future__ import annotations
 
-from .base import MAX_IDS_PER_STATEMENT, CannotListen, ClaimFilter, Database, Listener, ListenerLost, in_groups, schema_of, table_name, text
+from .base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, ListenerLost, in_groups, schema_of, table_name, text
+from .claim_filter import ClaimFilter
 from .connecting import SLOW_CONNECT
 from .engines import consumer_engine, consumer_url, database_label, database_of, missing_file, producer_engine
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of

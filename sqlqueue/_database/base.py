@@ -8,9 +8,8 @@ import inspect
 import os
 import socket
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, ClassVar, Protocol, TypeAlias, TypeVar
@@ -19,17 +18,16 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
 from ..errors import NotTransactional
+from .claim_filter import ClaimFilter
 from .failover import follow_failovers
-from .schema import FAR, Query, Tables, built_for, built_once
+from .schema import Query, Tables, built_for, built_once
 
 __all__ = [
-    "CLAIMED",
     "CONNECT_TIMEOUT",
     "LOCK_WAIT",
     "MAX_IDS_PER_STATEMENT",
     "SILENCE",
     "CannotListen",
-    "ClaimFilter",
     "Connect",
     "Database",
     "Listener",
@@ -60,16 +58,6 @@ its transaction for hours.
 """
 LOCK_WAIT = 5
 """Seconds that a transaction of ours waits for a lock. Other transactions of ours take milliseconds."""
-SMALL = 16 * 1024
-"""Bytes of a payload that may wait in a worker's memory."""
-CLAIMED = (
-    *("id", "name", "payload", "attempts", "max_attempts", "headers", "deadline", "unique_key", "last_error"),
-    *("batch_id", "ordered_by", "chained", "due", "reserved_until", "reserved_by", "reserved_token"),
-)
-"""
-What a claim reads of a row. `chained` is whether other links of a chain follow, and `due` is `available_at` as it was before the claim. The
-clock follows as `now`.
-"""
 
 
 @lru_cache(maxsize=512)
@@ -105,73 +93,6 @@ def table_name(connection: sa.Connection, table: sa.Table) -> str:
     """
     preparer, schema = connection.dialect.identifier_preparer, schema_of(connection.engine, table)
     return f"{preparer.quote_schema(schema)}.{preparer.quote(table.name)}" if schema else preparer.quote(table.name)
-
-
-@dataclass(frozen=True, slots=True)
-class ClaimFilter:
-    """
-    Which due jobs a claim takes.
-    """
-
-    queue: str
-    priority: int
-    limit: int
-    after: tuple[Any, int] | None = None
-    """The due time and id of the first row to read. Rows before it are gone or taken."""
-    fresh_only: bool = False
-    """No jobs whose last worker died."""
-    prefetch: bool = False
-    """The jobs are going to wait in memory: only small ones that have another attempt if the worker dies."""
-    plain: bool = False
-    """No jobs that hold a unique key, belong to a batch or have to run in order."""
-    never_rerun: Collection[str] = ()
-    """The names of jobs that are not repeated when their worker dies. They must not be prefetched."""
-    skip: Collection[int] = ()
-    """The ids of jobs to leave."""
-    ids: Sequence[int] = ()
-    """Only these jobs, also if they are parked."""
-    name: str | None = None
-    """Only small jobs of this name, to fill a chunk."""
-
-    @property
-    def due_column(self) -> str:
-        """
-        The position of a row in its lane.
-        """
-        return "due_at" if self.ids else "available_at"
-
-    @property
-    def values(self) -> dict[str, Any]:
-        """
-        The parameters of a statement.
-        """
-        values = {"queue": self.queue, "priority": self.priority, "limit": self.limit, "name": self.name}
-        return values if self.after is None else values | {"after": self.after[0], "after_id": self.after[1]}
-
-    def is_due(self, now: str, column: str = "available_at") -> str:
-        return f"({column} <= {now} OR {column} > '{FAR:%Y-%m-%d}')" if self.ids else f"{column} <= {now}"
-
-    def conditions(self, length_in_bytes: str, among_ids: str = "") -> Iterator[str]:
-        """
-        The conditions as SQL. Only numbers and checked names are written into it.
-        """
-        if self.ids:
-            yield among_ids or f"id IN ({', '.join(map(str, self.ids))})"
-            yield "SUBSTR(queue, 1) = :queue AND priority + 0 = :priority"  # so that no planner reads the lane's index instead
-        else:
-            yield "queue = :queue AND priority = :priority"
-        if self.name is not None:
-            yield f"name = :name AND {length_in_bytes}(payload) <= {SMALL}"
-        if self.ids or self.fresh_only or self.prefetch:
-            yield "reserved_until IS NULL"
-        if self.prefetch:
-            yield f"attempts < max_attempts - 1 AND {length_in_bytes}(payload) <= {SMALL}"
-            if self.never_rerun:
-                yield f"name NOT IN ({', '.join(repr(name) for name in sorted(self.never_rerun))})"
-        if self.plain:
-            yield "unique_key IS NULL AND batch_id IS NULL AND ordered_by IS NULL"
-        if self.skip:
-            yield f"id NOT IN ({', '.join(map(str, sorted(self.skip)))})"
 
 
 class Untranslatable(Exception):

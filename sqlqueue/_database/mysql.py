@@ -22,7 +22,8 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator
 
-from .base import CLAIMED, CONNECT_TIMEOUT, LOCK_WAIT, SILENCE, ClaimFilter, Connect, Database, give_up_when_silent, table_name, text
+from .base import CONNECT_TIMEOUT, LOCK_WAIT, SILENCE, Connect, Database, give_up_when_silent, table_name, text
+from .claim_filter import CLAIMED, ClaimFilter
 from .errors import ErrorKind, kind_of
 from .expressions import json_table_problem
 from .failover import follow_failovers

@@ -22,11 +22,9 @@ from sqlalchemy.sql.dml import ReturningInsert
 from sqlalchemy.sql.functions import FunctionElement
 
 from .base import (
-    CLAIMED,
     CONNECT_TIMEOUT,
     LOCK_WAIT,
     SILENCE,
-    ClaimFilter,
     Connect,
     Database,
     Listener,
@@ -36,6 +34,7 @@ from .base import (
     table_name,
     text,
 )
+from .claim_filter import CLAIMED, ClaimFilter
 from .expressions import json_rows, on_conflict, rows_as_json
 from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq

@@ -18,7 +18,8 @@ from sqlalchemy.dialects import sqlite
 from sqlalchemy.engine import Engine
 
 from ..errors import NotTransactional
-from .base import CLAIMED, LOCK_WAIT, ClaimFilter, Database, Listener, driver_connection, find_lanes_by_recursion, table_name, text
+from .base import LOCK_WAIT, Database, Listener, driver_connection, find_lanes_by_recursion, table_name, text
+from .claim_filter import CLAIMED, ClaimFilter
 from .expressions import on_conflict
 from .schema import Query, Tables, built_for
 

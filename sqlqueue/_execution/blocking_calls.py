@@ -16,7 +16,7 @@ __all__ = ["BlockingCalls"]
 
 T = TypeVar("T")
 
-MOST_THREADS = 4
+MAX_THREADS = 4
 
 
 class BlockingCalls:
@@ -27,7 +27,7 @@ class BlockingCalls:
     a connection.
     """
 
-    def __init__(self, most_threads: int = MOST_THREADS) -> None:
+    def __init__(self, most_threads: int = MAX_THREADS) -> None:
         self._most_threads = most_threads
         self._threads = 0
         self._under_way = 0

@@ -18,7 +18,7 @@ __all__ = [
     "ANY_CODEC",
     "JSON",
     "JSON_TYPES",
-    "MOST_LEVELS",
+    "MAX_LEVELS",
     "STR_CODEC",
     "Codec",
     "Misfit",
@@ -34,9 +34,9 @@ __all__ = [
 
 
 JSON: TypeAlias = "bool | int | float | str | list[JSON] | dict[str, JSON] | None"
-MOST_LEVELS = 32
-MOST_DIGITS = 4300  # Python refuses to read longer integers from text (sys.set_int_max_str_digits), whatever this process has set
-INT_BOUND = 10**MOST_DIGITS
+MAX_LEVELS = 32
+MAX_DIGITS = 4300  # Python refuses to read longer integers from text (sys.set_int_max_str_digits), whatever this process has set
+INT_BOUND = 10**MAX_DIGITS
 SURROGATE = re.compile("[\ud800-\udfff]")
 
 
@@ -106,7 +106,7 @@ def as_base(value: Any) -> Any:
             raise Misfit("has a lone surrogate, which is not valid Unicode")
     elif kind is int:
         if abs(value) >= INT_BOUND:
-            raise Misfit(f"is an integer of more than {MOST_DIGITS} digits")
+            raise Misfit(f"is an integer of more than {MAX_DIGITS} digits")
     elif kind is float:
         if not isfinite(value):
             raise Misfit("is not a finite number")
@@ -137,7 +137,7 @@ def checked_container(kind: type, name: str, value: Any, levels: int) -> Any:
     if type(plain) is not kind:
         raise WrongType(value, f"not {name}")
     if levels < 1:
-        raise Misfit(f"is nested more than {MOST_LEVELS} levels deep, or contains itself")
+        raise Misfit(f"is nested more than {MAX_LEVELS} levels deep, or contains itself")
     return plain
 
 

@@ -50,8 +50,8 @@ __all__ = [
 
 JOB_NAME = re.compile(r"[A-Za-z0-9_.:-]{1,190}")
 QUEUE_NAME = re.compile(r"[A-Za-z0-9_-]{1,80}")
-MOST_ATTEMPTS = 1_000_000
-MOST_AT_ONCE = 1000  # a row each
+MAX_ATTEMPTS = 1_000_000
+MAX_LIMIT = 1000  # a row each
 HEADERS_LENGTH = 16 * 1024
 SHORTEST_TIMEOUT = 0.001
 SURROGATE = re.compile("[\ud800-\udfff]")
@@ -261,7 +261,7 @@ class PushOptions:
     unique_until: Literal["finished", "started"] | None = _option(_choice("finished", "started"))
     unique_for: float | None = _option(seconds)
     on_conflict: Literal["keep", "replace"] | None = _option(_choice("keep", "replace"))
-    max_attempts: int | None = _option(_integer(1, MOST_ATTEMPTS))
+    max_attempts: int | None = _option(_integer(1, MAX_ATTEMPTS))
     deadline: datetime | float | None = _option(_check_deadline)
     headers: Mapping[str, str] | None = _option(_check_headers)
     ordered_by: str | None = _option(lambda value, name: check_text(value, name, "a text that is not empty"))
@@ -324,7 +324,7 @@ class HandlerOptions:
     aliases: tuple[str, ...] | None = _option(_check_aliases)
     middleware: tuple[Layer, ...] | None = _option(check_middleware)
     keep: float | None = _option(seconds)
-    limit: int | None = _option(_integer(1, MOST_AT_ONCE))
+    limit: int | None = _option(_integer(1, MAX_LIMIT))
     limit_key: str | Key | Callable[[JobContext], str | int] | None = _option(lambda value, name: check_key(name, value))
 
     def with_defaults(self, defaults: HandlerOptions) -> HandlerOptions:

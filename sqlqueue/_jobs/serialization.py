@@ -20,7 +20,7 @@ from .annotations import (
 from .codec_choice import codec_for
 from .json_codecs import (
     JSON,
-    MOST_LEVELS,
+    MAX_LEVELS,
     Misfit,
     any_json,
 )
@@ -76,7 +76,7 @@ class Serializer:
             ArgumentError: JSON cannot carry the value, or it is of another type.
         """
         try:
-            return self._codec.encode(value, MOST_LEVELS)
+            return self._codec.encode(value, MAX_LEVELS)
         except Misfit as misfit:
             raise self._refusal(misfit) from None
 
@@ -86,7 +86,7 @@ class Serializer:
             ArgumentError: this is not the JSON of such a value.
         """
         try:
-            return self._codec.decode(value, MOST_LEVELS)
+            return self._codec.decode(value, MAX_LEVELS)
         except Misfit as misfit:
             raise self._refusal(misfit) from None
 
@@ -135,6 +135,6 @@ def check_json(value: object, place: str) -> None:
         ArgumentError: the value is no plain JSON. The message names the place.
     """
     try:
-        any_json(value, MOST_LEVELS)
+        any_json(value, MAX_LEVELS)
     except Misfit as misfit:
         raise ArgumentError(f"{place}{misfit.place} {misfit}") from None

@@ -35,7 +35,7 @@ STEERING, HEARTBEAT, CLEANING = 1.0, 10.0, 60.0  # seconds between two runs of a
 REPAIR = 1.0
 STATISTICS, PRUNING = 10.0, 10.0
 STEP_PAUSE = 0.02  # between two steps of a task, so that others get at SQLite's write lock
-MOST_LISTED = 100
+MAX_LISTED = 100
 
 Task = tuple[str, float, Callable[[], bool | None]]
 """Its name in the log, the seconds between two runs, and the function. It returns True if it has more to do at once."""
@@ -122,7 +122,7 @@ class Maintenance:
         """
         settings = self._settings
         started = sorted((held.started, held.label) for held in self._in_flight.running() if held.started is not None)
-        running = dict(label for _, label in started[:MOST_LISTED])
+        running = dict(label for _, label in started[:MAX_LISTED])
 
         def write(connection: sa.Connection) -> None:
             tables = self._database.tables

@@ -37,7 +37,7 @@ PREFETCH_SECONDS = 0.1  # how much work to prefetch, estimated from recent jobs
 MAX_WAIT = 0.5  # seconds after which a job that has not started is returned, because that estimate was wrong
 RUNS_PER_PREFETCH = 4  # from then on, how many jobs have to run for the prefetch to grow by one
 MAX_SAMPLE_SECONDS = 10.0  # longer jobs count as that long
-MOST_PREFETCHED = 3000
+MAX_PREFETCHED = 3000
 
 
 class Slots:
@@ -108,7 +108,7 @@ class Slots:
         """
         if self._average is None or (self.busy >= self._settings.concurrency and time.monotonic() - self._last_start > PREFETCH_SECONDS):
             return 0
-        estimate = min(int(self._settings.concurrency * PREFETCH_SECONDS / max(self._average, 1e-6)), MOST_PREFETCHED)
+        estimate = min(int(self._settings.concurrency * PREFETCH_SECONDS / max(self._average, 1e-6)), MAX_PREFETCHED)
         if self._runs_at_overdue is None:
             return estimate
         # Grow back slowly, or a workload that keeps fooling the estimate would be claimed and returned over and over.

@@ -33,7 +33,7 @@ from .supervisor import Supervisor
 
 __all__ = ["Summary", "Worker", "request_stop"]
 
-DEFAULT_ASYNC, MOST_ASYNC = 100, 10_000
+DEFAULT_ASYNC, MAX_ASYNC = 100, 10_000
 SHORTEST_POLL, LONGEST_POLL = 0.005, 86_400.0
 
 
@@ -302,6 +302,6 @@ def settings_of(worker: Worker) -> Settings:
 def _async_count(given: int | None, concurrency: int) -> int:
     if given is None:
         return max(DEFAULT_ASYNC, concurrency)
-    if check_integer(given, "async_concurrency", most=MOST_ASYNC) < concurrency:
+    if check_integer(given, "async_concurrency", most=MAX_ASYNC) < concurrency:
         raise OptionError(f"async_concurrency must be at least the concurrency, {concurrency}: async jobs may take all places")
     return given

@@ -17,7 +17,7 @@ from .._jobs.annotations import UnsupportedAnnotation, is_event_class, is_row
 from .._jobs.chunked import ITEM
 from .._jobs.class_codecs import BUILTIN_CODECS
 from .._jobs.codec_choice import codec_for
-from .._jobs.json_codecs import ANY_CODEC, MOST_LEVELS, STR_CODEC, Codec, Misfit, WrongType, any_json, dict_codec, sequence_codec, type_name
+from .._jobs.json_codecs import ANY_CODEC, MAX_LEVELS, STR_CODEC, Codec, Misfit, WrongType, any_json, dict_codec, sequence_codec, type_name
 from .._jobs.messages import NO_ID
 from .._jobs.options import SURROGATE
 from .._jobs.serialization import to_json
@@ -67,7 +67,7 @@ def payload_of(topic: object, body: object, key: object) -> str:
     if isinstance(body, bytes | bytearray | memoryview):
         return to_json({ITEM: item | {"body": base64.b64encode(bytes(body)).decode(), "base64": True}})
     try:
-        return to_json({ITEM: item | {"body": _encode(body, MOST_LEVELS - 1)}})
+        return to_json({ITEM: item | {"body": _encode(body, MAX_LEVELS - 1)}})
     except Misfit as misfit:
         raise ArgumentError(f"body{misfit.place} {misfit}") from None
 

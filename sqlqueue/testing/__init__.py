@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from ._clock import Clock
-    from ._drain import Death, Drained, drain, drain_async, worker_dies
+    from ._deaths import Death, worker_dies
+    from ._drain import Drained, drain, drain_async
     from ._fake import Pushes, RecordedSchedule, fake
     from ._inline import InlineRuns, inline
     from ._records import Arguments, JobRun, PushedJob

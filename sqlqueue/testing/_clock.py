@@ -15,7 +15,7 @@ from .._database.schema import Instant, Tables
 from .._database.versions import existing_columns
 from .._jobs.backoff import seconds as duration
 from .._queue import Queue, parts_of
-from ._drain import Target, call_async, transactions_on
+from ._transactions import Target, call_async, transactions_on
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine

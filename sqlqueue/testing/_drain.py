@@ -4,20 +4,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
-from sqlalchemy.engine import Engine
-from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy.orm import Session
 
 from .._consumer.claims import Claim
 from .._consumer.consumer import host_name
@@ -27,11 +24,9 @@ from .._consumer.leases import find_lanes, renew
 from .._consumer.requests import ClaimRequest
 from .._consumer.screening import report
 from .._consumer.settlements import Settlement, settle
-from .._database import database_of, in_groups
+from .._database import in_groups
 from .._database.queue_database import KeyStore, QueueDatabase
-from .._database.sessions import check_async, producer_connection
 from .._execution.chunks import run_chunk
-from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._execution.handler_sessions import SessionType
 from .._execution.limit_keys import find_limits
 from .._execution.runner import emit_attempted, run_delivery
@@ -39,39 +34,27 @@ from .._execution.transactional import Work, run_in_session
 from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.endings import LEAVING
-from .._jobs.job import Job
 from .._jobs.options import check_integer
 from .._jobs.outcomes import RETURNED, Outcome, Status
-from .._jobs.session_types import AnySession
 from .._lifecycle.follow_up import find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp, Transition
 from .._queue import Queue, parts_of
 from .._schedules.stored_rows import fire_all_once
-from ..errors import LockTimeout, OptionError
+from ..errors import LockTimeout
 from ..events import JobProcessing
+from ._deaths import WorkerDied, dies_now
 from ._joined_sessions import joined_to
 from ._records import Arguments, JobRun, Recorded, arguments_of, result_of
+from ._transactions import Target, Transactions, call_async, transactions_on
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
     from .._jobs.session_types import AnyAsyncSession
 
-__all__ = [
-    "Death",
-    "Drained",
-    "InlineWorker",
-    "Target",
-    "Transactions",
-    "call_async",
-    "drain",
-    "drain_async",
-    "transactions_on",
-    "worker_dies",
-]
+__all__ = ["Drained", "InlineWorker", "drain", "drain_async"]
 
 T = TypeVar("T")
-Target: TypeAlias = "Engine | AnySession | None"
 
 DIED = "died"
 ENDLESS = 10_000
@@ -226,7 +209,7 @@ class _Worker:
         Run a job or a chunk and settle it. Returns how each job ended.
         """
         first = deliveries[0]
-        if _dies(self._queue, "before_run", first):
+        if dies_now(self._queue, "before_run", first):
             return [self._record(one, DIED, "before its handler was called") for one in deliveries]
         began, raised = time.monotonic(), dict[int, BaseException]()
         jobs, call = [self._start(one, began) for one in deliveries], partial(self._call, raised)
@@ -237,7 +220,7 @@ class _Worker:
         errors = {one.id: raised.get(one.id) for one, outcome in ended if outcome.status in (Status.FAILED, Status.RETRYING)}
         for one, outcome in ended:
             emit_attempted(self._listeners, one, self._name, outcome, time.monotonic() - began)
-        if _dies(self._queue, "before_settle", first):
+        if dies_now(self._queue, "before_settle", first):
             return [self._record(one, DIED, f"before it was settled as {outcome.status}", errors.get(one.id)) for one, outcome in ended]
         return [run for group in in_groups(ended) for run in self._settle(group, errors)]
 
@@ -290,9 +273,9 @@ class _Worker:
 
         def work_or_die(session: Any) -> object:
             result = work(session)
-            if _dies(self._queue, "before_settle", running.delivery):
+            if dies_now(self._queue, "before_settle", running.delivery):
                 self._died = True
-                raise _WorkerDied
+                raise WorkerDied
             return result
 
         joined = self._transactions.joined
@@ -324,162 +307,3 @@ class InlineWorker(_Worker):
         runs = super().work(deliveries)
         self._skip.update(run.id for run in runs if run.status not in (*LEAVING, Status.RETURNED))
         return runs
-
-
-# --- where the statements run
-
-
-class Transactions:
-    """
-    Runs each step of the testing kit in a transaction: of the queue's own connections, of an engine, or in a savepoint of the test's
-    own transaction.
-    """
-
-    def __init__(self, on: QueueDatabase | Engine | sa.Connection) -> None:
-        self._on = on
-        self.joined: sa.Connection | None = on if isinstance(on, sa.Connection) else None
-        """The test's own connection. Transactional handlers work on it too."""
-        self._transaction = on.get_transaction() if isinstance(on, sa.Connection) else None
-
-    def run(self, operation: Callable[[sa.Connection], T], /) -> T:
-        if isinstance(self._on, QueueDatabase):
-            # Another task may hold a lock that this waits for.
-            return await_only(asyncio.to_thread(self._on.write, operation)) if can_await() else self._on.write(operation)
-        if isinstance(self._on, Engine):
-            with self._on.begin() as connection:
-                database_of(connection.dialect).check_transactional(connection)
-                return operation(connection)
-        if self._on.get_transaction() is not self._transaction:
-            raise RuntimeError(
-                "a handler has ended the transaction of the test: its sessions on this connection need "
-                'join_transaction_mode="create_savepoint", and it must not commit or roll back a Connection that it gets'
-            )
-        with self._on.begin_nested():
-            return operation(self._on)
-
-
-@contextmanager
-def transactions_on(queue: Queue, on: Target, method: str) -> Iterator[Transactions]:
-    """
-    Choose where to work: on the engine, session or connection of a test, or in the queue's own database.
-
-    Raises:
-        TypeError: not an engine, session or connection.
-        NotTransactional: the connection is in autocommit.
-    """
-    if on is None:
-        yield Transactions(_own(parts_of(queue).database))
-    elif isinstance(on, Engine):
-        yield Transactions(on)
-    else:
-        session = on() if isinstance(on, scoped_session) else on
-        if isinstance(session, Session):
-            session.flush()  # as a commit would
-        connection = producer_connection(session, parts_of(queue).database.tables, method)
-        database_of(connection.dialect).begin(connection)
-        yield Transactions(connection)
-        if isinstance(session, Session):
-            session.flush()
-            if session.expire_on_commit:
-                session.expire_all()
-
-
-def _own(database: QueueDatabase) -> QueueDatabase | Engine:
-    source = database.source
-    try:
-        database.engine  # noqa: B018  # refuses SQLite in memory, which only the application's own engine sees
-    except OptionError:
-        if isinstance(source, Engine) and (can_await() or not source.dialect.is_async):
-            return source
-        raise
-    return database
-
-
-async def call_async(on: Any, method: str, function: Callable[[Any], T]) -> T:
-    """
-    Call `function` with the synchronous engine, session or connection inside an asynchronous one.
-    """
-    from sqlalchemy.ext.asyncio import AsyncEngine
-
-    if on is None or isinstance(on, AsyncEngine):
-        return await greenlet_spawn(function, None if on is None else on.sync_engine)
-    found: T = await check_async(on, method).run_sync(function)
-    return found
-
-
-# --- workers that die
-
-Moment = Literal["before_run", "before_settle"]
-
-
-class Death:
-    """
-    The death of a worker that a test has asked for.
-    """
-
-    def __init__(self, queue: Queue, at: Moment, name: str | None) -> None:
-        self.at = at
-        self.died: bool = False
-        """The worker has died."""
-        self._queue = queue
-        self._name = name
-
-    def applies_to(self, queue: Queue, at: Moment, name: str) -> bool:
-        return not self.died and self._queue is queue and self.at == at and self._name in (None, name)
-
-
-class _WorkerDied(BaseException):
-    """
-    Rolls back the transaction of a handler whose worker dies.
-    """
-
-
-_deaths: list[Death] = []
-
-
-@contextmanager
-def worker_dies(queue: Queue, *, at: Moment = "before_settle", job: Job[..., object] | str | None = None) -> Iterator[Death]:
-    """
-    Let the next delivery of `queue.drain` end as if its worker had been killed. The drain ends there.
-
-    The job stays in the table under its lease, as a killed worker leaves it. Move the clock past the lease, and the job runs again
-    with its next attempt. So a test can show that its handler may run twice.
-
-    Args:
-        at: "before_settle": the handler has run, and its outcome is not written yet. The transaction of a transactional handler is
-            rolled back. "before_run": the job is claimed, and its handler is not called.
-        job: the job whose worker dies. Without it, the worker dies at the first job.
-
-    Raises:
-        AssertionError: at the end of the block, if no worker has died.
-
-    Example:
-        ```python
-        with worker_dies(queue):
-            queue.drain()
-        Clock(queue).advance(minutes=2)
-        queue.drain()
-        assert mails_sent == 1
-        ```
-    """
-    if at not in get_args(Moment):
-        raise OptionError(f"at must be {' or '.join(map(repr, get_args(Moment)))}, got {at!r}")
-    death = Death(queue, at, job.name if isinstance(job, Job) else job)
-    _deaths.append(death)
-    try:
-        yield death
-    finally:
-        _deaths.remove(death)
-    if not death.died:
-        raise AssertionError("no worker died: queue.drain() was not called in the block, or no such job was due")
-
-
-def _dies(queue: Queue, at: Moment, delivery: Delivery) -> bool:
-    """
-    Whether the worker of this delivery dies now. A worker dies once.
-    """
-    for death in _deaths:
-        if death.applies_to(queue, at, delivery.name):
-            death.died = True
-            return True
-    return False

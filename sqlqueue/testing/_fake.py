@@ -25,7 +25,7 @@ from ._records import PushedJob, Recorded, arguments_of
 __all__ = ["IDS", "Pushes", "RecordedSchedule", "fake"]
 
 IDS = itertools.count(1)
-MOST_LISTED = 20
+MAX_LISTED = 20
 SHOWN = ("queue", "priority", "delay", "available_at", "max_attempts", "unique", "deadline", "headers")
 
 Predicate = Callable[[Any], object]
@@ -219,8 +219,8 @@ class Pushes(Recorded[PushedJob]):
 
     def _listed(self) -> str:
         records = self._records[:]
-        more = f"\n  … and {len(records) - MOST_LISTED} more" if len(records) > MOST_LISTED else ""
-        return "".join(f"\n  {record}" for record in records[:MOST_LISTED]) + more or "none"
+        more = f"\n  … and {len(records) - MAX_LISTED} more" if len(records) > MAX_LISTED else ""
+        return "".join(f"\n  {record}" for record in records[:MAX_LISTED]) + more or "none"
 
 
 @contextmanager

@@ -27,8 +27,9 @@ from .._queue import Queue, parts_of
 from .._unique.taking import is_taken
 from ..errors import NotTransactional
 from ._commits import Commits
-from ._drain import InlineWorker, Target, transactions_on
+from ._drain import InlineWorker
 from ._records import JobRun, Recorded
+from ._transactions import Target, transactions_on
 from ._without_tables import WithoutTables
 
 __all__ = ["InlineRuns", "inline"]

@@ -35,7 +35,7 @@ from sqlqueue.middleware import (
 from tests.execution.test_executor import error_of
 from tests.middleware.test_middleware_builtin import delivered, keys_in, take, wait_until_empty
 from tests.producer.test_push_async import ASYNC_DRIVERS
-from tests.support.internals import MOST_THREADS, Outcome, Status, consumer_of, registry_of, run_one, tables_of
+from tests.support.internals import MAX_THREADS, Outcome, Status, consumer_of, registry_of, run_one, tables_of
 from tests.support.rows import can_lock_rows, holding, lock_of
 from tests.support.servers import Database
 from tests.support.workers import eventually, failures, jobs, make_due, push, work_off, working
@@ -528,7 +528,7 @@ def test_the_loop_goes_on_while_a_stranger_has_locked_a_key(queue: Queue, engine
         eventually(lambda: gaps)
         with holding(engine, lock_of(keys, keys.c.key == "limit:job//0")):
             push(queue, "job", 20)
-            eventually(lambda: sum(row["reserved_until"] is not None for row in jobs(observer, queue)) > MOST_THREADS)
+            eventually(lambda: sum(row["reserved_until"] is not None for row in jobs(observer, queue)) > MAX_THREADS)
             gaps.clear()
             push(queue, "other", 5)
             eventually(lambda: done == [0] * 5, "jobs without middleware go on")
@@ -555,8 +555,8 @@ def test_many_jobs_at_once_take_few_connections_and_threads(queue: Queue, observ
     with working(queue, concurrency=20, async_concurrency=150):
         wait_until_empty(observer, queue)
     assert len(threads) == 150
-    assert max(threads) <= MOST_THREADS
-    assert len(opened) <= MOST_THREADS + 4, "four for the worker itself"
+    assert max(threads) <= MAX_THREADS
+    assert len(opened) <= MAX_THREADS + 4, "four for the worker itself"
     eventually(lambda: not any(thread.name in ("sqlqueue-blocking-calls", "sqlqueue-loop") for thread in threading.enumerate()))
 
 

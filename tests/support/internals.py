@@ -54,7 +54,7 @@ from sqlqueue._database.schema import INNODB, POSTGRESQL_STORAGE, Instant, Table
 from sqlqueue._database.transactions import TRIES
 from sqlqueue._database.versions import has_v2
 from sqlqueue._execution import timeouts
-from sqlqueue._execution.blocking_calls import MOST_THREADS, BlockingCalls
+from sqlqueue._execution.blocking_calls import MAX_THREADS, BlockingCalls
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.limit_keys import find_limits
 from sqlqueue._execution.runner import run_delivery
@@ -90,7 +90,7 @@ from sqlqueue._worker.claimer import Claimer
 from sqlqueue._worker.isolation.loading import QueueLoader
 from sqlqueue._worker.memory import memory_in_use
 from sqlqueue._worker.outages import LONGEST_OUTAGE
-from sqlqueue._worker.slots import MOST_PREFETCHED
+from sqlqueue._worker.slots import MAX_PREFETCHED
 from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import ChangeListener, Wakeup
 from sqlqueue._worker.worker import settings_of
@@ -107,9 +107,9 @@ __all__ = [
     "LAST_ERROR_LENGTH",
     "LOCK_WAIT",
     "LONGEST_AGO",
+    "MAX_PREFETCHED",
+    "MAX_THREADS",
     "MESSAGE_LENGTH",
-    "MOST_PREFETCHED",
-    "MOST_THREADS",
     "OFFLINE_URLS",
     "POSTGRESQL_STORAGE",
     "READS",

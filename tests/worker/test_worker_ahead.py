@@ -17,7 +17,7 @@ from sqlalchemy import Engine
 
 from sqlqueue import JobContext, Queue, Worker
 from tests.acceptance.processes import Site, site_on
-from tests.support.internals import MOST_PREFETCHED, claiming, consumer_of, renewing, supervisor_for
+from tests.support.internals import MAX_PREFETCHED, claiming, consumer_of, renewing, supervisor_for
 from tests.support.rows import moment_of, put, statements_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, work_off, working
@@ -65,7 +65,7 @@ def test_long_jobs_are_not_taken_ahead(queue: Queue, observer: Engine) -> None:
 def test_the_shorter_the_jobs_the_more_of_them_wait_in_memory(queue: Queue) -> None:
     slots = supervisor_for(queue, concurrency=10)._slots
     assert slots.prefetch == 0, "nothing is known of the jobs yet"
-    for average, number in [(0.00001, MOST_PREFETCHED), (0.01, 100), (10.0, 0)]:
+    for average, number in [(0.00001, MAX_PREFETCHED), (0.01, 100), (10.0, 0)]:
         slots._average = average
         assert slots.prefetch == number
 
