@@ -40,7 +40,7 @@ def encode_result(signature: Signature, value: object) -> tuple[str | None, str 
             return None, "its annotation is marked Sensitive"
         text = to_json(serializer.encode(value))
     except Exception as error:  # only our own messages are known to quote no values
-        problem = str(error) if isinstance(error, SqlQueueError) else type(error).__name__
+        problem = str(error).replace("the parameter", "the return type") if isinstance(error, SqlQueueError) else type(error).__name__
         return None, f"it cannot be encoded: {problem[:500].encode('unicode_escape').decode()}"
     if len(text) > MAX_RESULT_BYTES:
         return None, f"it takes {len(text):,} bytes as JSON, and the limit is {MAX_RESULT_BYTES:,}"

@@ -48,7 +48,7 @@ def test_a_handler_says_how_far_it_is(queue: Queue, database: Database) -> None:
     assert len([statement for statement, _ in sent if "progress" in statement and "UPDATE" in statement]) < 10
     assert [(event.done, event.total, event.note) for event in heard] == [(row, 1000, "rows read") for row in range(1, 1001)]
     assert queue.get(id) is None
-    assert refused(1, "jobs", "show", str(id), "--url", database.url).startswith(f"no job {id} waits or runs")
+    assert refused(1, "jobs", "show", str(id), "--url", database.url).startswith(f"there is no job {id}")
 
 
 @pytest.mark.databases("sqlite")

@@ -92,7 +92,7 @@ def test_they_count_with_the_others_for_limits_and_locks(queue: Queue, observer:
     for name in ("old", "new"):
         push_old(queue, name)
         assert work_off(queue).counts == {"done": 1}
-    assert seen == [("new", {"limit:new/new/0", "overlap:new//0", "rate:new/"})] * 2
+    assert seen == [("new", {"limit:new/new/0", "overlap:new//0", "rate:new/", "limit:new/new/lock", "overlap:new//lock"})] * 2
 
 
 def test_exceptions_under_either_name_are_counted_together(queue: Queue) -> None:

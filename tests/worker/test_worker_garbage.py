@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from sqlqueue import Delivery, JobContext, Queue, UnusableDatabase, Worker
+from sqlqueue import Delivery, JobContext, Queue, UnusableDatabase, Worker, current_job
 from tests.support.internals import Results, consumer_of
 from tests.support.workers import PATIENCE, push, work_off, working
 
@@ -108,7 +108,7 @@ def uncollected() -> Iterator[None]:
 
 def test_jobs_leave_memory_without_the_collector(queue: Queue, uncollected: None) -> None:
     """Where each is part of a circle it goes through thousands again and again, and their payloads wait for it."""
-    queue.job(name="passing")(lambda: None)
+    queue.job(name="passing")(lambda: current_job().id)
     push(queue, "passing", 50)
     assert work_off(queue).counts["done"] == 50
     assert [one for one in gc.get_objects() if type(one) is Delivery and one.name == "passing"] == []
@@ -120,7 +120,7 @@ def test_what_a_run_has_needed_does_not_wait_for_the_settlement(queue: Queue, mo
     settle = consumer_of(queue).settle
 
     @queue.job(name="look", priority=-1)
-    def look() -> None:
+    def look(context: JobContext) -> None:
         seen.append(sum(type(one) is JobContext and one.name in ("passing", "look") for one in gc.get_objects()))
         looked.set()
 
@@ -129,7 +129,7 @@ def test_what_a_run_has_needed_does_not_wait_for_the_settlement(queue: Queue, mo
         return settle(*arguments, **options)
 
     monkeypatch.setattr(consumer_of(queue), "settle", settle_later)
-    queue.job(name="passing")(lambda: None)
+    queue.job(name="passing")(lambda: current_job().id)
     push(queue, "passing", 50)
     push(queue, "look")
     work_off(queue, concurrency=1)

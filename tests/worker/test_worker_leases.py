@@ -106,8 +106,8 @@ def test_nor_does_what_waited_for_the_event_loop(queue: Queue) -> None:
 def test_nor_does_the_one_job_of_a_claim_that_took_too_long(queue: Queue, handler: Handler, monkeypatch: pytest.MonkeyPatch) -> None:
     claim = Claimer.claim
 
-    def slow(claimer: Claimer, *arguments: Any) -> list[RunningJob]:
-        found = claim(claimer, *arguments)
+    def slow(claimer: Claimer, *arguments: Any, **options: Any) -> list[RunningJob]:
+        found = claim(claimer, *arguments, **options)
         for held in found:
             held.confirmed -= 61
         return found
