@@ -352,7 +352,7 @@ class Queue(QueueNames):
                 - `limit`: how many of these jobs may run at once on all workers together, 1 to 1000. Others wait in the database,
                   which uses no attempt.
                 - `limit_key`: count them for each key separately. The key is a text, `Key(…)` that jobs share, or a function of the
-                  context that returns a text.
+                  context that returns one of these or an integer.
 
         Raises:
             RegistrationError: JSON cannot carry an argument of this type, or the name is taken.
@@ -814,7 +814,7 @@ class Queue(QueueNames):
 
     def get(self, id: int) -> JobInfo | None:
         """
-        One job that waits or runs, with its state and progress. None if there is none: it is done, or among `queue.failed`.
+        One job that waits or runs, with its state and progress. None if it has ended: `lookup` finds those too.
 
         Example:
             `queue.get(pushed.id).progress.percent`
@@ -950,7 +950,7 @@ class Queue(QueueNames):
         Move a job that waits or runs to the failed table, where it can be retried. Returns False if there is none with this id.
 
         If it runs, its worker learns of it within two seconds: `context.lost` is true then, and an async handler is cancelled. A plain
-        handler goes on until it looks, and what it returns is not written.
+        handler goes on until it looks, and what it returns is not written. An isolated job is killed.
 
         Raises:
             LockTimeout: a transaction holds the job's row, for example that of a transactional handler on SQLite.

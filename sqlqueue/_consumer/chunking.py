@@ -12,8 +12,11 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import Any
 
+from .._jobs.chunked import significant_headers
+from .._jobs.serialization import from_json
 from .._lifecycle.transition import Transition
 from .._waiting.lines import read_line, read_lines
+from ..errors import ArgumentError
 from .leases import Lane
 from .requests import ClaimRequest
 from .screening import Candidate
@@ -110,6 +113,19 @@ class Chunker:
         lines: dict[str, list[int]] = {key: [] for key in leased if key is not None and not transition.admission.had_waiters(key)}
         return lines | read_lines(transition.connection, transition.tables, {key for key in lines if leased[key] > 1}, max(self._leased))
 
+    def _ends_run(self, first: Candidate, headers: str | None) -> bool:
+        """
+        Whether a job with these headers would need a transaction of its own. The commit before it ends the turn, so it could not run.
+        """
+        registry, name = self._transition.registry, first.delivery.name
+        if headers == first.row.headers or registry.find(name).signature.session_type is None:
+            return False
+        try:
+            own, other = (significant_headers(from_json(text or "{}")) for text in (first.row.headers, headers))
+        except ArgumentError:  # a damaged row
+            return True
+        return own != other and registry.splits_by_headers(name, first.delivery.queue)
+
     def _lease_followers(self, one: Candidate, count: int, bytes_left: int) -> list[int]:
         """
         Returns the ids of the jobs that directly follow this one, as far as they have its name and its lane.
@@ -117,12 +133,13 @@ class Chunker:
         delivery, ids = one.delivery, list[int]()
         key = str(delivery.ordered_by)
         if key in self._leased_lines:
-            return [id for id in self._leased_lines[key] if id != one.id][:count]
+            others = [id for id in self._leased_lines[key] if id != one.id][:count]
+            return list(takewhile(lambda id: id in self._leased and not self._ends_run(one, self._leased[id].row.headers), others))
         kind: tuple[Any, ...] = (delivery.name, delivery.queue, delivery.priority)
         line = read_line(self._transition.connection, self._transition.tables, key, count + 1)
         for row in [row for row in line if row[0] != one.id][:count]:
-            bytes_left -= row[-1]
-            if row[1:-1] != kind or bytes_left < 0:
+            bytes_left -= row[4]
+            if row[1:4] != kind or bytes_left < 0 or self._ends_run(one, row[5]):
                 break
             ids.append(row[0])
         if missing := [id for id in ids if id not in self._leased]:

@@ -12,11 +12,11 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from .._database import ClaimFilter
+from .._database.claim_filter import SMALL
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
 from .chunking import Chunker
-from .judging import Quarantine
 from .lanes import KnownLanes
 from .leases import ClaimedRow, Lane, Lease, lease_due, put_back
 from .requests import ClaimRequest
@@ -26,7 +26,6 @@ __all__ = ["WAITING_LEASE", "Claim"]
 
 
 MAX_JOBS_PER_CLAIM = 1000
-MAX_LOOKAHEAD_BYTES = 16 * 2**20
 MAX_ROWS_PER_STATEMENT = 999  # MariaDB makes a table of a longer list of ids, and reads all jobs for it.
 ROUNDS = 20  # a lane full of jobs that must not run does not keep a claim from the other lanes
 WAITING_LEASE = 15.0
@@ -41,7 +40,7 @@ class Claim:
     The jobs that one transaction leases. Call `admit` once, after all were taken.
 
     Args:
-        lookahead: how many more rows to lease than were asked for, because many are expected to be blocked.
+        lookahead: how many more small rows to lease than were asked for, because many are expected to be blocked.
     """
 
     def __init__(self, transition: Transition, request: ClaimRequest, lookahead: int = 0) -> None:
@@ -55,8 +54,6 @@ class Claim:
         self._request = request
         self._has_lookahead = lookahead > 0
         self._wanted = request.limit + request.prefetch + lookahead
-        # Rows up to here are leased whether or not they may wait in memory.
-        self._unfiltered = self._wanted if lookahead else request.limit
         self._candidates: list[Candidate] = []
         self._parked: list[Candidate] = []
         self._parked_unread = 0
@@ -78,8 +75,7 @@ class Claim:
             return 0
         if self._parked_unread > len(self._parked):
             return 1  # that way is cheaper
-        largest = max(len(one.row.payload) for one in self._parked)
-        return min(2 * len(self._parked), MAX_ROWS_PER_STATEMENT, MAX_LOOKAHEAD_BYTES // largest)
+        return min(2 * sum(len(one.row.payload) <= SMALL for one in self._parked), MAX_ROWS_PER_STATEMENT)
 
     def take_from(self, known: KnownLanes, lanes: Sequence[Lane]) -> bool:
         """
@@ -100,21 +96,23 @@ class Claim:
         Lease rows with one statement. Returns whether the lane may have more.
         """
         taken, screening = len(self._candidates), self.screening
-        prefetch = taken >= self._unfiltered
+        is_extra = taken >= self._request.limit
+        prefetch, looks_ahead = is_extra and not self._has_lookahead, is_extra and self._has_lookahead
         if prefetch and not known.may_prefetch(lane):
             return False
-        count = min((self._wanted if prefetch else self._unfiltered) - taken, MAX_ROWS_PER_STATEMENT)
-        # Or the next round would find the abandoned jobs again that were just put back.
-        fresh_only = screening.has_quarantined or screening.quarantine is Quarantine.LAST_ATTEMPT
+        count = min((self._wanted if is_extra else self._request.limit) - taken, MAX_ROWS_PER_STATEMENT)
+        fresh_only = screening.takes_no_abandoned
         began = time.monotonic()
-        rows, lease = self._lease(lane, count, after=known.mark(lane, prefetch), fresh_only=fresh_only, prefetch=prefetch)
+        rows, lease = self._lease(
+            lane, count, after=known.mark(lane, prefetch), fresh_only=fresh_only, prefetch=prefetch, small=looks_ahead
+        )
         if prefetch and len(rows) < count:
             known.note_prefetch(lane, began)
         self._candidates += screening.screen(lane, rows, lease)
-        if len(rows) == count and not (fresh_only or screening.has_quarantined):
+        if len(rows) == count and not (looks_ahead or fresh_only or screening.has_quarantined):
             self.passed.append((known, (lane, prefetch), (rows[-1].due, rows[-1].id)))
         if len(rows) == count and self._request.chunk_sizes:
-            self._fill_chunks(lane, rows, fresh_only=fresh_only, prefetch=prefetch)
+            self._fill_chunks(lane, rows, fresh_only=screening.takes_no_abandoned, prefetch=prefetch)
         return len(rows) == count
 
     def _fill_chunks(self, lane: Lane, rows: Sequence[ClaimedRow], **filters: bool) -> None:
@@ -128,7 +126,7 @@ class Claim:
             whole_chunks = min(count, room // sizes[name]) * sizes[name]
             if (more := (whole_chunks or room) - count) > 0:
                 self._candidates += self.screening.screen(
-                    lane, *self._lease(lane, more, name=name, after=(rows[-1].due, rows[-1].id), **filters)
+                    lane, *self._lease(lane, more, name=name, small=True, after=(rows[-1].due, rows[-1].id), **filters)
                 )
 
     def take_successors(self, lanes: Iterable[Lane]) -> None:

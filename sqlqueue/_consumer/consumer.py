@@ -76,7 +76,7 @@ class Consumer:
         """
         self.paused: frozenset[str] = frozenset()
         """Queues from which nothing is claimed. A worker keeps this up to date."""
-        self.lookahead = 0
+        self.lookahead: int = 0
         """Above 0 while claims find mostly blocked jobs."""
         self._lanes = LaneCache()
         self._lost_claims: list[tuple[float, list[Settlement]]] = []

@@ -24,7 +24,7 @@ from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
 from .._workflows.nesting import Stop, stopped_batches
 from ..errors import ArgumentError
 from ..events import JobFailed
-from .judging import checked_headers, judge, quarantine_of
+from .judging import Quarantine, checked_headers, judge, quarantine_of
 from .leases import ClaimedRow, Lane, Lease, put_back
 from .requests import ClaimRequest
 
@@ -66,6 +66,13 @@ class Screening:
         self._transition = transition
         self._connection, self._tables = transition.connection, transition.tables
         self._request = request
+
+    @property
+    def takes_no_abandoned(self) -> bool:
+        """
+        More abandoned jobs would only be put back.
+        """
+        return self.has_quarantined or self.quarantine is Quarantine.LAST_ATTEMPT
 
     def screen(self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease) -> list[Candidate]:
         if not rows:

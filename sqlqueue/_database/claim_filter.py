@@ -49,7 +49,9 @@ class ClaimFilter:
     ids: Sequence[int] = ()
     """Only these jobs, also if they are parked."""
     name: str | None = None
-    """Only small jobs of this name, to fill a chunk."""
+    """Only jobs of this name, to fill a chunk."""
+    small: bool = False
+    """No large payloads."""
 
     @property
     def due_column(self) -> str:
@@ -79,7 +81,9 @@ class ClaimFilter:
         else:
             yield "queue = :queue AND priority = :priority"
         if self.name is not None:
-            yield f"name = :name AND {length_in_bytes}(payload) <= {SMALL}"
+            yield "name = :name"
+        if self.small:
+            yield f"{length_in_bytes}(payload) <= {SMALL}"
         if self.ids or self.fresh_only or self.prefetch:
             yield "reserved_until IS NULL"
         if self.prefetch:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby
 
-from .._jobs.chunked import ChunkedJob, ItemOutcomes
+from .._jobs.chunked import ItemOutcomes, significant_headers
 from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason, one_line
@@ -22,8 +22,7 @@ from .runner import retry_or_fail
 
 __all__ = ["into_runs", "run_chunk"]
 
-PROBES = 4
-TRACING_HEADERS = ("traceparent", "tracestate", "baggage", "sentry-trace")
+BLOCKED_DELAY = 1.0
 
 
 def into_runs(jobs: Sequence[RunningJob]) -> list[list[RunningJob]]:
@@ -54,15 +53,12 @@ def _by_headers(registry: Registry, jobs: Sequence[RunningJob]) -> Iterator[Sequ
     The context is that of a call's first job. If any code can read it, one tenant's items must not run under another's headers.
     """
     first = jobs[0].delivery
-    job = registry.find(first.name)
-    assert isinstance(job, ChunkedJob)
-    has_readers = job.signature.takes_context or registry.middleware or registry.header_readers or first.queue in registry.queue_middleware
-    if not (job.uses_middleware and has_readers):
+    if not registry.splits_by_headers(first.name, first.queue):
         yield jobs
         return
 
     def headers_of(job: RunningJob) -> list[tuple[str, str]]:
-        return sorted(pair for pair in job.delivery.headers.items() if pair[0] not in TRACING_HEADERS)
+        return significant_headers(job.delivery.headers)
 
     is_ordered = any(job.delivery.ordered_by is not None for job in jobs)
     for _, part in groupby(jobs if is_ordered else sorted(jobs, key=headers_of), headers_of):
@@ -96,9 +92,9 @@ class _ChunkRun:
         answers = self._answers
         halves = [[job for run in part for job in run] for part in (runs[: len(runs) // 2], runs[len(runs) // 2 :])]
         failed = [(half, outcome) for half in halves if (outcome := self._try(half)) is not None]
-        for run in runs[:: -(-len(runs) // PROBES)]:
+        for index in sorted({0, 1, len(runs) // 2, len(runs) - 1}):  # two neighbours, as bad items may come at regular intervals
             if self._answers == answers:
-                self._try(run[:1])
+                self._try(runs[index][:1])
         if self._answers == answers:
             self._give_up(jobs, error)
         for half, outcome in failed:
@@ -111,7 +107,12 @@ class _ChunkRun:
         if not (members := self._runnable(jobs)):
             return None
         lead = members[0]
+        if self.outcomes and lead.is_stopping():  # a shutdown does not wait for all remaining calls
+            self.outcomes.update(dict.fromkeys(members, RETURNED))
+            return None
         outcome = self._call_with(members)
+        if lead.delivery.blocked_by is not None and not outcome.delay:  # the queue's WithoutOverlapping could park only the first job
+            outcome = replace(outcome, delay=BLOCKED_DELAY)
         is_bad = outcome.failure is not None or outcome.status is Status.DISCARDED
         if is_bad and len(members) > 1:
             for job in members:  # the handler may have changed its items

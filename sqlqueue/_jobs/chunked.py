@@ -16,11 +16,12 @@ from .outcomes import Discard, Fail, Release
 from .serialization import Sensitive, Serializer
 from .signature import Signature
 
-__all__ = ["ITEM", "ChunkedJob", "ItemOutcomes"]
+__all__ = ["ITEM", "ChunkedJob", "ItemOutcomes", "significant_headers"]
 
 ITEM = "item"
 """The one argument of such a job, whatever its handler calls the list."""
 MAX_SIZE = 1000
+TRACING_HEADERS = ("traceparent", "tracestate", "baggage", "sentry-trace")
 REFUSED = {
     "limit": "it counts single jobs",
     "limit_key": "it counts single jobs",
@@ -82,7 +83,7 @@ class ChunkedJob(JobFunction[..., Any, ...]):
         uses_middleware: bool = True,
     ) -> None:
         super().__init__(pusher, function, name, row, code)
-        self.size = check_integer(size, "size", most=MAX_SIZE)
+        self.size: int = check_integer(size, "size", most=MAX_SIZE)
         self.uses_middleware = uses_middleware
 
     def check_options(self, options: HandlerOptions) -> None:
@@ -95,3 +96,10 @@ class ChunkedJob(JobFunction[..., Any, ...]):
         The arguments of one call.
         """
         return {self.signature.list_parameter: [self.signature.decode(payload)[ITEM] for payload in payloads]}
+
+
+def significant_headers(headers: Mapping[str, object]) -> list[tuple[str, str]]:
+    """
+    Those that have to be equal for items to share a call.
+    """
+    return sorted((name, str(value)) for name, value in headers.items() if name not in TRACING_HEADERS)

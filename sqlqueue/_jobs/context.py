@@ -281,8 +281,8 @@ class JobContext:
     @property
     def lost(self) -> bool:
         """
-        True while the lease is gone, or may be: stop, another worker may run the job. The job runs again in any case, even if the
-        handler returns after it has seen this.
+        True while the lease is gone, or may be: stop, another worker may run the job. Unless it was cancelled it runs again, even if
+        the handler returns after it has seen this.
         """
         if self._job is None:
             return self._lost

@@ -232,6 +232,14 @@ class Registry:
         keep = self.code(name).keep
         return self._keep if keep is None else keep
 
+    def splits_by_headers(self, name: str, queue: str) -> bool:
+        """
+        Whether any code can read the headers in a call of this chunked handler.
+        """
+        job = self.find(name)
+        has_readers = bool(job.signature.takes_context or self.middleware or self.header_readers or queue in self.queue_middleware)
+        return isinstance(job, ChunkedJob) and job.uses_middleware and has_readers
+
     def not_repeated(self) -> frozenset[str]:
         """
         The names of the jobs that fail when their worker dies, former names included.

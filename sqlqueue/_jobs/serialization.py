@@ -56,7 +56,7 @@ class Serializer:
             NameError: the annotation uses a name that is not defined yet.
         """
         self._place = place
-        self.is_sensitive = False
+        self.is_sensitive: bool = False
         for part in parts_of(annotation, []):
             if is_row(part):
                 raise UnsupportedAnnotation(f"a {part.__name__} is a row of a table: pass its id, and load it in the handler")

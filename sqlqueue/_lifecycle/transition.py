@@ -56,7 +56,7 @@ class Transition:
         self.connection = connection
         self.tables = tables
         self.admission = Admission(connection, tables)
-        self._registry = registry
+        self.registry = registry
         self._batches: set[int] = set()
 
     def remove(self, endings: Sequence[Ending], *, ignore_locked_keys: bool = False) -> set[int]:
@@ -75,8 +75,8 @@ class Transition:
             if not leaving:
                 continue
             copy_to_failed(self.connection, self.tables, [one for one in leaving if one.status is Status.FAILED], keys.until_started)
-            if self._registry.keeps_jobs:
-                record_finished(self.connection, self.tables, self._registry, leaving)
+            if self.registry.keeps_jobs:
+                record_finished(self.connection, self.tables, self.registry, leaving)
             self._delete(leaving)
             self._account_for(leaving, links)
         return staying
@@ -110,7 +110,7 @@ class Transition:
         """
         Whether a done job has to go through `remove`.
         """
-        return delivery.unique or delivery.is_chained or (self._registry.keeps_jobs and self._registry.retention(delivery.name) > 0)
+        return delivery.unique or delivery.is_chained or (self.registry.keeps_jobs and self.registry.retention(delivery.name) > 0)
 
     def finish(self) -> FollowUp:
         woken, keys = self.admission.flush()

@@ -83,7 +83,7 @@ class Pusher:
         self.headers: Headers = Headers(registry.header_readers)
         self.local_wakeups: LocalWakeups = LocalWakeups()
         self.registry = registry
-        self.has_pushed = False
+        self.has_pushed: bool = False
         self._tables = tables
         self._listeners = listeners
         self._max_payload = max_payload

@@ -35,6 +35,7 @@ __all__ = [
 
 LOCK, HAS_WAITING = "/lock", "has-waiting"
 SUFFIX_LENGTH = 26  # the most characters that follow the key of a limit
+MAX_LISTED_SLOTS = 64
 KINDS = ("limit:", "overlap:")
 
 
@@ -65,8 +66,19 @@ def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, in
     """
     The slots of these limits. `lease_runs` is None if the holder has been settled or claimed again.
     """
-    for keys in in_groups([f"{limit}/{number}" for limit, size in sizes.items() for number in range(size)]):
+    for keys in in_groups([key for limit, size in sizes.items() for key in _slot_keys(connection, tables, limit, size)]):
         yield from connection.execute(_slots(tables, database_of(connection.dialect), lock), {"ids": keys}).all()
+
+
+def _slot_keys(connection: sa.Connection, tables: Tables, limit: str, size: int) -> list[str]:
+    """
+    All slots of a small limit, which share a statement with those of others. Of a large one, those that are taken.
+    """
+    if size <= MAX_LISTED_SLOTS:
+        return [f"{limit}/{number}" for number in range(size)]
+    key = tables.keys.c.key
+    found = connection.scalars(sa.select(key).where(key.between(f"{limit}/0", f"{limit}/999"), sa.func.length(key) <= len(limit) + 4))
+    return [slot for slot in found if slot.removeprefix(f"{limit}/").isdigit()]
 
 
 def has_lease(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:

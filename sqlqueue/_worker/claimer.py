@@ -98,7 +98,7 @@ class Claimer:
         self._is_full = False
         """The last claim brought as many jobs as it asked for, so there are more."""
         self._is_gated = False
-        """It brought some that have an order key or a limit."""
+        """Most of its jobs have an order key or a limit."""
 
     def run(self, stop: threading.Event) -> str | None:
         """
@@ -186,7 +186,8 @@ class Claimer:
         now = time.monotonic()
         if claimed:
             self._last_found = now
-            self._is_gated = any(one.ordered_by is not None or one.limits for held in claimed if (one := held.delivery).chunk is None)
+            gated = [one for held in claimed if ((one := held.delivery).ordered_by is not None or one.limits) and one.chunk is None]
+            self._is_gated = 2 * len(gated) > len(claimed)
         if demand.free:
             # Prefetching passes over jobs that may not wait. So there has to be a claim without it now and then, and as long as such
             # claims bring any of them nothing overtakes the others.

@@ -10,7 +10,6 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from functools import partial
 from queue import Empty
 from typing import Any
 
@@ -182,7 +181,12 @@ class Slots:
             return run_delivery(self._app, held, timeouts=self._timeouts, loop=loop)
         outcomes, ended = list[Outcome](), threading.Event()
         options: Any = {"timeouts": self._timeouts, "lifespan": loop.lifespan, "in_thread": loop.blocking_calls.run}
-        loop.start(partial(run_delivery_async, self._app, held, ended=outcomes.append, **options), lambda task: ended.set())
+
+        async def run() -> None:
+            held.interrupt = current_task_canceller()
+            await run_delivery_async(self._app, held, ended=outcomes.append, **options)
+
+        loop.start(run, lambda task: ended.set())
         ended.wait()
         return outcomes[0] if outcomes else RETURNED
 

@@ -44,6 +44,8 @@ class Relay(ChunkedJob):
             if (running := running_job(context)) is None:
                 raise TypeError("a relay cannot be called: use push(session, topic, body)")
             jobs = running.members or [running]
+            for job in jobs:
+                job.delivery.wait_reason = "broker outage"  # recorded only if it is released
             return sender.send([envelope.to_message(job.delivery.headers) for envelope, job in zip(envelopes, jobs, strict=True)])
 
         super().__init__(pusher, publish, name, row, code, size=size, uses_middleware=False)

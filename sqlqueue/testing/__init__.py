@@ -40,7 +40,7 @@ def __getattr__(name: str) -> Any:
     # Every start of pytest loads the plugin, and with it this package. SQLAlchemy is loaded only when a test needs it.
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    modules = (import_module(f".{module}", __name__) for module in ("_clock", "_drain", "_fake", "_inline", "_records"))
+    modules = (import_module(f".{module}", __name__) for module in ("_clock", "_deaths", "_drain", "_fake", "_inline", "_records"))
     return next(getattr(module, name) for module in modules if name in module.__all__)
 
 

@@ -18,7 +18,7 @@ from .._database.reporting import OutOfTime, reporting
 from .._database.schema import Tables
 from .._jobs.options import Key
 from .._jobs.parsing import parse_timestamp
-from .._queue import Queue, parts_of
+from .._queue import Queue, QueueParts, parts_of
 from ..errors import OptionError
 
 __all__ = ["FILTER_FIELDS", "PAGE_SIZE", "Cache", "NotFound", "Page", "Rendering", "View", "parse_integer"]
@@ -86,13 +86,13 @@ class View:
 
     def __init__(self, queue: Queue, cache: Cache, path: Mapping[str, Any], parameters: Mapping[str, str]) -> None:
         self.queue = queue
-        self.parts = parts_of(queue)
+        self.parts: QueueParts = parts_of(queue)
         self.path = path
-        self.parameters = {name: value.strip() for name, value in parameters.items() if value.strip()}
-        self.time_limit = PATIENT_TIME_LIMIT if "patient" in self.parameters else TIME_LIMIT
+        self.parameters: dict[str, str] = {name: value.strip() for name, value in parameters.items() if value.strip()}
+        self.time_limit: float = PATIENT_TIME_LIMIT if "patient" in self.parameters else TIME_LIMIT
         self.left_out: list[str] = []
         """What has run into the time limit. The page says so."""
-        self.cache_age = 0.0
+        self.cache_age: float = 0.0
         self._cache = cache
 
     def search(self) -> Search:

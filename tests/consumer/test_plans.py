@@ -191,6 +191,8 @@ def explain_analyze(driver: Any, statement: str, parameters: Any) -> Reading:
 def explain_plan(driver: Any, statement: str, parameters: Any) -> Reading:
     steps = [row[3] for row in driver.execute("EXPLAIN QUERY PLAN " + statement, parameters)]
     reading = Reading(statement)
+    if statement.startswith("SELECT EXISTS"):  # whether these tables have any row ends at the first
+        steps = [step for step in steps if not step.startswith(("SCAN sqlqueue_turns", "SCAN sqlqueue_batch_changes"))]
     reading.scans = [step for step in steps if step.startswith("SCAN sqlqueue") or "TEMP B-TREE" in step]
     return reading
 
