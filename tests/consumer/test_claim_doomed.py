@@ -285,7 +285,7 @@ def test_a_job_whose_key_is_locked_stays_as_it_was_and_the_others_go_on(
         row = jobs_in(observer, queue)[id]
         # For a moment it is out of reach, so that it is not found first by every claim.
         assert row.pop("available_at") > before.pop("available_at")
-        assert row == before
+        assert row | {"errors": None} == before  # a worker's death is already recorded
         assert failed_in(observer, queue) == {}
         assert queue.claim() == []
     change(observer, queue, [id], available_at=moment_of(observer) - timedelta(seconds=1))
@@ -294,6 +294,7 @@ def test_a_job_whose_key_is_locked_stays_as_it_was_and_the_others_go_on(
     assert failed["reason"] == reason
     assert worker is None or failed["worker"] == worker
     assert failed["attempts"] == before["attempts"]
+    assert (failed["errors"] or "").count("the worker died") == (reason == "worker_lost")
     assert keys_in(observer, queue) == {}
 
 

@@ -128,18 +128,25 @@ def test_no_outcome_leaves_anything_behind(crowd: Crowd) -> None:
     try:
         crowd.run(ROUND)  # what is older was not seen, and what replaces it would count
         crowd.run(1)  # the last group is kept until another one comes
-        before, own_before = objects(), own_bytes()
-        for _ in range(ROUNDS):
-            crowd.run(ROUND)
-        crowd.run(1)
-        assert objects() - before < JOBS / 2
-        assert own_bytes() - own_before < 100 * JOBS  # what is kept of a job would be hundreds
+        ran = 2 * ROUND + 1
+        # Periodic tasks build their statements when they first run. A leak would show in every window.
+        for _ in range(3):
+            before, own_before = objects(), own_bytes()
+            for _ in range(ROUNDS):
+                crowd.run(ROUND)
+            crowd.run(1)
+            ran += ROUND * ROUNDS + 1
+            new_objects, new_bytes = objects() - before, own_bytes() - own_before
+            if new_objects < JOBS / 2 and new_bytes < 100 * JOBS:  # what is kept of a job would be hundreds
+                break
+        else:
+            pytest.fail(f"{JOBS} jobs left {new_objects} objects and {new_bytes} bytes behind")
     finally:
         tracemalloc.stop()
     expected = {"done": 3, "retrying": 1, "failed": 1, "released": 1, "discarded": 1, "lost": 1}
     counts = crowd.counts()
     counts.pop("returned", None)  # where the machine was held up: what waited in memory was handed back, and ran later
-    assert counts == {name: times * (ROUND * (2 + ROUNDS) + 2) for name, times in expected.items()}
+    assert counts == {name: times * ran for name, times in expected.items()}
 
 
 @pytest.mark.chaos
