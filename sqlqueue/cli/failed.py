@@ -16,10 +16,10 @@ from .._admin.failed_jobs import FailedJobs
 from .._jobs.failure import Reason
 from .._jobs.serialization import from_json
 from ..errors import ArgumentError
+from ._types import TIMESTAMP, choice
 from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, with_options
 from .job_options import JOB_ID, LIMIT, arguments_of, change_each, takes_arguments, takes_json
 from .output import cut, first_line_of, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
-from .types import TIMESTAMP, choice
 
 
 @main.group()

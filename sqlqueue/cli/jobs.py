@@ -21,6 +21,7 @@ from .._admin.states import QUEUED, STATE_FILTERS, STATES
 from .._jobs.serialization import from_json
 from .._queue import Queue, parts_of
 from ..errors import ArgumentError, UnknownJob
+from ._types import DURATION, TIMESTAMP, choice
 from .app import Failure, WrongUsage, main, open_queue, takes_database, user_code
 from .controls import clear, pause, restart, resume
 from .failed import failed
@@ -36,7 +37,6 @@ from .output import (
     terminal_width,
 )
 from .status import health, status, workers
-from .types import DURATION, TIMESTAMP, choice
 
 # With the commands that release 0.2 had here, which programs may import.
 __all__ = ["clear", "failed", "health", "jobs", "pause", "push", "restart", "resume", "status", "workers"]

@@ -15,9 +15,9 @@ from .._database import OFFLINE_URLS
 from .._database.versions import table_version
 from .._deprecated import install_flags
 from .._queue import parts_of
+from ._types import choice
 from .app import WrongUsage, find_queue, main, open_queue, takes_database
 from .output import printable
-from .types import choice
 
 __all__ = ["install", "migrate"]
 

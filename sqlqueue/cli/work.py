@@ -26,9 +26,9 @@ from .._worker.group.group import Group, GroupSettings
 from .._worker.group.messages import Failed
 from .._worker.group.reporter import Reporter
 from ..events import Event
+from ._types import DURATION, MEBIBYTES, Parsed, choice
 from .app import Failure, Program, WrongUsage, main, open_queue, takes_app, user_code
 from .logs import log_to_stderr
-from .types import DURATION, MEBIBYTES, Parsed, choice
 
 __all__ = ["work"]
 
