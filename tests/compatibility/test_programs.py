@@ -17,6 +17,7 @@ EXEMPT = {
     r"(Job|BoundJob|Death|InlineRuns)\.__init__": "only the library makes them, from its private parts",
     r"(FailedJobs|Batches|Schedules|Headers)\.__init__": "only a Queue makes them, from its private parts",
     r"Delivery\.__init__\(until_started\) moved": "the releases differ in the 13th position, and the later one stands",
+    r"sqlqueue\.cli\.work\.work\(": "click replaces the function with a command, whose flags are compared below",
     r"Queue removed base": "private mixins",
     r"(Queue\.(wakes|interception|subscribers|routing|effective)|BoundJob\.producer) removed": "they took or returned private types",
     r"(Death\.strikes|Drained\.add|Pushes\.push|InlineRuns\.(push|once|commits|first_times|takes_any_session))\b": "hooks for the library",
