@@ -13,6 +13,7 @@ from alembic.config import Config
 
 from sqlqueue import Queue, UnusableDatabase, Worker, migrations
 from sqlqueue.install import migrate
+from sqlqueue.migrations import recorded_version
 from tests.compatibility.releases import RELEASES, ROOT, TODAY
 from tests.migrations.test_install import Project, connect, difference, table_names, tables_of
 from tests.support.workers import eventually
@@ -100,8 +101,13 @@ def test_an_upgrade_that_is_interrupted_after_each_statement_goes_on(fresh_datab
                 migrate(engine, queue)
                 break
             except InterruptedError:
-                with pytest.raises(UnusableDatabase, match="sqlqueue migrate"):
-                    Worker(queue, stop_when_empty=True).run()
+                with engine.connect() as connection:
+                    version = recorded_version(connection, "sqlqueue_", None)
+                if version:  # MySQL and MariaDB commit each step, and version 1 is usable
+                    assert Worker(queue, queues=["unused"], stop_when_empty=True).run() == 0
+                else:
+                    with pytest.raises(UnusableDatabase, match="sqlqueue migrate"):
+                        Worker(queue, stop_when_empty=True).run()
                 assert number < 200
     assert len(seen) > 20
     assert_whole(fresh_database.url, filled)
