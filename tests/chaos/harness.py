@@ -129,7 +129,7 @@ class Storm:
         self.queue, _ = build_queue(self.arena.urls[0])
         self.engine = sa.create_engine(self.arena.urls[0], poolclass=NullPool, isolation_level="AUTOCOMMIT")
         self.context = multiprocessing.get_context("forkserver")
-        self.context.set_forkserver_preload(["tests.chaos.actors"])
+        self.context.set_forkserver_preload(["tests.chaos.actors", "tests.chaos.checker", "tests.chaos.failover"])
         self.calm = threading.Event()
         self.incidents.one_clock = self.arena.one_clock
         self.incidents.steady_commits = self.arena.steady_commits
