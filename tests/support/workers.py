@@ -57,11 +57,13 @@ def push(queue: Queue, name: str, count: int = 1, /, **options: Any) -> list[int
         return [job.push(session).id for _ in range(count)]
 
 
-def work_off(queue: Queue, **options: Any) -> Summary:
-    """Run a worker until its queues are empty."""
+def work_off(queue: Queue, *, count_returned: bool = False, **options: Any) -> Summary:
+    """Run a worker until its queues are empty. On a busy machine it may return prefetched jobs and claim them again."""
     worker = Worker(queue, stop_when_empty=True, **options)
     assert worker.run() == 0
     assert worker.summary is not None
+    if not count_returned:
+        del worker.summary.counts["returned"]
     return worker.summary
 
 

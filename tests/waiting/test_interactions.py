@@ -48,7 +48,7 @@ def test_ordered_items_with_different_headers_are_not_claimed_over_and_over(queu
     def job(context: JobContext, session: Session, numbers: list[int]) -> None: ...
 
     push_all(queue, [job.options(ordered_by="key", headers={"request": str(number)}).bind(number) for number in range(40)])
-    assert work_off(queue).counts.get("returned", 0) < 3 * 40
+    assert work_off(queue, count_returned=True).counts.get("returned", 0) < 3 * 40
 
 
 def test_the_cost_of_a_claim_does_not_grow_with_unused_slots(queue):

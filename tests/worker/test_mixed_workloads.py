@@ -237,6 +237,6 @@ def test_a_wrong_estimate_does_not_claim_and_return_the_backlog_again_and_again(
     queue.job(name="noop")(lambda: None)
     queue.on(JobAttempted)(lambda event: time.sleep(0.01))
     push(queue, "noop", 300)
-    counts = work_off(queue, concurrency=1).counts
+    counts = work_off(queue, concurrency=1, count_returned=True).counts
     assert counts["done"] == 300
     assert counts["returned"] <= 300 + 300 / 4
