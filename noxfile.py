@@ -48,7 +48,7 @@ def install(session: nox.Session, *groups: str) -> None:
 
 @nox.session
 def tests(session: nox.Session) -> None:
-    """The tests that need only Python and SQLite. About three minutes."""
+    """The tests that need only Python and SQLite. A few minutes."""
     install(session, "test")
     only = {"SQLQUEUE_TEST_DATABASES": "sqlite", "SQLQUEUE_TEST_REQUIRE": None}
     session.run("pytest", "-m", f"not integration and {REGULAR}", *IN_PARALLEL, *session.posargs, env=only)
