@@ -54,7 +54,7 @@ class KnownLanes:
     """
     is_outdated: bool = False
     """Jobs were returned to positions before the low-water marks."""
-    _back_at: float = 0.0
+    _back_at: float | None = None
 
     @property
     def age(self) -> float:
@@ -98,11 +98,11 @@ class KnownLanes:
 
     def soonest(self) -> float | None:
         """
-        Seconds until there is a reason to claim again, as far as that is known.
+        Seconds until there is a reason to claim again, as far as that is known. Negative if it is overdue.
         """
         waits = [lane.due_in - self.age for lane in self.lanes if lane.due_in > 0]
-        if (back_in := self._back_at - time.monotonic()) > 0:
-            waits.append(back_in)
+        if self._back_at is not None:  # also if it has passed: the claim that set it may have taken longer
+            waits.append(self._back_at - time.monotonic())
         return min(waits, default=None)
 
     def come_back(self, pause: float) -> None:

@@ -122,6 +122,7 @@ class ChangeListener:
                 pause = min(pause, BUSY)
                 if time.monotonic() - self._busy_since > BUSY:
                     self._set_idle(False)  # pushes need not pay for notifications to a worker that polls anyway
+                    return True  # the pause was chosen for a worker that is notified
             if self._watch is None or not has_room:
                 return self.wakeup.wait(pause)
             has_changed = self._watch.wait(pause)

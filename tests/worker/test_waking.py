@@ -143,6 +143,35 @@ def test_a_push_to_any_queue_wakes_a_worker_of_all_queues(runs: Runs, engine: En
         runs.await_one()
 
 
+@pytest.mark.databases("postgresql")
+def test_a_push_is_found_while_a_worker_stops_asking_for_notifications(runs, engine, hours, asleep, monkeypatch):
+    set_asleep, pushed = wakeups.set_asleep, []
+
+    def push_when_busy(*arguments, asleep):
+        set_asleep(*arguments, asleep=asleep)
+        if not asleep and not pushed:
+            pushed.append(from_elsewhere(engine, runs.queue))
+
+    monkeypatch.setattr(wakeups, "set_asleep", push_when_busy)
+    monkeypatch.setattr(wakeups, "BUSY", 0)
+    with working(runs.queue, poll_max=HOUR):
+        wait_for(asleep)
+        from_elsewhere(engine, runs.queue)
+        runs.await_one()
+        runs.await_one()
+
+
+@pytest.mark.databases("postgresql", "sqlite")
+def test_a_postponed_search_happens_although_its_time_has_passed_during_the_claim(runs, engine, hours, asleep, monkeypatch):
+    # Each search is postponed once, for less time than a claim takes.
+    monkeypatch.setattr(lanes.KnownLanes, "next_search", property(lambda known: 0 if known._back_at else 1e-9))
+    with working(runs.queue, None, poll_max=HOUR):
+        for name in ("new", "newer"):
+            wait_for(asleep)
+            from_elsewhere(engine, runs.queue, name, unique=name)  # a notification alone claims no job with a key
+            runs.await_one()
+
+
 @pytest.mark.databases("postgresql", "sqlite")
 def test_a_failed_job_that_is_retried_wakes_a_worker(runs: Runs, hours: None, asleep: threading.Semaphore) -> None:
     (id,) = push(runs.queue, "note")
