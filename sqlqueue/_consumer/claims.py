@@ -22,7 +22,7 @@ from .leases import ClaimedRow, Lane, Lease, lease_due, put_back
 from .requests import ClaimRequest
 from .screening import Candidate, Screening
 
-__all__ = ["WAITING_LEASE", "Claim"]
+__all__ = ["MAX_ROWS_PER_STATEMENT", "WAITING_LEASE", "Claim"]
 
 
 MAX_JOBS_PER_CLAIM = 1000

@@ -218,9 +218,11 @@ class PostgreSQL(Database):
                 SELECT id, ctid AS place FROM {jobs}
                 WHERE {AMONG_IDS} AND reserved_token = :token AND reserved_until IS NOT NULL
                 ORDER BY id FOR UPDATE SKIP LOCKED
+            ), deleted AS (
+                DELETE FROM {jobs} AS job USING ours WHERE job.id = ours.id AND job.ctid = ours.place RETURNING job.id
             )
-            DELETE FROM {jobs} AS job USING ours WHERE job.id = ours.id AND job.ctid = ours.place RETURNING job.id"""
-        return [row[0] for row in connection.execute(text(statement, "id"), {"ids": _id_array(ids), "token": token}).all()]
+            SELECT array_agg(id) AS ids FROM deleted"""  # one row is read much faster than 500
+        return connection.scalar(text(statement, "ids"), {"ids": _id_array(ids), "token": token}) or []
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         next_at = _readable("first.available_at")

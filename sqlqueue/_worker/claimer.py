@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from .._consumer.claims import MAX_ROWS_PER_STATEMENT
 from .._consumer.consumer import Consumer
 from .._consumer.requests import ClaimRequest
 from .._consumer.settlements import Settlement
@@ -35,7 +36,6 @@ from .wakeups import ChangeListener
 __all__ = ["MAX_JOBS", "Claimer"]
 
 MAX_JOBS = "max jobs"
-MAX_CLAIM_SIZE = 1000
 MAX_GATED_PREFETCH = 300
 MAX_UNSETTLED = 3000  # ended jobs that wait for their settlement, and keep their payloads in memory
 IN_ORDER_EVERY = 1.0  # seconds during which jobs that may wait for a slot overtake those that may not
@@ -133,7 +133,7 @@ class Claimer:
         prefetch = min(prefetch, MAX_GATED_PREFETCH) if self._is_gated else prefetch
         refill_at = concurrency + prefetch // 2
         wanted = concurrency + prefetch - busy if busy <= refill_at and self._settler.backlog < MAX_UNSETTLED else 0
-        wanted = min(wanted, MAX_CLAIM_SIZE, self._jobs_left())
+        wanted = min(wanted, MAX_ROWS_PER_STATEMENT, self._jobs_left())
         return Demand(busy, wanted, min(max(concurrency - busy, 0), wanted), refill_at if prefetch else 0)
 
     def _busy(self) -> int:
