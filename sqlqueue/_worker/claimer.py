@@ -41,6 +41,7 @@ MAX_UNSETTLED = 3000  # ended jobs that wait for their settlement, and keep thei
 IN_ORDER_EVERY = 1.0  # seconds during which jobs that may wait for a slot overtake those that may not
 LIMITS_EVERY = 1.0  # seconds after which `max_time` and `max_memory` are looked at again
 FULL_PAUSE = 0.1  # until the next look for room, if no slot tells before that there is some
+HEAD_START = 0.002  # seconds for a claim to send its statement
 FIRST_PAUSE = 0.02
 NOTIFIED_SILENCE = 0.5
 HANDOVER_PAUSE = 0.1
@@ -162,6 +163,9 @@ class Claimer:
         """
         Claim once. Returns False if the worker has to stop because the queue is empty.
         """
+        if self._is_full and demand.busy <= demand.wanted == MAX_ROWS_PER_STATEMENT:
+            # The slots outrun the largest claims. They would keep the GIL until they run dry, and only then would the server begin.
+            self._slots.pause(HEAD_START)
         try:
             claimed = self.claim(
                 demand.free,

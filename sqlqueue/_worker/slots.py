@@ -86,7 +86,7 @@ class Slots:
         """The claimer wants to be woken when so few jobs are left."""
         self._is_draining = False
         self._average: float | None = None
-        self._last_start = 0.0
+        self._last_start = self._resume_at = 0.0
         self._loop = loop
         self._places: stdlib_queue.SimpleQueue[None] = stdlib_queue.SimpleQueue()
         """A semaphore for async jobs that run without a slot. threading.Semaphore is written in Python, and is slow for every job."""
@@ -128,6 +128,12 @@ class Slots:
             self._total_put += len(runs)
             self._claims.append((start_by, self._total_put))
 
+    def pause(self, seconds: float) -> None:
+        """
+        Start no job for a moment, which leaves the GIL to the caller.
+        """
+        self._resume_at = time.monotonic() + seconds
+
     def run(self) -> None:
         """
         Be a slot until `close` is called.
@@ -136,7 +142,9 @@ class Slots:
         while (waiting := self._waiting.get()) is not None:
             jobs, start_by = waiting
             held = jobs[0]
-            if time.monotonic() > start_by:
+            if (now := time.monotonic()) < self._resume_at:
+                time.sleep(self._resume_at - now)
+            if now > start_by:
                 self._runs_at_overdue = self.given - self.busy
                 self._return(jobs)
             elif held.delivery.chunk is not None:
