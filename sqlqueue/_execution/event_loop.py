@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import contextvars
 import threading
+import weakref
 from collections import deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
@@ -159,11 +160,12 @@ def current_task_canceller() -> Callable[[], object]:
     """
     Return a function that cancels the current task from any thread.
     """
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    task = asyncio.current_task()
     assert task is not None
+    return partial(_cancel, weakref.ref(task))  # weak, because the job keeps this function and the task's context keeps the job
 
-    def cancel() -> None:
+
+def _cancel(reference: weakref.ref[asyncio.Task[Any]]) -> None:
+    if (task := reference()) is not None:
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(task.cancel)
-
-    return cancel
+            task.get_loop().call_soon_threadsafe(task.cancel)

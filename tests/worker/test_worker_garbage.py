@@ -9,14 +9,16 @@ import gc
 import sys
 import threading
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
+from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, JobContext, Queue, UnusableDatabase, Worker, current_job
 from tests.support.internals import Results, consumer_of
-from tests.support.workers import PATIENCE, push, work_off, working
+from tests.support.workers import PATIENCE, eventually, push, work_off, working
 
 
 @pytest.fixture(autouse=True)
@@ -112,6 +114,41 @@ def test_jobs_leave_memory_without_the_collector(queue: Queue, uncollected: None
     push(queue, "passing", 50)
     assert work_off(queue).counts["done"] == 50
     assert [one for one in gc.get_objects() if type(one) is Delivery and one.name == "passing"] == []
+
+
+async def plain_async(number: int):
+    assert current_job().id
+
+
+async def with_context(context: JobContext, number: int):
+    assert context.arguments == {"number": 1}
+
+
+async def chunk_async(numbers: list[int]):
+    assert numbers
+
+
+def chunk(numbers: list[int]):
+    assert numbers
+
+
+def plain(number: int):
+    assert current_job().id
+
+
+def with_session(session: Session, number: int):
+    assert session.is_active
+
+
+@pytest.mark.parametrize("options", [{}, {"timeout": 60}], ids=["", "timeout"])
+@pytest.mark.parametrize("handler", [plain, plain_async, with_context, with_session, chunk, chunk_async])
+def test_every_kind_of_job_leaves_memory_without_the_collector(queue, uncollected, handler, options):
+    register = partial(queue.chunked, size=5) if handler in (chunk, chunk_async) else queue.job
+    job = register(name="passing", **options)(handler)
+    with queue.begin() as session:
+        queue.push_many(session, [job.bind(1)] * 50)
+    assert work_off(queue).counts["done"] == 50
+    eventually(lambda: not [one for one in gc.get_objects() if type(one) is Delivery and one.name == "passing"])
 
 
 def test_what_a_run_has_needed_does_not_wait_for_the_settlement(queue: Queue, monkeypatch: pytest.MonkeyPatch, uncollected: None) -> None:
