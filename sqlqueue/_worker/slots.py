@@ -36,6 +36,7 @@ PREFETCH_SECONDS = 0.1  # how much work to prefetch, estimated from recent jobs
 MAX_WAIT = 0.5  # seconds after which a job that has not started is returned, because that estimate was wrong
 RUNS_PER_PREFETCH = 4  # from then on, how many jobs have to run for the prefetch to grow by one
 MAX_SAMPLE_SECONDS = 10.0  # longer jobs count as that long
+MIN_SAMPLES = 6
 MAX_PREFETCHED = 3000
 
 
@@ -86,6 +87,8 @@ class Slots:
         """The claimer wants to be woken when so few jobs are left."""
         self._is_draining = False
         self._average: float | None = None
+        self._window = settings.concurrency + MIN_SAMPLES
+        """Over how many jobs the average goes. More after a large claim, where a few that waited for the GIL would distort it."""
         self._last_start = self._resume_at = 0.0
         self._loop = loop
         self._places: stdlib_queue.SimpleQueue[None] = stdlib_queue.SimpleQueue()
@@ -120,6 +123,7 @@ class Slots:
         self._last_start = time.monotonic()  # the slots were not slow while they had nothing to start
         start_by = self._last_start + MAX_WAIT  # not counted from the claim: on a slow database nothing would ever start
         runs = into_runs(jobs)
+        self._window = max(self._settings.concurrency, len(runs)) + MIN_SAMPLES
         with self._guard:
             self._busy.extend([None] * len(runs))
             self.given += len(jobs)
@@ -279,7 +283,7 @@ class Slots:
         if held.started is not None:
             held.took = time.monotonic() - held.started
             took = min(held.took * share, MAX_SAMPLE_SECONDS)
-            self._average = took if self._average is None else self._average + (took - self._average) / (settings.concurrency + 6)
+            self._average = took if self._average is None else self._average + (took - self._average) / self._window
             if self._listeners.kinds:
                 emit_attempted(self._listeners, held.delivery, settings.name, outcome, held.took)
         if self._in_flight.end(held, outcome):
