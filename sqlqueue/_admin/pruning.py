@@ -14,6 +14,7 @@ from .._database import after, database_of, in_groups
 from .._database.expressions import microseconds
 from .._database.queue_database import QueueDatabase
 from .._database.versions import has_v2
+from .._finished.expiry import delete_expired
 from .._finished.statistics import KEPT_SECONDS
 from .._lifecycle.retries import forget_failed
 
@@ -26,7 +27,10 @@ def prune_finished(database: QueueDatabase) -> bool:
     """
     Finished jobs whose `keep` has passed.
     """
-    return _is_migrated(database) and _prune(database, database.tables.finished.c.expires_at, 0)
+    if not _is_migrated(database):
+        return False
+    tables = database.tables
+    return _prune(database, tables.finished.c.expires_at, 0, lambda connection, ids: delete_expired(connection, tables, ids))
 
 
 def prune_failed(database: QueueDatabase, seconds: float) -> bool:

@@ -17,6 +17,7 @@ import sqlalchemy as sa
 
 from .._database.queue_database import QueueDatabase
 from .._database.versions import require_v2
+from .._finished.expiry import TOMBSTONE
 from .._jobs.annotations import UnsupportedAnnotation
 from .._jobs.backoff import seconds
 from .._jobs.context import RunningJob, current_job, running_job
@@ -101,9 +102,11 @@ class Results:
             stack += reversed(inner)
             after = 0
             while rows := self._read(partial(self._read_page, batch, name, after)):
+                if expired := next((row for row in rows if not row["is_kept"]), None):
+                    raise ResultNotKept(f"results of {expired['name']} in batch {batch} have expired: give that job a longer keep=…")
                 yield [self._restore(row) for row in rows]
                 after, expected = rows[-1]["id"], expected - len(rows)
-            if expected > 0:
+            if expected > 0:  # a batch that was forgotten meanwhile has no tombstones
                 raise ResultNotKept(f"{expected} results of batch {batch} expired while they were read: give its jobs a longer keep=…")
 
     def _inspect(self, id: int, name: str | None, connection: sa.Connection) -> tuple[list[int], int]:
@@ -124,13 +127,13 @@ class Results:
 
     def _read_page(self, batch: int, name: str | None, after: int, connection: sa.Connection) -> list[sa.RowMapping]:
         finished = self._tables.finished.c
-        query = sa.select(finished.id, finished.name, finished.result, finished.result_error).order_by(finished.id)
-        query = query.where(finished.batch_id == batch, finished.id > after, self._has_result(name), is_kept(self._tables))
+        query = sa.select(finished.id, finished.name, finished.result, finished.result_error, is_kept(self._tables).label("is_kept"))
+        query = query.where(finished.batch_id == batch, finished.id > after, self._has_result(name)).order_by(finished.id)
         return list(connection.execute(query.limit(RESULTS_PER_READ)).mappings())
 
     def _has_result(self, name: str | None) -> sa.ColumnElement[bool]:
         finished = self._tables.finished.c
-        return (finished.state == "done") & (sa.true() if name is None else finished.name.in_(self._names_of(name)))
+        return finished.state.in_(("done", TOMBSTONE)) & (sa.true() if name is None else finished.name.in_(self._names_of(name)))
 
     def _names_of(self, name: str) -> tuple[str, ...]:
         """

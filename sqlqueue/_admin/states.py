@@ -10,6 +10,7 @@ import sqlalchemy as sa
 
 from .._database import now
 from .._database.schema import FAR, Tables, built_once
+from .._finished.expiry import TOMBSTONE
 from ..errors import OptionError
 
 __all__ = ["FINISHED", "QUEUED", "QUEUED_FILTERS", "STATES", "STATE_FILTERS", "check_state", "in_state", "is_kept", "state_of"]
@@ -71,4 +72,4 @@ def is_kept(tables: Tables) -> sa.ColumnElement[bool]:
     Whether a finished job has not expired. Answers must not depend on when a worker last pruned.
     """
     # COALESCE keeps planners away from the index on expires_at: nearly all rows match.
-    return sa.func.coalesce(tables.finished.c.expires_at, now()) > now()
+    return (sa.func.coalesce(tables.finished.c.expires_at, now()) > now()) & (tables.finished.c.state != TOMBSTONE)

@@ -1,0 +1,45 @@
+"""
+Deletes expired records. Nothing else knows how many results a batch should have, so lost ones leave a tombstone while their batch exists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import sqlalchemy as sa
+
+from .._database import after, database_of, microseconds
+from .._database.schema import Tables
+
+__all__ = ["TOMBSTONE", "delete_expired"]
+
+TOMBSTONE = "expired"
+"""The state of such a row. Only `batches.results` sees it."""
+RECHECK_SECONDS = 7 * 86_400
+ERASED = {"payload": "{}", **dict.fromkeys(("result", "result_error", "headers", "ordered_by", "errors", "progress"))}
+
+
+def delete_expired(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> None:
+    """
+    Delete records that this transaction has locked, except for one tombstone for each batch and job name among them.
+    """
+    database, finished = database_of(connection.dialect), tables.finished
+    if tombstones := _choose_tombstones(connection, tables, ids):
+        erase = sa.update(finished).values(**ERASED, state=TOMBSTONE, expires_at=after(microseconds(RECHECK_SECONDS)))
+        connection.execute(erase.where(database.among(finished.c.id)), {"ids": sorted(tombstones)})
+    if others := [id for id in ids if id not in tombstones]:
+        connection.execute(database.delete_by_key(finished), {"ids": others})
+
+
+def _choose_tombstones(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> set[int]:
+    """
+    The highest id of each batch and name: a reader that has not passed all of the deleted results still comes to it.
+    """
+    database, finished, batches = database_of(connection.dialect), tables.finished.c, tables.batches.c
+    query = database.lock_by_key(sa.select(finished.id, finished.batch_id, finished.name, finished.state), tables.finished)
+    rows = sorted(map(tuple, connection.execute(query, {"ids": ids})))
+    last = {(batch, name): id for id, batch, name, state in rows if batch is not None and state in ("done", TOMBSTONE)}
+    if not last:
+        return set()
+    existing = set(connection.scalars(sa.select(batches.id).where(batches.id.in_({batch for batch, _ in last}))))
+    return {id for (batch, _), id in last.items() if batch in existing}
