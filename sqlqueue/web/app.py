@@ -25,6 +25,7 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from .._admin.report_cache import Cache
 from .._admin.search import MAX_ID
 from .._database.reporting import OutOfTime
 from .._jobs.logs import log
@@ -34,7 +35,7 @@ from ..errors import OptionError, SqlQueueError
 from . import changes, pages
 from .bulk import ACTIONS, change_many
 from .format import FILTERS, describe_error
-from .view import Cache, NotFound, Page, Rendering, View, parse_integer
+from .view import NotFound, Page, Rendering, View, parse_integer
 
 __all__ = ["Authorize", "dashboard"]
 

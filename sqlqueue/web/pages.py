@@ -32,13 +32,14 @@ def _overview(view: View) -> Rendering:
     queue, moment, span = view.queue, view.parts.database.now(), _range(view)
     workers = queue.workers()
     alive = [worker for worker in workers if worker.alive]
+    queues = _queues(view, moment, alive)  # first: it takes `cache_age` for the age of its own counts
     recently = [view.parts.database.tables.failed.c.failed_at >= moment - timedelta(hours=1)]
     counting, grouping = partial(count_failed, where=recently, limit=None), partial(group_failed, where=recently, limit=FEW)
     periods = view.attempt("the chart", lambda: view.read(partial(read_history, since=moment - span.length)), cached=True)
     return "overview.html", {
         "title": "Overview",
         "live": True,
-        **_queues(view, moment, alive),
+        **queues,
         "workers": alive,
         "dead": len(workers) - len(alive),
         "failures": view.attempt("the recent failures", lambda: view.read(grouping), cached=True),

@@ -4,14 +4,12 @@ What a page is given: the request's parameters, and queries with a time limit an
 
 from __future__ import annotations
 
-import threading
-import time
-from collections.abc import Callable, Hashable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 
+from .._admin.report_cache import Cache
 from .._admin.search import MAX_ID, JobFilter, Search
 from .._admin.search_terms import check_search_text, parse_search
 from .._database.reporting import OutOfTime, reporting
@@ -21,7 +19,7 @@ from .._jobs.parsing import parse_timestamp
 from .._queue import Queue, QueueParts, parts_of
 from ..errors import OptionError
 
-__all__ = ["FILTER_FIELDS", "PAGE_SIZE", "Cache", "NotFound", "Page", "Rendering", "View", "parse_integer"]
+__all__ = ["FILTER_FIELDS", "PAGE_SIZE", "NotFound", "Page", "Rendering", "View", "parse_integer"]
 
 T = TypeVar("T")
 Rendering: TypeAlias = tuple[str, dict[str, Any]]
@@ -30,8 +28,6 @@ Page: TypeAlias = Callable[["View"], Rendering]
 
 PAGE_SIZE = 50
 TIME_LIMIT, PATIENT_TIME_LIMIT = 5.0, 120.0
-CACHE_FROM = 0.25  # seconds that a count has to take before it is cached
-CACHE_FACTOR, MAX_CACHE_SECONDS, MAX_CACHED = 20, 60.0, 100
 FILTER_FIELDS = ("state", "q", "queue", "name", "name_part", "key", "batch", "since", "before", "reason", "error", "error_class", "exact")
 
 
@@ -39,44 +35,6 @@ class NotFound(Exception):
     """
     There is no such thing.
     """
-
-
-@dataclass(slots=True)
-class _Entry:
-    lock: threading.Lock = field(default_factory=threading.Lock)
-    value: Any = None
-    computed_at: float = 0.0
-    expires_at: float = 0.0
-
-
-class Cache:
-    """
-    Keeps slow answers for a multiple of the time that they took, so that any number of open pages cost the database little.
-    """
-
-    def __init__(self) -> None:
-        self._guard = threading.Lock()
-        self._entries: dict[Hashable, _Entry] = {}
-
-    def get(self, key: Hashable, compute: Callable[[], T]) -> tuple[T, float]:
-        """
-        Returns the value and its age in seconds.
-        """
-        with self._guard:
-            entry = self._entries[key] = self._entries.pop(key, _Entry())
-            if len(self._entries) > MAX_CACHED:
-                del self._entries[next(iter(self._entries))]
-        with entry.lock:
-            if (began := time.monotonic()) < entry.expires_at:
-                return entry.value, began - entry.computed_at
-            entry.value, entry.computed_at = compute(), began
-            if (took := time.monotonic() - began) >= CACHE_FROM:
-                entry.expires_at = began + took + min(CACHE_FACTOR * took, MAX_CACHE_SECONDS)
-            return entry.value, 0.0
-
-    def clear(self) -> None:
-        with self._guard:
-            self._entries.clear()
 
 
 class View:

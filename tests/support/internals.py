@@ -16,6 +16,7 @@ import pytest
 
 from sqlqueue import Delivery, JobContext, Queue, Worker
 from sqlqueue._admin import failed_queries as failed_jobs
+from sqlqueue._admin import report_cache
 from sqlqueue._admin.workers import register_worker
 from sqlqueue._consumer import claims as consumer_claims
 from sqlqueue._consumer import consumer, lanes, leases
@@ -207,6 +208,7 @@ __all__ = [
     "register_worker",
     "registry_of",
     "renewing",
+    "report_cache",
     "run_one",
     "running_job",
     "scheduler_of",

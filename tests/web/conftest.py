@@ -17,6 +17,7 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from sqlqueue import Queue
 from sqlqueue.web import dashboard
+from tests.support.internals import report_cache
 from tests.support.workers import PATIENCE
 
 CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
@@ -59,5 +60,5 @@ def page(browser: Browser, queue: Queue) -> Iterator[Page]:
 @pytest.fixture(autouse=True)
 def independent_of_speed(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine any query may be slow enough to be cached or cut off."""
-    monkeypatch.setattr("sqlqueue.web.view.CACHE_FROM", PATIENCE)
+    monkeypatch.setattr(report_cache, "CACHE_FROM", PATIENCE)
     monkeypatch.setattr("sqlqueue.web.view.TIME_LIMIT", PATIENCE)

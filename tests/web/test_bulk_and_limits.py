@@ -18,7 +18,7 @@ from starlette.testclient import TestClient
 from sqlqueue import Queue, Sensitive
 from sqlqueue.web import bulk, dashboard, pages, view
 from tests.cli.test_cli import done
-from tests.support.internals import tables_of
+from tests.support.internals import report_cache, tables_of
 from tests.support.large_tables import fill
 from tests.support.rows import put
 from tests.support.workers import push
@@ -139,8 +139,8 @@ def test_the_database_stops_a_slow_query_and_the_page_says_so(
 def test_slow_counts_are_cached_until_something_is_changed(
     client: TestClient, queue: Queue, engine: sa.Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(view, "CACHE_FROM", 0)
-    monkeypatch.setattr(view, "CACHE_FACTOR", 10**9)
+    monkeypatch.setattr(report_cache, "CACHE_FROM", 0)
+    monkeypatch.setattr(report_cache, "CACHE_FACTOR", 10**9)
     client.get("/")
     ids = fill(engine, queue, "jobs", 3)
     assert "<b>0</b> pending" in client.get("/").text
@@ -178,3 +178,12 @@ def test_escape_characters_in_stored_names_do_not_reach_the_terminal(queue: Queu
     fill(engine, queue, "failed", 1, name="a\x1b[2J")
     for command in ("status", "jobs list", f"jobs show {id}", "failed list", "failed list --group", "failed retry --name other"):
         assert "\\x1b[2J" in done(*command.split(), "--url", str(engine.url)), command
+
+
+@pytest.mark.databases("sqlite")
+def test_a_cached_chart_does_not_make_the_oldest_job_look_younger(
+    client: TestClient, queue: Queue, engine: sa.Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(report_cache.Cache, "get", lambda self, key, compute: (compute(), 3600 * ("the chart" in key)))
+    fill(engine, queue, "jobs", 1, available_at=datetime.now(UTC) - timedelta(hours=5, minutes=1))
+    assert 'data-label="Oldest due">5 h' in client.get("/").text

@@ -1,0 +1,55 @@
+"""
+A short cache for counts that read whole tables.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+__all__ = ["Cache"]
+
+T = TypeVar("T")
+CACHE_FROM = 0.25  # seconds that a count has to take before it is cached
+CACHE_FACTOR, MAX_CACHE_SECONDS, MAX_CACHED = 20, 60.0, 100
+
+
+@dataclass(slots=True)
+class _Entry:
+    lock: threading.Lock = field(default_factory=threading.Lock)
+    value: Any = None
+    computed_at: float = 0.0
+    expires_at: float = 0.0
+
+
+class Cache:
+    """
+    Keeps slow answers for a multiple of the time that they took, so that any number of readers cost the database little.
+    """
+
+    def __init__(self) -> None:
+        self._guard = threading.Lock()
+        self._entries: dict[Hashable, _Entry] = {}
+
+    def get(self, key: Hashable, compute: Callable[[], T]) -> tuple[T, float]:
+        """
+        Returns the value and its age in seconds.
+        """
+        with self._guard:
+            entry = self._entries[key] = self._entries.pop(key, _Entry())
+            if len(self._entries) > MAX_CACHED:
+                del self._entries[next(iter(self._entries))]
+        with entry.lock:
+            if (began := time.monotonic()) < entry.expires_at:
+                return entry.value, began - entry.computed_at
+            entry.value, entry.computed_at = compute(), began
+            if (took := time.monotonic() - began) >= CACHE_FROM:
+                entry.expires_at = began + took + min(CACHE_FACTOR * took, MAX_CACHE_SECONDS)
+            return entry.value, 0.0
+
+    def clear(self) -> None:
+        with self._guard:
+            self._entries.clear()
