@@ -7,16 +7,23 @@ It needs the extra `prometheus`. `sqlqueue work --metrics-port 9000` serves them
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from dataclasses import replace
+from datetime import datetime
+from functools import partial
+from typing import Any, TypeVar
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, make_asgi_app, make_wsgi_app
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
+from sqlalchemy import Connection
 from sqlalchemy.exc import SQLAlchemyError
 
-from ._admin.job_queries import QueueStats
+from ._admin.failed_queries import count_failed
+from ._admin.job_queries import QueueStats, oldest_unfinished, queue_stats
+from ._admin.report_cache import Cache
+from ._database.reporting import OutOfTime, reporting
 from ._jobs.registry import Registry
 from ._queue import Queue, parts_of
 from .errors import SqlQueueError
@@ -34,6 +41,7 @@ from .events import (
 
 __all__ = ["Metrics"]
 
+T = TypeVar("T")
 STATUSES: Mapping[type[FinalEvent], str] = {
     JobProcessed: "done",
     JobRetrying: "retrying",
@@ -42,7 +50,8 @@ STATUSES: Mapping[type[FinalEvent], str] = {
     JobFailed: "failed",
     JobSettlementLost: "lost",
 }
-COUNTED_TO = 10_000
+COUNTED_TO = 10_000  # at each scrape. Larger counts are cached
+TIME_LIMIT = 3.0  # for each of two full counts: by default Prometheus gives up on a scrape after 10 s
 MAX_REMEMBERED_QUEUES = 1000
 SECONDS = (0.005, 0.025, 0.1, 0.5, 1, 5, 15, 60, 300, 1800)
 
@@ -135,11 +144,13 @@ class _Runs(Collector):
 
 class _Queues(Collector):
     """
-    Asks the database at each scrape. Counts stop at 10,000, so that it stays quick.
+    Asks the database at each scrape. Every worker is scraped, so counts that read a large table are cached.
     """
 
     def __init__(self, queue: Queue) -> None:
         self._queue = queue
+        self._database = parts_of(queue).database
+        self._cache = Cache()
         self._seen: dict[str, None] = {}
         """Queues that have had jobs, the most recent last."""
 
@@ -147,35 +158,84 @@ class _Queues(Collector):
         return []  # else the registry would ask the database when the program starts
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
-        jobs = GaugeMetricFamily("sqlqueue_jobs", f"Jobs on the queues, counted to {COUNTED_TO:,}.", labels=["queue", "state"])
+        jobs = GaugeMetricFamily("sqlqueue_jobs", "Jobs on the queues.", labels=["queue", "state"])
         oldest = GaugeMetricFamily("sqlqueue_oldest_due_seconds", "For how long the oldest job of a queue has been due.", labels=["queue"])
-        failed = GaugeMetricFamily("sqlqueue_failed_jobs", f"Jobs in the failed table, counted to {COUNTED_TO:,}.")
+        failed = GaugeMetricFamily("sqlqueue_failed_jobs", "Jobs in the failed table.")
         workers = GaugeMetricFamily("sqlqueue_workers", "Workers by state. Dead ones are listed for ten minutes.", labels=["state"])
         blocked = GaugeMetricFamily("sqlqueue_blocked_jobs", "Those of the delayed jobs that wait for another job.", labels=["queue"])
+        lag = GaugeMetricFamily("sqlqueue_relay_lag_seconds", "For how long the oldest unconfirmed message has been due.", labels=["name"])
+        exact = GaugeMetricFamily("sqlqueue_counts_exact", "0 if counting took too long, so that the numbers of jobs are lower bounds.")
         is_up = 1
         try:
-            moment = parts_of(self._queue).database.now()
-            for row in self._stats():
+            moment = self._database.now()
+            stats, are_stats_exact = self._count_queued()
+            for row in self._with_empty_queues(stats):
                 blocked.add_metric([row.queue], row.blocked)
                 for state in ("pending", "delayed", "reserved"):
                     jobs.add_metric([row.queue, state], getattr(row, state))
-                age = 0.0 if row.oldest_due is None else (moment - row.oldest_due).total_seconds()
-                oldest.add_metric([row.queue], max(age, 0.0))
-            failed.add_metric([], self._queue.failed.count(limit=COUNTED_TO))
+                oldest.add_metric([row.queue], _age(row.oldest_due, moment))
+            for name, since in self._oldest_messages():
+                lag.add_metric([name], _age(since, moment))
+            failures = self._count_failed()
+            failed.add_metric([], COUNTED_TO if failures is None else failures)
+            exact.add_metric([], are_stats_exact and failures is not None)
             found = self._queue.workers()
             alive = sum(worker.alive for worker in found)
             workers.add_metric(["alive"], alive)
             workers.add_metric(["dead"], len(found) - alive)
         except (SQLAlchemyError, SqlQueueError):
             is_up = 0
-        yield from (jobs, blocked, oldest, failed, workers)
+        yield from (jobs, blocked, oldest, lag, failed, exact, workers)
         yield GaugeMetricFamily("sqlqueue_database_up", "Whether the database has answered this scrape.", value=is_up)
 
-    def _stats(self) -> list[QueueStats]:
+    def _count_queued(self) -> tuple[dict[str, QueueStats], bool]:
         """
-        Also those of empty queues, whose series would otherwise vanish.
+        The counts by queue, and whether they are exact.
         """
         stats = {row.queue: row for row in self._queue.stats(limit=COUNTED_TO)}
+        if not (large := frozenset(name for name, row in stats.items() if row.total >= COUNTED_TO)):
+            return stats, True
+        counted = self._count_all(large, partial(queue_stats, tables=self._database.tables))
+        # A cached due time would go on ageing after its job has run.
+        stats |= {row.queue: replace(row, oldest_due=stats[row.queue].oldest_due) for row in counted or () if row.queue in large}
+        return stats, counted is not None
+
+    def _count_failed(self) -> int | None:
+        if (count := self._queue.failed.count(limit=COUNTED_TO)) < COUNTED_TO:
+            return count
+        return self._count_all("failed", partial(count_failed, tables=self._database.tables, where=[], limit=None))
+
+    def _count_all(self, key: Hashable, count: Callable[[Connection], T]) -> T | None:
+        """
+        None if it takes too long. That is cached as well.
+        """
+
+        def or_none() -> T | None:
+            try:
+                return reporting(self._database.read, TIME_LIMIT)(count)
+            except OutOfTime:
+                return None
+
+        return self._cache.get(key, or_none)[0]
+
+    def _oldest_messages(self) -> Iterator[tuple[str, datetime | None]]:
+        """
+        By relay. The oldest due job does not show an outage: messages are then leased, or released with a new due time.
+        """
+        registry = parts_of(self._queue).registry
+        for queue, names in registry.queues().items():
+            if relays := [name for name in names if name in registry.outlets]:
+                oldest = self._database.read(partial(oldest_unfinished, tables=self._database.tables, queue=queue, limit=COUNTED_TO))
+                yield from ((name, oldest.get(name)) for name in relays)
+
+    def _with_empty_queues(self, stats: Mapping[str, QueueStats]) -> list[QueueStats]:
+        """
+        Their series would otherwise vanish.
+        """
         self._seen = dict.fromkeys([*(name for name in self._seen if name not in stats), *stats][-MAX_REMEMBERED_QUEUES:])
         names = {*stats, *self._seen, *parts_of(self._queue).registry.queues()}
         return [stats.get(name) or QueueStats(name, 0, 0, 0, 0, None) for name in sorted(names)]
+
+
+def _age(since: datetime | None, moment: datetime) -> float:
+    return 0.0 if since is None else max((moment - since).total_seconds(), 0.0)

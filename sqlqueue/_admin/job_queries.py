@@ -28,6 +28,7 @@ __all__ = [
     "has_jobs",
     "info_of",
     "limited_stats",
+    "oldest_unfinished",
     "queue_stats",
 ]
 
@@ -129,6 +130,19 @@ def limited_stats(connection: sa.Connection, tables: Tables, limit: int) -> list
         counts.setdefault(lane.queue, []).append(_count_lane(connection, tables, lane, limit))
     found = [_limited(queue, counts[queue], limit) for queue in sorted(counts)]
     return [stats for stats in found if stats.total]
+
+
+def oldest_unfinished(connection: sa.Connection, tables: Tables, queue: str, limit: int) -> dict[str, datetime]:
+    """
+    The earliest original due time by job name, in any state, among the first `limit` jobs of each lane of a queue.
+    """
+    jobs, oldest = tables.jobs.c, dict[str, datetime]()
+    for lane in find_lanes(connection, tables, [queue]):
+        query = sa.select(jobs.name, jobs.due_at).where(*in_lane(tables, lane))
+        first = by_ready_index(query.order_by(jobs.available_at).limit(limit), tables).subquery().c
+        for name, since in connection.execute(sa.select(first.name, sa.func.min(first.due_at)).group_by(first.name)):
+            oldest[name] = min(since, oldest.get(name, since))
+    return oldest
 
 
 def has_jobs(connection: sa.Connection, tables: Tables, queue: str | None) -> bool:

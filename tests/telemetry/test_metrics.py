@@ -27,8 +27,11 @@ from sqlqueue.opentelemetry import instrument
 from sqlqueue.prometheus import Metrics
 from sqlqueue.testing import Clock
 from tests.cli.test_cli_work import environment, program
+from tests.relay.support import Scripted
+from tests.support.internals import report_cache
+from tests.support.large_tables import fill
 from tests.support.servers import Database
-from tests.support.workers import eventually, push, work_off, working
+from tests.support.workers import PATIENCE, eventually, push, work_off, working
 
 APP = """
 from sqlqueue import Fixed, Queue
@@ -228,3 +231,60 @@ def test_baggage_reaches_handlers_and_spans_name_their_queue(queue: Queue, caplo
     for span in exported.get_finished_spans():
         names = ("messaging.operation.name", "sqlqueue.job.name", "messaging.destination.name")
         assert [(span.attributes or {})[name] for name in names] == [*span.name.split(), "mail"]
+
+
+def test_gauges_count_large_tables_exactly(queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sqlqueue.prometheus.TIME_LIMIT", PATIENCE)
+    fill(engine, queue, "jobs", 10_001)
+    fill(engine, queue, "failed", 10_002)
+    found = scraped(Metrics(queue))
+    assert (found["sqlqueue_jobs", "default", "pending"], found["sqlqueue_failed_jobs",]) == (10_001, 10_002)
+    assert found["sqlqueue_counts_exact",] == 1
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("table", ["jobs", "failed"])
+def test_a_count_that_takes_too_long_is_a_lower_bound_and_says_so(
+    queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch, table: str
+) -> None:
+    monkeypatch.setattr("sqlqueue.prometheus.TIME_LIMIT", 0)
+    metrics = Metrics(queue)
+    assert scraped(metrics)["sqlqueue_counts_exact",] == 1
+    fill(engine, queue, table, 10_001)
+    found = scraped(metrics)
+    assert found.get(("sqlqueue_jobs", "default", "pending"), 0) + found["sqlqueue_failed_jobs",] == 10_000
+    assert (found["sqlqueue_counts_exact",], found["sqlqueue_database_up",]) == (0, 1)
+
+
+@pytest.mark.databases("sqlite")
+def test_only_the_counts_of_large_queues_are_cached(queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sqlqueue.prometheus.TIME_LIMIT", PATIENCE)
+    for name, value in {"CACHE_FROM": 0, "CACHE_FACTOR": 10**9, "MAX_CACHE_SECONDS": 3600}.items():
+        monkeypatch.setattr(report_cache, name, value)
+    metrics = Metrics(queue)
+    fill(engine, queue, "jobs", 10_001, queue="large")
+    scraped(metrics)
+    for name in ("large", "small"):
+        fill(engine, queue, "jobs", 1, queue=name)
+    found = scraped(metrics)
+    assert [found["sqlqueue_jobs", name, "pending"] for name in ("large", "small")] == [10_001, 1]
+
+
+def test_the_lag_of_a_relay_grows_while_its_broker_is_down(queue: Queue) -> None:
+    broker, metrics = Scripted(), Metrics(queue)
+    broker.answer = broker.be_away
+    events = queue.relay("events", broker, queue="out", backoff=Fixed(600))
+    queue.relay("idle", Scripted(), queue="out")
+    with queue.begin() as session:
+        events.push(session, "orders", 1)
+        events.options(delay=86_400, priority=1).push(session, "orders", 2)
+    Clock(queue).advance(hours=1)
+    assert queue.drain().counts == {"released": 1}
+    found = scraped(metrics)
+    assert found["sqlqueue_relay_lag_seconds", "events"] >= 3599
+    assert found["sqlqueue_relay_lag_seconds", "idle"] == 0
+    Clock(queue).advance(hours=1)
+    (sending,) = queue.claim(lease=600)  # as while a frozen broker does not answer
+    assert scraped(metrics)["sqlqueue_relay_lag_seconds", "events"] >= 7199
+    queue.complete(sending)
+    assert scraped(metrics)["sqlqueue_relay_lag_seconds", "events"] == 0
