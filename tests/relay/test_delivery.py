@@ -165,3 +165,11 @@ def test_a_malformed_message_from_another_producer_never_reaches_the_destination
             queue.push_named(session, "events", {"item": {"id": "theirs", "topic": "orders", "body": 1, **fault}})
     work_off(queue)
     assert ([one.id for one in broker.arrived], len(failures(observer, queue))) == (["theirs"], 3)
+
+
+@any_database
+def test_a_message_says_that_it_waits_for_its_broker(queue, broker):
+    broker.answer = broker.be_away
+    push_steps(queue, queue.relay("events", broker, backoff=Fixed(600)), "orders", [None], range(2))
+    queue.drain()
+    assert ["a broker outage holds it back" in queue.lookup(job.id).why_waiting[-1] for job in queue.find()] == [True, True]

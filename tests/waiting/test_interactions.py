@@ -4,13 +4,18 @@ Chunks, order keys and limits in combination.
 
 from __future__ import annotations
 
+import asyncio
+import threading
+
 import pytest
 from sqlalchemy.orm import Session
 
-from sqlqueue import JobContext
+from sqlqueue import JobContext, Queue, Worker
+from sqlqueue.events import JobReleased
+from sqlqueue.middleware import WithoutOverlapping
 from tests.support.internals import consumer_of
 from tests.support.rows import statements_of
-from tests.support.workers import expire, failures, work_off
+from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, jobs, work_off, working
 
 pytestmark = pytest.mark.databases("sqlite")
 
@@ -59,3 +64,67 @@ def test_the_cost_of_a_claim_does_not_grow_with_unused_slots(queue):
     with statements_of(consumer_of(queue).engine) as seen:
         work_off(queue)
     assert sum(str(parameters).count("limit:") for _, parameters in seen) < 2000
+
+
+def test_a_shutdown_does_not_wait_for_the_remaining_calls_of_a_chunk(queue, observer):
+    calls, worker = [], Worker(queue, concurrency=1)
+
+    @queue.chunked(name="job")
+    def job(context: JobContext, numbers: list[int]) -> None:
+        calls.append(numbers)
+        worker.stop()
+        eventually(lambda: context.stopping)
+
+    push_all(queue, [job.options(headers={"tenant": str(number)}).bind(number) for number in range(3)])
+    assert worker.run() == 0
+    assert calls == [[0]]
+    assert [(row["attempts"], row["reserved_until"]) for row in jobs(observer, queue)] == [(0, None)] * 2
+
+
+def test_cancelling_interrupts_an_async_chunked_handler(queue):
+    started, interrupted = threading.Event(), threading.Event()
+
+    @queue.chunked(name="job")
+    async def job(numbers: list[int]) -> None:
+        started.set()
+        try:
+            await asyncio.sleep(PATIENCE)
+        except asyncio.CancelledError:
+            interrupted.set()
+            raise
+
+    push_all(queue, [job.bind(1)])
+    with working(queue):
+        assert started.wait(PATIENCE)
+        queue.cancel(queue.find()[0].id)
+        assert interrupted.wait(PATIENCE)
+
+
+def test_a_chunk_that_must_not_overlap_is_not_due_again_at_once(queue, engine):
+    gate, released = Gate(), []
+    with Queue(engine, middleware=[WithoutOverlapping("shared")]) as own:
+        own.on(JobReleased)(released.append)
+        holder, job = own.job(name="holder")(lambda: gate.pass_through()), own.chunked(name="job")(lambda numbers: None)
+        push_all(own, [holder.bind()])
+        with working(own):
+            gate.await_arrivals()
+            push_all(own, [job.bind(number) for number in range(3)])
+            eventually(lambda: len(released) >= 3)
+            gate.open()
+    assert all(event.delay > 0 for event in released)
+
+
+def test_the_backlog_of_an_order_key_is_parked_without_being_leased(queue, observer):
+    job = queue.job(name="job")(lambda: None)
+    push_all(queue, [job.options(ordered_by="key").bind()] * 200)
+    assert (len(queue.claim(lease=600)), len(queue.claim())) == (1, 0)
+    assert queue.stats()[0].blocked == 199
+    assert sum(row["reserved_token"] is not None for row in jobs(observer, queue)) < 10
+
+
+def test_a_chunk_of_many_order_keys_does_not_ask_for_the_followers_of_each(queue):
+    job = queue.chunked(name="job", size=400)(lambda numbers: None)
+    push_all(queue, [job.options(ordered_by=str(number % 200)).bind(number) for number in range(400)])
+    with statements_of(consumer_of(queue).engine) as seen:
+        assert queue.drain().counts == {"done": 400}
+    assert 0 < sum("sqlqueue_jobs.ordered_by" in statement for statement, _ in seen) < 100
