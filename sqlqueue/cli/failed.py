@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
+from datetime import timedelta
 from functools import partial
 from typing import Any
 
@@ -171,7 +172,10 @@ def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: b
     if dry_run:
         _say_how_many(failures, "deleted", ids, filters)
         return
-    if everything and not yes and (count := failures.count()):
+    if everything and not yes and (newest := failures.list(limit=1)):
+        # Jobs that fail while the question is open were not confirmed.
+        filters, everything = filters | {"before": newest[0].failed_at + timedelta(microseconds=1)}, False
+        count = failures.count(**filters)
         click.confirm(f"Delete {plural(count, 'failed job')} for good? (--yes does not ask)", abort=True, err=True)
     _change(failures.forget, "deleted", ids, filters, everything)
 

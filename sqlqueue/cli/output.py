@@ -112,9 +112,13 @@ def describe_progress(progress: Progress) -> str:
     """
     Write how far a job is: 40 of 100 (40 %), rows read.
     """
-    total = "" if progress.total is None else f" of {progress.total:g}"
+    total = "" if progress.total is None else f" of {_format_amount(progress.total)}"
     percent = "" if progress.percent is None else f" ({progress.percent} %)"
-    return f"{progress.done:g}{total}{percent}{f', {progress.note}' if progress.note else ''}"
+    return f"{_format_amount(progress.done)}{total}{percent}{f', {progress.note}' if progress.note else ''}"
+
+
+def _format_amount(amount: float) -> str:
+    return f"{amount:g}" if amount < 100_000 else f"{amount:.0f}"  # "g" keeps six digits
 
 
 def print_fields(fields: Mapping[str, object]) -> None:

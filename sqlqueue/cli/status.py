@@ -15,6 +15,7 @@ from .._admin.job_queries import QueueStats, by_state
 from .._admin.states import QUEUED
 from .._consumer.consumer import host_name
 from .._queue import Queue, parts_of
+from .._worker.maintenance import MAX_LISTED
 from .app import Failure, main, open_queue, takes_database
 from .job_options import takes_json
 from .output import cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
@@ -60,7 +61,8 @@ def _status(queue: Queue) -> list[str]:
     lines += [f"{name} is paused: sqlqueue resume {name}" for name in queue.paused()]
     live = [worker for worker in queue.workers() if worker.alive]
     running = sum(len(worker.running) for worker in live)
-    lines.append(f"{plural(len(live), 'worker')} with {plural(running, 'running job')}" if live else "no workers")
+    at_least = "at least " if any(len(worker.running) >= MAX_LISTED for worker in live) else ""
+    lines.append(f"{plural(len(live), 'worker')} with {at_least}{plural(running, 'running job')}" if live else "no workers")
     batches = queue.batches.list(unfinished=True, limit=MOST_BATCHES + 1)
     for batch in batches[:MOST_BATCHES]:
         lines.append(f"batch {batch.id} {printable(batch.name)}".rstrip() + f": {batch.progress} % of {plural(batch.total, 'member')}")

@@ -1,0 +1,60 @@
+"""
+Commands print true numbers, and delete no more than was confirmed.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import click
+import pytest
+
+from sqlqueue import JobContext
+from tests.cli.test_cli import done
+from tests.support.workers import Gate, eventually, push, working
+
+pytestmark = pytest.mark.databases("sqlite")
+
+
+def test_a_job_that_fails_while_forget_asks_is_not_deleted(queue, database, monkeypatch):
+    queue.job(name="job")(lambda: None)
+    late, counted = push(queue, "job", 2)
+    queue.cancel(counted)
+
+    def confirm(question, **options):
+        assert question.startswith("Delete 1 failed job ")
+        asked_at = datetime.now(UTC)
+        eventually(lambda: datetime.now(UTC) > asked_at + timedelta(milliseconds=2))  # SQLite's clock has to tick
+        queue.cancel(late)
+
+    monkeypatch.setattr(click, "confirm", confirm)
+    assert done("failed", "forget", "--all", "--url", database.url) == "1 job deleted\n"
+    assert [job.id for job in queue.failed.list()] == [late]
+
+
+def test_status_says_when_workers_run_more_jobs_than_they_list(queue, database):
+    gate = Gate()
+    queue.job(name="job")(lambda: gate.pass_through())
+    push(queue, "job", 101)
+    with working(queue, concurrency=101):
+        gate.await_arrivals(101)
+        eventually(lambda: len(queue.workers()[0].running) == 100)
+        shown = done("status", "--url", database.url)
+        gate.open()
+    assert "1 worker with at least 100 running jobs" in shown
+
+
+def test_progress_in_the_millions_is_not_rounded(queue, database):
+    gate = Gate()
+
+    @queue.job(name="job")
+    def job(context: JobContext) -> None:
+        context.progress(1_234_567, 2_000_000)
+        gate.pass_through()
+
+    (id,) = push(queue, "job")
+    with working(queue):
+        eventually(lambda: queue.get(id).progress)
+        shown = done("jobs", "show", str(id), "--url", database.url)
+        gate.open()
+    assert "1234567 of 2000000" in shown
