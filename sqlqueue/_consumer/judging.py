@@ -11,7 +11,7 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Any
 
-from .._database.claim_filter import SMALL
+from .._database.claim_filter import ABANDONED, SMALL
 from .._database.schema import in_utc
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
@@ -23,6 +23,7 @@ from .leases import ClaimedRow, Lane, Lease
 __all__ = ["Quarantine", "checked_headers", "judge", "quarantine_of"]
 
 
+UNKNOWN_WORKER = "an unknown worker"
 # Most jobs have nothing in the columns from `headers` to `chained`, and need fewer checks.
 ORDINARY_COLUMNS, ORDINARY = slice(ClaimedRow._fields.index("headers"), ClaimedRow._fields.index("due")), (*[None] * 6, False)
 
@@ -59,7 +60,8 @@ def judge(
     """
     Decide what becomes of a leased row: a delivery that runs, the reason why the job fails, or None if it has to wait.
     """
-    is_ordinary = row[ORDINARY_COLUMNS] == ORDINARY and row.reserved_until is None and row.reserved_by is None
+    is_abandoned = row.reserved_until is not None or row.reserved_token == ABANDONED
+    is_ordinary = row[ORDINARY_COLUMNS] == ORDINARY and not is_abandoned and row.reserved_by is None
     id, name, text, attempts, max_attempts = row[:5]
     # SQLite stores any value in any column.
     has_types = type(attempts) is type(max_attempts) is type(lane.priority) is int and type(name) is type(text) is type(lane.queue) is str
@@ -68,7 +70,7 @@ def judge(
     is_last = attempts + 1 >= max_attempts
     if (is_last or not is_ordinary) and (failure := _find_failure(row, now, never_rerun)) is not None:
         return replace(failure, message=f"{failure.message}; the last error was: {row.last_error}") if row.last_error else failure
-    if row.reserved_until is not None and (quarantine is Quarantine.LAST_ATTEMPT or (quarantine is Quarantine.ABANDONED and is_last)):
+    if is_abandoned and (quarantine is Quarantine.LAST_ATTEMPT or (quarantine is Quarantine.ABANDONED and is_last)):
         return None
     try:
         payload, headers = from_json(text), {} if row.headers is None else checked_headers(row.headers)
@@ -78,7 +80,7 @@ def judge(
     delivery = Delivery(id, name, lane.queue, payload, attempts + 1, max_attempts, lease.token, _lease_end(now, lease.seconds), headers)
     delivery.priority, delivery.due = lane.priority, row.due
     delivery.claimed_at, delivery.lease_seconds = lease.began, lease.seconds
-    delivery.may_wait = not (is_last or name in never_rerun or len(text) > SMALL)
+    delivery.may_wait = not (is_last or is_abandoned or name in never_rerun or len(text) > SMALL)
     if not is_ordinary:
         delivery.callback_of = pop_callback_header(headers) if headers else None
         _add_details(delivery, row, now)
@@ -105,8 +107,9 @@ def _add_details(delivery: Delivery, row: ClaimedRow, now: datetime) -> None:
         delivery.deadline = in_utc(row.deadline)
         delivery.expires = delivery.claimed_at + (delivery.deadline - now).total_seconds()
     if row.reserved_until is not None:
-        delivery.reclaimed_from, delivery.held_until = row.reserved_by or "an unknown worker", in_utc(row.reserved_until)
-        delivery.may_wait = False
+        delivery.reclaimed_from, delivery.held_until = row.reserved_by or UNKNOWN_WORKER, in_utc(row.reserved_until)
+    elif row.reserved_token == ABANDONED:
+        delivery.reclaimed_from = UNKNOWN_WORKER
 
 
 def _damaged(what: str) -> Failure:

@@ -10,9 +10,11 @@ from typing import Any
 
 from .schema import FAR
 
-__all__ = ["CLAIMED", "SMALL", "ClaimFilter"]
+__all__ = ["ABANDONED", "CLAIMED", "SMALL", "ClaimFilter"]
 
 
+ABANDONED = "abandoned"
+"""The token of a job that was parked after its worker died. Otherwise its ended lease shows that, but a parked row has none."""
 SMALL = 16 * 1024
 """Bytes of a payload that may wait in a worker's memory."""
 CLAIMED = (
@@ -85,7 +87,7 @@ class ClaimFilter:
         if self.small:
             yield f"{length_in_bytes}(payload) <= {SMALL}"
         if self.ids or self.fresh_only or self.prefetch:
-            yield "reserved_until IS NULL"
+            yield f"reserved_until IS NULL AND COALESCE(reserved_token, '') <> '{ABANDONED}'"
         if self.prefetch:
             yield f"attempts < max_attempts - 1 AND {length_in_bytes}(payload) <= {SMALL}"
             if self.never_rerun:

@@ -17,7 +17,7 @@ from .cancelled import cancelled_leases
 from .limit_rows import has_lease
 from .limits import Limits
 from .lines import lock_backlog
-from .parking import park, unpark
+from .parking import mark_abandoned, park, unpark
 from .turns import Turns
 
 __all__ = ["Admission", "Keys", "acquire_slot"]
@@ -55,6 +55,7 @@ class Admission:
         self._rows_exist = True
         self._blocked: defaultdict[str | None, list[int]] = defaultdict(list)
         self._blocked_keys: set[str] = set()
+        self._abandoned: list[int] = []
         self._leased: set[int] = set()
 
     def settled(self, delivery: Delivery, *, keeps_turn: bool) -> None:
@@ -114,6 +115,8 @@ class Admission:
             return False
         self._limits.add_waiter(limit.key, delivery)
         self._blocked[limit.key].append(delivery.id)
+        if delivery.reclaimed_from is not None:
+            self._abandoned.append(delivery.id)
         return True
 
     def park_backlog(self) -> int:
@@ -157,6 +160,7 @@ class Admission:
         by_turn, by_limit = self._turns.successors(), self._limits.successors(wake_at_least)
         woken, skipped = unpark(self._connection, self._tables, {*by_turn, *by_limit})
         park(self._connection, self._tables, self._blocked)
+        mark_abandoned(self._connection, self._tables, self._abandoned)
         self._turns.flush()
         self._limits.flush(woken | self._leased)
         return len(woken), Keys({by_turn[id] for id in skipped & by_turn.keys()}, {by_limit[id] for id in skipped & by_limit.keys()})

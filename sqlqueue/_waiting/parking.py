@@ -10,9 +10,10 @@ from datetime import UTC, datetime
 import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, now, wake_workers
+from .._database.claim_filter import ABANDONED
 from .._database.schema import FAR, Query, Tables, built_once
 
-__all__ = ["PARKED", "is_parked", "park", "unpark"]
+__all__ = ["PARKED", "is_parked", "mark_abandoned", "park", "unpark"]
 
 PARKED = datetime(9900, 1, 1, tzinfo=UTC)
 """When parked jobs are due. No push can choose such a time."""
@@ -32,6 +33,15 @@ def park(connection: sa.Connection, tables: Tables, blocked: Mapping[str | None,
     for limit, ids in blocked.items():
         for group in in_groups(sorted(ids)):
             connection.execute(_parking(tables, database_of(connection.dialect)), {"ids": group, "limit": limit})
+
+
+def mark_abandoned(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> None:
+    """
+    Keep parked jobs in quarantine. Those of one limit return together, and one of them may have killed their worker.
+    """
+    for group in in_groups(sorted(ids)):
+        chosen = database_of(connection.dialect).among(tables.jobs.c.id)
+        connection.execute(sa.update(tables.jobs).where(chosen).values(reserved_token=ABANDONED), {"ids": group})
 
 
 def unpark(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> tuple[set[int], set[int]]:

@@ -20,7 +20,7 @@ from sqlqueue.cli import main
 from sqlqueue.middleware import WithoutOverlapping
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, Gate, eventually, work_off
+from tests.support.workers import PATIENCE, Gate, eventually, push, work_off, working
 
 
 class App:
@@ -273,3 +273,39 @@ def test_no_id_is_reused_after_a_copy(fresh_database: Database, tmp_path: Path) 
         app = App(queue)
         assert app.push(app.plain.bind("new")) > done
         assert app.push(batch([app.plain.bind("new")])) > forgotten
+
+
+# --- jobs whose worker died
+
+
+@pytest.mark.parametrize(("max_attempts", "together"), [(2, 1), (5, 2)])
+def test_abandoned_jobs_stay_in_quarantine_after_waiting_for_a_limit(queue, max_attempts, together):
+    gate = Gate()
+    queue.job(name="limited", limit=2, max_attempts=max_attempts)(gate.pass_through)
+    abandoned = push(queue, "limited", 2)
+    queue.claim(limit=2, lease=600)
+    Clock(queue).advance(hours=1)
+    push(queue, "limited", 2, queue="other")
+    with working(queue, "other"):
+        gate.await_arrivals(2)
+        assert not queue.drain()
+        assert [queue.lookup(id).state for id in abandoned] == ["blocked"] * 2
+        gate.open()
+        eventually(lambda: [queue.lookup(id).state for id in abandoned] == ["pending"] * 2)
+    claimed = queue.claim(limit=2)
+    assert [(one.attempt, one.reclaimed_from is not None) for one in claimed] == [(2, True)] * together
+
+
+def test_abandoned_jobs_that_waited_for_a_limit_all_run(queue):
+    gate = Gate()
+    queue.job(name="limited", limit=2)(gate.pass_through)
+    abandoned = push(queue, "limited", 3, max_attempts=2) + push(queue, "limited", 3)
+    queue.claim(limit=6, lease=600)
+    Clock(queue).advance(hours=1)
+    push(queue, "limited", 2, priority=1)
+    push(queue, "limited", 10)
+    with working(queue):
+        eventually(lambda: {queue.lookup(id).state for id in abandoned} == {"blocked"})
+        gate.open()
+        assert queue.wait_empty(PATIENCE)
+    assert queue.failed.count() == 0
