@@ -139,7 +139,8 @@ class MySQL(Database):
         jobs = table_name(connection, tables.jobs)
         conditions = [wanted.is_due("UTC_TIMESTAMP(6)"), *wanted.conditions("length")]
         if wanted.after is not None:
-            conditions.append("available_at >= :after")  # InnoDB finds no range in a comparison of tuples
+            # Spelled out: InnoDB finds no range in a comparison of tuples. The id matters because bulk pushes share one due time.
+            conditions.append("(available_at > :after OR (available_at = :after AND id >= :after_id))")
         # PyMySQL parses each column of each row in Python, which is much slower than reading them from JSON.
         found = connection.execute(
             text(
