@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import builtins
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -138,6 +139,12 @@ class Schedules:
             return None
         declared, stored = self._read(lambda query: query.where(self._tables.stored_schedules.c.name == name))
         return next((one for one in (*declared, *stored) if one.name == name), None)
+
+    async def get_async(self, name: str) -> ScheduleInfo | None:
+        """
+        `get` without blocking the event loop.
+        """
+        return await asyncio.to_thread(self.get, name)
 
     def list(self, *, search: str = "", failing: bool = False, limit: int | None = None, offset: int = 0) -> builtins.list[ScheduleInfo]:
         """

@@ -56,6 +56,8 @@ def test_the_async_forms(queue, engine, report, driver):
             for name in ("a", "a", "b"):
                 await queue.schedules.set_async(session, name, "@daily", report.bind(7), timezone="Asia/Tokyo")
             assert await queue.schedules.delete_async(session, "b")
+        assert (await queue.schedules.get_async("a")).state == "active"
+        assert await queue.schedules.get_async("b") is None
 
     asyncio.run(main())
     assert [(one.name, one.rule) for one in queue.schedules.list()] == [("a", "0 0 * * * Asia/Tokyo")]
