@@ -29,8 +29,8 @@ RATIOS = (
     ("push", W1S, "Core"),
     ("push, all through SQLAlchemy", W1S, None),
     ("push, peers on their bare driver", W1, None),
-    *((f"idle latency p{percent}", f"{W4}, p{percent}", None) for percent in (50, 95, 99)),
-    ("mixed durations, p99 wait", f"{W8}, p99", None),
+    *((f"idle latency p{percent}", f"{W4}, p{percent}", other) for other in ("pgqueuer", None) for percent in (50, 95, 99)),
+    *(("mixed durations, p99 wait", f"{W8}, p99", other) for other in ("pgqueuer", None)),
 )
 SECTIONS = {
     "Drain": ("W3 drain",),
