@@ -154,6 +154,7 @@ def test_a_push_is_found_while_a_worker_stops_asking_for_notifications(runs, eng
 
     monkeypatch.setattr(wakeups, "set_asleep", push_when_busy)
     monkeypatch.setattr(wakeups, "BUSY", 0)
+    monkeypatch.setattr(lanes, "CHEAP_SEARCH", HOUR)  # a postponed search could find nothing before the worker counts as busy
     with working(runs.queue, poll_max=HOUR):
         wait_for(asleep)
         from_elsewhere(engine, runs.queue)
@@ -165,6 +166,7 @@ def test_a_push_is_found_while_a_worker_stops_asking_for_notifications(runs, eng
 def test_a_postponed_search_happens_although_its_time_has_passed_during_the_claim(runs, engine, hours, asleep, monkeypatch):
     # Each search is postponed once, for less time than a claim takes.
     monkeypatch.setattr(lanes.KnownLanes, "next_search", property(lambda known: 0 if known._back_at else 1e-9))
+    monkeypatch.setattr(wakeups, "BUSY", HOUR)  # a push that begins while the worker counts as busy is only found by a poll
     with working(runs.queue, None, poll_max=HOUR):
         for name in ("new", "newer"):
             wait_for(asleep)
