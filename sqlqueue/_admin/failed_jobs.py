@@ -30,6 +30,7 @@ __all__ = ["FailedFilters", "FailedJobs"]
 
 Ids = int | Iterable[int]
 LARGEST_ID = 2**63 - 1  # no job has a larger one, and some drivers fail over it
+MIN_RATE = 1 / (366 * 86_400)  # far below it, time.sleep overflows
 
 
 class FailedFilters(TypedDict, total=False):
@@ -109,6 +110,8 @@ class FailedJobs:
         """
         if rate is not None and not (isinstance(rate, int | float) and rate > 0):
             raise OptionError("rate must be a number above 0")
+        if rate is not None and rate < MIN_RATE:
+            raise OptionError("rate must allow at least one job a year")
         retried = 0
         for group in self._selected(id, all, filters):
             for ids in [group] if rate is None else [[number] for number in group]:

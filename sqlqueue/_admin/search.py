@@ -21,7 +21,7 @@ from .._database.schema import Query, Tables
 from .._database.transactions import Run
 from .._database.versions import require_v2
 from .._jobs.failure import Reason
-from .._jobs.options import Key, check_integer, check_job_name, check_queue_name
+from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name
 from .._jobs.registry import Registry
 from .._jobs.serialization import from_json
 from .._jobs.stored_keys import stored_key
@@ -72,6 +72,8 @@ class JobFilter:
                 check(value, name)
         if isinstance(self.key, str) and self.name is None:
             raise OptionError("key: a text is a key of one job, so give its name as well; or Key(…) for a key that jobs share")
+        if SURROGATE.search(str(self.key.text if isinstance(self.key, Key) else self.key)):
+            raise OptionError("key must be valid UTF-8")
 
     def covers(self, tables: Tables, table: sa.Table) -> bool:
         """
