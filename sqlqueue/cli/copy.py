@@ -7,8 +7,9 @@ from __future__ import annotations
 import click
 
 from .._admin.copying import copy_queue
+from .._database import missing_file
 from .._queue import Queue, parts_of
-from .app import configure, find_queue, main, takes_database
+from .app import Failure, configure, find_queue, main, takes_database
 from .output import plural
 
 __all__ = ["copy"]
@@ -29,6 +30,10 @@ def copy(source: str, target: str) -> None:
     with Queue() as old, Queue() as new, click.progressbar(length=1, label="copying", show_pos=True) as bar:
         configure(old, source, "FROM_URL")
         configure(new, target, "TO_URL")
+        if file := missing_file(parts_of(old).database.engine):
+            raise Failure(f"FROM_URL: there is no database {file}")
+        if file := missing_file(parts_of(new).database.engine):
+            raise Failure(f"TO_URL: there is no database {file}; to create it, run: sqlqueue migrate")
 
         def tell(done: int, total: int) -> None:
             bar.length = total

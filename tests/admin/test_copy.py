@@ -156,3 +156,10 @@ def test_large_payloads_are_copied_a_few_at_a_time(url, old, tmp_path):
     finally:
         sa.event.remove(sa.Engine, "before_cursor_execute", count)
     assert groups == [20, 20, 10]
+
+
+def test_a_misspelled_file_is_named_and_not_created(url: str, tmp_path: Path) -> None:
+    typo = tmp_path / "typo.db"
+    assert refused(1, "copy", f"sqlite:///{typo}", url) == f"FROM_URL: there is no database {typo}"
+    assert refused(1, "copy", url, f"sqlite:///{typo}") == f"TO_URL: there is no database {typo}; to create it, run: sqlqueue migrate"
+    assert not typo.exists()
