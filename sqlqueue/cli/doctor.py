@@ -74,8 +74,9 @@ def _examine(queue: Queue) -> Iterator[Finding]:
             return
         yield from database_of(engine.dialect).findings(connection, tables)
         moment: datetime = connection.execute(sa.select(now())).scalar_one()
+        skew = datetime.now(UTC) - moment  # before the trial claim, which may wait for a lock
         yield from _examine_claims(connection, tables)
-    if abs(skew := datetime.now(UTC) - moment) > MOST_SKEW:
+    if abs(skew) > MOST_SKEW:
         way = "ahead of" if skew > timedelta() else "behind"
         yield (
             f"the clock of this host is {abs(skew).total_seconds():.0f} s {way} the database's",

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import sqlalchemy as sa
@@ -160,3 +161,13 @@ def test_an_engine_with_few_connections_is_found(queue: Queue, database: Databas
 @pytest.mark.databases("sqlite")
 def test_a_file_without_a_log_is_found(queue: Queue, database: Database) -> None:
     assert re.search(r"run once: sqlite3 /.*\.db 'PRAGMA journal_mode=WAL'", findings(database))
+
+
+@pytest.mark.databases("sqlite")
+def test_a_slow_trial_claim_is_not_taken_for_a_wrong_clock(queue: Queue, database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    def wait_a_day(*arguments: object) -> None:
+        monkeypatch.setattr(doctor, "datetime", SimpleNamespace(now=lambda zone: datetime.now(zone) + timedelta(days=1)))
+
+    monkeypatch.setattr(doctor, "MOST_SKEW", timedelta(hours=1))
+    monkeypatch.setattr(doctor, "find_obstacle", wait_a_day)
+    assert "the clock" not in run("doctor", "--url", database.url).output
