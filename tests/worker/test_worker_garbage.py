@@ -147,7 +147,8 @@ def test_every_kind_of_job_leaves_memory_without_the_collector(queue, uncollecte
     job = register(name="passing", **options)(handler)
     with queue.begin() as session:
         queue.push_many(session, [job.bind(1)] * 50)
-    assert work_off(queue).counts["done"] == 50
+    concurrency = 1 if handler is with_session else 10  # on a slow disk they would time out waiting for SQLite's write lock
+    assert work_off(queue, concurrency=concurrency).counts["done"] == 50
     eventually(lambda: not [one for one in gc.get_objects() if type(one) is Delivery and one.name == "passing"])
 
 
