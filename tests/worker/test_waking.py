@@ -62,6 +62,7 @@ def runs(queue: Queue) -> Runs:
 def hours(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every pause is an hour."""
     monkeypatch.setattr(claiming, "FIRST_PAUSE", 2 * HOUR)
+    monkeypatch.setattr(wakeups, "BUSY", HOUR)  # a push that begins while the worker counts as busy is only found by a poll
 
 
 @pytest.fixture
@@ -166,7 +167,6 @@ def test_a_push_is_found_while_a_worker_stops_asking_for_notifications(runs, eng
 def test_a_postponed_search_happens_although_its_time_has_passed_during_the_claim(runs, engine, hours, asleep, monkeypatch):
     # Each search is postponed once, for less time than a claim takes.
     monkeypatch.setattr(lanes.KnownLanes, "next_search", property(lambda known: 0 if known._back_at else 1e-9))
-    monkeypatch.setattr(wakeups, "BUSY", HOUR)  # a push that begins while the worker counts as busy is only found by a poll
     with working(runs.queue, None, poll_max=HOUR):
         for name in ("new", "newer"):
             wait_for(asleep)
