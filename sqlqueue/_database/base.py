@@ -244,6 +244,12 @@ class Database(ABC):
         """
         follow_failovers(connection.engine)
 
+    def avoiding_scans(self, connection: sa.Connection) -> AbstractContextManager[None]:
+        """
+        In a handler's transaction: find rows by their keys inside the block, where a table scan would cause conflicts.
+        """
+        return nullcontext()
+
     def has_strict_snapshots(self, connection: sa.Connection) -> bool:
         """
         Whether changing a row fails in this transaction if another one has changed it since.

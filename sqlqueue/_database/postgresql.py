@@ -111,16 +111,33 @@ class PostgreSQL(Database):
             connection.execution_options(**theirs)
 
     def has_strict_snapshots(self, connection: sa.Connection) -> bool:
+        return self._isolation_level(connection) not in ("read committed", "read uncommitted")
+
+    @contextmanager
+    def avoiding_scans(self, connection: sa.Connection) -> Iterator[None]:
         """
-        Above READ COMMITTED they are. Asked once for each connection and level that the driver knows of.
+        The planner scans a short queue. At SERIALIZABLE that counts as reading every job, so all handlers would conflict.
+        """
+        if self._isolation_level(connection) != "serializable":
+            yield
+            return
+        # SHOW and SET take no snapshot. Not enable_seqscan, whose penalty starts the JIT compiler where a scan is needed.
+        with self.writing(connection):
+            theirs = float(connection.exec_driver_sql("SHOW seq_page_cost").scalar_one())
+            connection.exec_driver_sql("SET LOCAL seq_page_cost = 100")
+            yield  # after an error the rollback restores it
+            connection.exec_driver_sql(f"SET LOCAL seq_page_cost = {theirs}")
+
+    def _isolation_level(self, connection: sa.Connection) -> str:
+        """
+        Asked once for each connection and level that the driver knows of.
         """
         level = getattr(connection.connection.dbapi_connection, "isolation_level", None)  # for asyncpg only the adapter knows it
         level = level or getattr(driver_connection(connection), "isolation_level", None)
-        known: dict[Any, bool] = connection.info.setdefault("sqlqueue_strict_snapshots", {})
+        known: dict[Any, str] = connection.info.setdefault("sqlqueue_isolation_levels", {})
         if level not in known:
             with self.writing(connection):
-                found = connection.exec_driver_sql("SHOW transaction_isolation").scalar_one()
-            known[level] = found not in ("read committed", "read uncommitted")
+                known[level] = connection.exec_driver_sql("SHOW transaction_isolation").scalar_one()
         return known[level]
 
     def plan_comment(self) -> str:

@@ -136,7 +136,9 @@ class _Transaction:
     def commit_page(self, operation: Callable[[sa.Connection, Tables], object]) -> None:
         if self._session.in_nested_transaction():
             raise RuntimeError("context.checkpoint() commits, so it cannot be called inside a savepoint")
-        operation(self.flush(), self._tables)
+        connection = self.flush()
+        with database_of(connection.dialect).avoiding_scans(connection):
+            operation(connection, self._tables)
         self._is_between_pages = True  # the checkpoint has extended the lease
         try:
             self.commit()

@@ -38,8 +38,9 @@ def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str
     Claims and renewals pass over a locked row, so no other worker can take the job, however long it takes. On SQLite a write that changes
     nothing locks the whole database.
     """
-    if database_of(connection.dialect).locks_rows:
-        return _on_own_row(connection, tables, (id, token), "SELECT {plan} id FROM {jobs} WHERE {ours} FOR UPDATE").first() is not None
+    if (database := database_of(connection.dialect)).locks_rows:
+        with database.avoiding_scans(connection):
+            return _on_own_row(connection, tables, (id, token), "SELECT {plan} id FROM {jobs} WHERE {ours} FOR UPDATE").first() is not None
     return _on_own_row(connection, tables, (id, token), "UPDATE {jobs} SET reserved_token = :token WHERE {ours}").rowcount == 1
 
 
@@ -50,7 +51,8 @@ def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Reg
     Raises:
         StaleDelivery: a row is not its delivery's any more. Roll back.
     """
-    with database_of(connection.dialect).writing(connection):
+    database = database_of(connection.dialect)
+    with database.writing(connection), database.avoiding_scans(connection):
         _InHandler(connection, tables, registry).remove([Ending.of(delivery, DONE) for delivery in deliveries])
 
 
