@@ -19,7 +19,8 @@ class Checkpoints(Machine):
         self.cursors: dict[str, int] = {}
         """By label, so a replaced job has none."""
         self._known: set[Run] = set()
-        self._leased: set[str] = set()
+        self._leased: dict[str, Run] = {}
+        """Runs that were not settled, by label. A job that has been parked since then still counts as abandoned."""
         self._refundable: set[Run] = set()
         """Runs that took over an abandoned job, and have not moved its cursor yet."""
 
@@ -30,7 +31,8 @@ class Checkpoints(Machine):
             assert self.handlers[run].context.cursor == self.cursors.get(run.plan.label), f"a job resumes at a wrong cursor: {run.job}"
             if run.plan.label in self._leased:
                 self._refundable.add(run)
-        self._leased = {job.plan.label for job in self.model.jobs if job.run}
+        displaced = {label: run for label, run in self._leased.items() if run.displaced}
+        self._leased = {job.plan.label: run for job in self.model.jobs if (run := job.run or displaced.get(job.plan.label))}
         for table in ("jobs", "failed_jobs") if self.cursors else ():
             for row in self.system.rows(table):
                 label = json.loads(row.payload)["label"]

@@ -22,8 +22,16 @@ class KeptJobs(Machine):
         """Drawn from a copy, so that the operations of a seed stay the same."""
         return copy(self.random).random() < 0.5
 
+    @cached_property
+    def _results(self) -> dict[str, str]:
+        """By label, what the latest run returns. It names the attempt at its start, which a checkpoint may refund."""
+        return {}
+
     def check(self, seen: Snapshot) -> None:
         super().check(seen)
+        for run, handler in self.handlers.items():
+            if run.job.run is run:
+                self._results[run.plan.label] = f"{run.plan.label}/{handler.context.attempt}"
         if self._routed is not self.system:  # after the first step, which ends no job, and after a copy
             self._routed = self.system
             for name, hours in KEEP_HOURS.items():
@@ -43,4 +51,4 @@ class KeptJobs(Machine):
         expected = sorted((job.id, job.plan.label, state) for job, state in kept)
         assert found == expected, f"I1 the finished jobs are wrong: {found}, not {expected}"
         for job, state in kept[-1:]:
-            assert state != "done" or queue.result(job.id) == f"{job.plan.label}/{job.attempts}", f"C7 a result is a stale run's: {job}"
+            assert state != "done" or queue.result(job.id) == self._results.get(job.plan.label), f"C7 a result is a stale run's: {job}"
