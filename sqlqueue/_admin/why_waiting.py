@@ -43,7 +43,7 @@ def _job_ahead(connection: sa.Connection, tables: Tables, job: JobRecord) -> int
     if job.ordered_by is None:
         return None
     jobs, turns = tables.jobs.c, tables.turns.c
-    first: int | None = connection.scalar(sa.select(turns.job_id).where(turns.key == job.ordered_by))
+    first: int | None = connection.scalar(sa.select(sa.func.abs(turns.job_id)).where(turns.key == job.ordered_by))
     if not first:  # no worker has given out the turn yet
         first = connection.scalar(sa.select(sa.func.min(jobs.id)).where(jobs.ordered_by == job.ordered_by))
     return None if first == job.id else first

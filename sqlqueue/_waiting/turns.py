@@ -2,6 +2,8 @@
 Whose turn it is among the jobs with one `ordered_by`.
 
 A row of `sqlqueue_turns` names that job, from its first claim through all its retries. The next one is the due job with the lowest id.
+
+While a cancelled job may still run, the row has its id negated. So if the job is retried meanwhile, it does not inherit the turn.
 """
 
 from __future__ import annotations
@@ -85,8 +87,11 @@ class Turns:
             cancelled = cache(self._cancelled)
             for state in self._connection.execute(_reading(self._tables, self._database), {"ids": keys}).all():
                 turn = self._turns[state.key]
-                if turn.holder != NOBODY and turn.holder not in settled and any(id == turn.holder for id, _ in cancelled()):
+                holder = abs(turn.holder)
+                if holder != NOBODY and holder not in settled and any(id == holder for id, _ in cancelled()):
                     turn.is_cancelled = True
+                    if state.holder_is_parked is None:  # it has left the line
+                        turn.holder = -holder
                 elif not turn.is_taken:
                     turn.update(state, is_wanted=state.key in wanted)
 
@@ -137,7 +142,7 @@ def stalled_turns(connection: sa.Connection, tables: Tables, cancelled: Iterable
     is_stalled = sa.func.coalesce(_holder_is_parked(tables), 1) == 1
     running = {id for id, _ in cancelled}
     query = sa.select(turns.key, turns.job_id).where(is_stalled).limit(MAX_IDS_PER_STATEMENT + len(running))
-    return {row.key: row.job_id for row in connection.execute(query) if row.job_id not in running}
+    return {row.key: row.job_id for row in connection.execute(query) if abs(row.job_id) not in running}
 
 
 def in_line(tables: Tables) -> sa.ColumnElement[bool]:

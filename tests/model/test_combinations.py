@@ -89,6 +89,19 @@ def test_the_second_job_of_a_key_keeps_its_place_in_the_queue(app: App, queue: Q
     assert app.ran == ["slow", "second"]
 
 
+def test_a_job_that_is_cancelled_and_retried_while_it_runs_does_not_keep_its_turn(app: App, queue: Queue) -> None:
+    ordered = app.plain.options(ordered_by="key")
+    older = app.push(ordered.bind("flaky"))
+    queue.drain()
+    with app.running(ordered) as id:
+        assert queue.cancel(id)
+        assert queue.failed.retry(all=True) == 2
+        assert not queue.drain()
+        assert f"job {id}" in " ".join(queue.lookup(older).why_waiting)
+    queue.drain()
+    assert app.ran == ["flaky", "slow", "flaky", "slow"]
+
+
 def test_cancelling_an_ordered_job_whose_worker_died_lets_the_next_one_start(app: App, queue: Queue) -> None:
     first, _ = (app.push(app.plain.options(ordered_by="key").bind(label)) for label in ("first", "second"))
     with worker_dies(queue):
