@@ -610,6 +610,8 @@ def check_leases(evidence: Evidence) -> Iterator[Violation]:
         return
     for push, life in each_life(evidence):
         for before, after in pairwise(life):
+            if _was_frozen(after, incidents) and after.entered + after.lease_left < before.entered:
+                continue  # it had the earlier lease, and was frozen on its way into the handler
             let_go = before.had_ended(after.entered) or before.worker in incidents.cut_short
             if not let_go and after.entered - before.entered < before.lease_left - CLOCK_SLACK and not _was_frozen(before, incidents):
                 text = f"attempt {after.attempt} ({after.worker}) began {after.entered - before.entered:.3f} s after attempt"

@@ -77,6 +77,14 @@ def test_the_checker_accepts_what_was_done_to_the_workers() -> None:
     assert not found(failed=[LOST], lost=[(1, 2)])
 
 
+def test_a_frozen_worker_may_enter_a_handler_after_its_job_failed_and_was_retried() -> None:
+    retried, late = run(1, 104, "return", worker="w2"), run(1, 104.1, "return")
+    thawed = Incidents(frozen=[("w1", 100, 104)])
+    assert "leases" not in found(retried, replace(late, lease_left=-2), retries=[103], incidents=thawed)
+    assert "leases" in found(retried, late, retries=[103], incidents=thawed)
+    assert "leases" in found(retried, replace(late, lease_left=-2), retries=[103])
+
+
 def test_the_checker_accepts_what_each_kind_of_job_may_do() -> None:
     assert not found(run(1, 100, "raise"), run(2, 101, None), push=ONCE, failed=[LOST | {"name": "once"}])
     assert not found(run(1, 100, None), push=ONCE, failed=[LOST | {"name": "once", "attempts": 1}])
