@@ -84,13 +84,14 @@ def accept_parking(model: Model, seen: Snapshot) -> None:
             job.run.displaced, job.run = True, None
 
 
-def check_start(model: Model, job: Job, queues: Sequence[str], seen: Snapshot, removed: Iterable[Job]) -> None:
+def check_start(model: Model, job: Job, queues: Sequence[str], seen: Snapshot, *, removed: Iterable[Job], was_unhalted: bool) -> None:
     alive = [run for run in leased(model) if not run.dead]
     assert job.run not in leased(model), f"C1 a leased job was claimed: {job}"
     assert is_due(model, job), f"I4 a job started before it was due: {job}"
     assert job.plan.queue in queues, f"C2 a job of another queue started: {job}"
     assert not reasons_to_fail(model, job), f"C4 C5 a job started without attempts or past its deadline: {job}"
-    assert not is_halted(job, ignore_stop=job.retried), f"I5 a member of a cancelled or stopped batch started: {job}"
+    # A failure stops its batch after the commit, so the claim that fails one member may still deliver another.
+    assert was_unhalted or not is_halted(job, ignore_stop=job.retried), f"I5 a member of a cancelled or stopped batch started: {job}"
     assert has_slots(job, alive), f"I3 a limit was exceeded: {job}"
     assert not is_key_busy(job, alive), f"I3 two jobs of an order key run at once: {job}"
     assert job.plan.ordered_by is None or job.may_have_turn, f"O1 a job started out of turn: {job}"

@@ -187,6 +187,7 @@ class Machine(RuleBasedStateMachine):
             note(f"  #   -> {handler and handler.label}")
             self._seen = self.system.snapshot()
             before = set(model.jobs)
+            unhalted = {job for job in before if not claims.is_halted(job, ignore_stop=job.retried)}
             claims.accept_removals(model, self._seen)
             claims.accept_parking(model, seen := self.observe())
             if handler is None:
@@ -194,7 +195,7 @@ class Machine(RuleBasedStateMachine):
                 model.needs_repair = bool(model.paused)
                 return False
             (job,) = (job for job in model.jobs if job.plan.label == handler.label)
-            claims.check_start(model, job, queues, seen, removed=before - set(model.jobs))
+            claims.check_start(model, job, queues, seen, removed=before - set(model.jobs), was_unhalted=job in unhalted)
             self.handlers[run := model.start(job)] = handler
             checks.compare("C3 a context", handler.label, handler.context, id=job.id, attempt=job.attempts)
             if job.callback_of is not None:
