@@ -44,11 +44,13 @@ def test_four_workers_run_every_job_once(site: Site) -> None:
 def test_a_killed_worker_costs_one_attempt_of_what_it_ran(site: Site, count: int) -> None:
     site.use_write_ahead_log()
     ids = site.push("effect", count)
-    victim, *others = [site.start(concurrency=4, lease=2) for _ in range(4)]
-    victim.await_words("4 at once")
+    victim = site.start(concurrency=4, lease=2)  # alone, or the others may empty the queue while it starts
     eventually(site.count_effects)
     victim.kill()
     assert site.count_effects() < count, "it was killed too late"
+    others = [site.start(concurrency=4, lease=2) for _ in range(3)]
+    for process in others:
+        process.await_words("4 at once")
     assert site.queue.wait_empty(EXIT_PATIENCE)
     for process in others:
         process.send(signal.SIGTERM)
