@@ -9,7 +9,7 @@ import os
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, ClassVar, Protocol, TypeAlias, TypeVar
@@ -223,13 +223,12 @@ class Database(ABC):
                 "push on a connection with transactions (no isolation_level='AUTOCOMMIT')"
             )
 
-    @contextmanager
-    def writing(self, connection: sa.Connection) -> Iterator[None]:
+    def writing(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
         Send statements of ours on a connection of the application's in this block.
         """
         follow_failovers(connection.engine)
-        yield
+        return nullcontext()
 
     def lock_for_writing(self, connection: sa.Connection, tables: Tables) -> None:
         """

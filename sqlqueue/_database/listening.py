@@ -7,6 +7,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable
+from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 from sqlalchemy import event
@@ -14,17 +15,19 @@ from sqlalchemy import event
 __all__ = ["listen_once"]
 
 _listening = threading.Lock()
+_added: WeakKeyDictionary[sa.Dialect, set[tuple[str, object]]] = WeakKeyDictionary()  # event.contains() is too slow for every push
 
 
 def listen_once(dialect: sa.Dialect, name: str, listener: Callable[..., object]) -> None:
     """
     Add a listener unless it is there already. An engine shares its dialect with the copies that `execution_options()` makes.
     """
-    if event.contains(dialect, name, listener) and not _listening.locked():
+    if (name, listener) in _added.get(dialect, ()):
         return
     # SQLAlchemy fails when two threads do this at once.
     with _listening:
         event.listen(dialect, name, listener)  # which ignores a duplicate
+        _added.setdefault(dialect, set()).add((name, listener))
 
 
 def _reset_lock() -> None:

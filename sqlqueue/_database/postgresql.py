@@ -7,8 +7,9 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from datetime import datetime, timedelta
+from functools import lru_cache
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -93,34 +94,25 @@ class PostgreSQL(Database):
     def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket) -> Listener | None:
         return NotificationListener(engine, channel_of(tables), queues, wakeup)
 
-    @contextmanager
-    def writing(self, connection: sa.Connection) -> Iterator[None]:
+    def writing(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
         Read results at once, also where the caller streams them: PostgreSQL has no cursor for an INSERT.
         """
         follow_failovers(connection.engine)
         options = connection.get_execution_options()
-        theirs = {name: options[name] for name in ("stream_results", "yield_per") if options.get(name)}
-        if not theirs:
-            yield
-            return
-        connection.execution_options(**dict.fromkeys(theirs))
-        try:
-            yield
-        finally:
-            connection.execution_options(**theirs)
+        return _without_streaming(connection) if options.get("stream_results") or options.get("yield_per") else nullcontext()
 
     def has_strict_snapshots(self, connection: sa.Connection) -> bool:
         return self._isolation_level(connection) not in ("read committed", "read uncommitted")
 
-    @contextmanager
-    def avoiding_scans(self, connection: sa.Connection) -> Iterator[None]:
+    def avoiding_scans(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
         The planner scans a short queue. At SERIALIZABLE that counts as reading every job, so all handlers would conflict.
         """
-        if self._isolation_level(connection) != "serializable":
-            yield
-            return
+        return self._costly_scans(connection) if self._isolation_level(connection) == "serializable" else nullcontext()
+
+    @contextmanager
+    def _costly_scans(self, connection: sa.Connection) -> Iterator[None]:
         # SHOW and SET take no snapshot. Not enable_seqscan, whose penalty starts the JIT compiler where a scan is needed.
         with self.writing(connection):
             theirs = float(connection.exec_driver_sql("SHOW seq_page_cost").scalar_one())
@@ -191,41 +183,18 @@ class PostgreSQL(Database):
             yield f"{dead:,} dead rows slow down every claim", f"run: VACUUM {jobs}"
 
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
-        """
-        Find, lock and lease rows in one statement.
-
-        A row is found again by its place (`ctid`) and its key: by the key alone the server may come to read the whole table.
-        """
-        jobs = table_name(connection, tables.jobs)
-        conditions = [
-            wanted.is_due("statement_timestamp()"),
-            *wanted.conditions("octet_length", AMONG_IDS),
-        ]
+        conditions = [wanted.is_due("statement_timestamp()"), *wanted.conditions("octet_length", AMONG_IDS)]
         if wanted.after is not None:
             conditions.append("(available_at, id) >= (:after, :after_id)")
-        old = ("attempts", wanted.due_column, "reserved_until", "reserved_by", "reserved_token")  # what the UPDATE overwrites
-        read = {name: f"due.{name}" if name in old else f"job.{name}" for name in CLAIMED} | {
-            "due": _readable(f"due.{wanted.due_column}"),
-            "reserved_until": _readable("due.reserved_until"),
-            "deadline": _readable("job.deadline"),
-            "chained": "job.chain IS NOT NULL",
-        }
-        statement = f"""
-            WITH due AS MATERIALIZED (
-                SELECT id, ctid AS place, {", ".join(old)} FROM {jobs}
-                WHERE {" AND ".join(conditions)}
-                ORDER BY available_at, id LIMIT {"ALL" if wanted.ids else ":limit"} FOR UPDATE SKIP LOCKED
-            )
-            UPDATE {jobs} AS job SET
-                attempts = CASE WHEN job.attempts < 2147483647 THEN job.attempts + 1 ELSE job.attempts END,
-                reserved_until = statement_timestamp() + :lease, available_at = statement_timestamp() + :reach,
-                reserved_by = :worker, reserved_token = :token
-            FROM due WHERE job.id = due.id AND job.ctid = due.place AND {wanted.is_due("statement_timestamp()", "job.available_at")}
-            RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now"""
+        statement = _leasing(
+            table_name(connection, tables.jobs),
+            " AND ".join(conditions),
+            still_due=wanted.is_due("statement_timestamp()", "job.available_at"),
+            due_column=wanted.due_column,
+            limit="ALL" if wanted.ids else ":limit",
+        )
         lengths = {name: timedelta(microseconds=lease[name]) for name in ("lease", "reach")}
-        rows = connection.execute(
-            text(statement, *CLAIMED, "now"), {**wanted.values, **lease, **lengths, "ids": _id_array(wanted.ids)}
-        ).all()
+        rows = connection.execute(statement, {**wanted.values, **lease, **lengths, "ids": _id_array(wanted.ids)}).all()
         return sorted(rows, key=itemgetter(CLAIMED.index("due"), CLAIMED.index("id")))
 
     def complete(self, connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:
@@ -272,6 +241,46 @@ class PostgreSQL(Database):
     def wakes_by_push(self, connection: sa.Connection) -> bool:
         # A transaction that has notified cannot be prepared for a two-phase commit.
         return not isinstance(connection.get_transaction(), TwoPhaseTransaction)
+
+
+@contextmanager
+def _without_streaming(connection: sa.Connection) -> Iterator[None]:
+    options = connection.get_execution_options()
+    theirs = {name: options[name] for name in ("stream_results", "yield_per") if options.get(name)}
+    connection.execution_options(**dict.fromkeys(theirs))
+    try:
+        yield
+    finally:
+        connection.execution_options(**theirs)
+
+
+@lru_cache(maxsize=128)
+def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, limit: str) -> Any:
+    """
+    Find, lock and lease rows in one statement.
+
+    A row is found again by its place (`ctid`) and its key: by the key alone the server may come to read the whole table.
+    """
+    old = ("attempts", due_column, "reserved_until", "reserved_by", "reserved_token")  # what the UPDATE overwrites
+    read = {name: f"due.{name}" if name in old else f"job.{name}" for name in CLAIMED} | {
+        "due": _readable(f"due.{due_column}"),
+        "reserved_until": _readable("due.reserved_until"),
+        "deadline": _readable("job.deadline"),
+        "chained": "job.chain IS NOT NULL",
+    }
+    statement = f"""
+        WITH due AS MATERIALIZED (
+            SELECT id, ctid AS place, {", ".join(old)} FROM {jobs}
+            WHERE {conditions}
+            ORDER BY available_at, id LIMIT {limit} FOR UPDATE SKIP LOCKED
+        )
+        UPDATE {jobs} AS job SET
+            attempts = CASE WHEN job.attempts < 2147483647 THEN job.attempts + 1 ELSE job.attempts END,
+            reserved_until = statement_timestamp() + :lease, available_at = statement_timestamp() + :reach,
+            reserved_by = :worker, reserved_token = :token
+        FROM due WHERE job.id = due.id AND job.ctid = due.place AND {still_due}
+        RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now"""
+    return text(statement, *CLAIMED, "now")
 
 
 def _id_array(ids: Iterable[int]) -> str:

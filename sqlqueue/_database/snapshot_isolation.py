@@ -8,7 +8,7 @@ keys all the time, and our statements are written to act on the newest version. 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from typing import Any
 
@@ -22,14 +22,16 @@ IS_ON = "sqlqueue_snapshot_isolation"
 _exempt: ContextVar[sa.Connection | None] = ContextVar("sqlqueue_exempt", default=None)
 
 
-@contextmanager
-def without_snapshot_isolation(connection: sa.Connection) -> Iterator[None]:
+def without_snapshot_isolation(connection: sa.Connection) -> AbstractContextManager[None]:
     """
     Turn the setting off for the statements of this block.
     """
-    if not getattr(connection.dialect, "is_mariadb", False) or connection.info.get(IS_ON) is False:
-        yield
-        return
+    may_be_on = getattr(connection.dialect, "is_mariadb", False) and connection.info.get(IS_ON) is not False
+    return _exempting(connection) if may_be_on else nullcontext()
+
+
+@contextmanager
+def _exempting(connection: sa.Connection) -> Iterator[None]:
     listen_once(connection.dialect, "do_execute", _execute_one)
     listen_once(connection.dialect, "do_executemany", _execute_many)
     token = _exempt.set(connection)
