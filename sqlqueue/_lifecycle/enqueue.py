@@ -48,10 +48,14 @@ def enqueue(connection: sa.Connection, tables: Tables, items: Sequence[tuple[Wor
         wakes: whether statements can wake idle workers, if the caller knows.
     """
     wakes = database_of(connection.dialect).wakes_by_push(connection) if wakes is None else wakes
-    match items:
-        case [(BoundJob() as job, None)] if not job.options.unique:  # the usual push
-            id = insert_job(connection, tables, job, wakes)
-            return Written(1, Pushed(id, created=True), [(job, id)])
+    # The usual pushes have no workflows and no unique keys.
+    plain = [job for job, batch in items if isinstance(job, BoundJob) and batch is None and not job.options.unique]
+    if len(plain) == len(items) == 1:
+        id = insert_job(connection, tables, plain[0], wakes)
+        return Written(1, Pushed(id, created=True), [(plain[0], id)])
+    if len(plain) == len(items):
+        insert_jobs(connection, tables, plain, wakes, [STANDALONE] * len(plain))
+        return Written(len(plain), None, [(job, None) for job in plain])
     writer = _Writer(connection, tables, wakes)
     written = writer.write(items)
     writer.end_empty_batches()
