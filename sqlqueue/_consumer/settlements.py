@@ -21,7 +21,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.endings import LEAVING, Ending
 from .._jobs.outcomes import Outcome, Status
 from .._lifecycle.failed_rows import failed_tokens
-from .._lifecycle.transition import Transition
+from .._lifecycle.transition import Transition, needs_row
 from .._waiting.admission import Admission, Keys
 from .._waiting.cancelled import end_cancelled_leases
 from .leases import lock_leases, look_at_leases
@@ -88,7 +88,7 @@ def settle(
         if outcome.committed:
             transition.completed_by_handler(delivery)
             results.settled.add(delivery.id)
-        elif outcome.status is Status.DONE and not transition.needs_row(delivery):
+        elif outcome.status is Status.DONE and not needs_row(transition.registry, delivery):
             done.append(delivery)
         else:
             others[delivery.id] = settlement

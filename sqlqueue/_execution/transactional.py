@@ -74,7 +74,8 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
             raise NotStarted("its deadline passed before there was one")
         if running.is_withdrawn:
             raise NotStarted("its queue was paused or its batch stopped before there was one")
-        lock_deliveries(connection, database.tables, [member.delivery for member in running.members[1:] if is_locked])
+        if is_locked and running.members:
+            lock_deliveries(connection, database.tables, [member.delivery for member in running.members[1:]])
         running.on_connected()
         result = work(opened)
         running.complete(transaction.flush())
@@ -228,7 +229,8 @@ def _begin(database: QueueDatabase, delivery: Delivery, kind: SessionType) -> tu
         opened = open_session(database, kind)
         connection = _connection_of(opened.sync, database.tables)
         database_of(connection.dialect).guard(connection)
-        is_locked = any(sign in (delivery.last_error or "") for sign in MISSED_A_LOCK) or needs_lock(connection)
+        has_missed_lock = delivery.last_error is not None and any(sign in delivery.last_error for sign in MISSED_A_LOCK)
+        is_locked = has_missed_lock or needs_lock(connection)
         if is_locked and not lock_delivery(connection, database.tables, delivery.id, delivery.token):
             raise NotTransactional(
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "

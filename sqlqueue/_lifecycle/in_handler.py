@@ -17,7 +17,7 @@ from .._jobs.outcomes import DONE, Status
 from .._jobs.registry import Registry
 from .._unique.freeing import FreedKeys, free_key_waiting
 from ..errors import ArgumentError, StaleDelivery
-from .transition import Transition
+from .transition import Transition, needs_row
 
 __all__ = ["complete_in_handler", "lock_deliveries", "lock_delivery", "needs_lock"]
 
@@ -53,7 +53,11 @@ def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Reg
     """
     database = database_of(connection.dialect)
     with database.writing(connection), database.avoiding_scans(connection):
-        _InHandler(connection, tables, registry).remove([Ending.of(delivery, DONE) for delivery in deliveries])
+        match deliveries:
+            case [only] if only.batch is None and not needs_row(registry, only):  # the usual job
+                _delete_own_row(connection, tables, only)
+            case _:
+                _InHandler(connection, tables, registry).remove([Ending.of(delivery, DONE) for delivery in deliveries])
 
 
 def lock_deliveries(connection: sa.Connection, tables: Tables, deliveries: Sequence[Delivery]) -> None:
@@ -87,10 +91,15 @@ class _InHandler(Transition):
         if others:
             lock_deliveries(self.connection, self.tables, [first, *others])
             super()._delete(endings)
-        elif _on_own_row(self.connection, self.tables, (first.id, first.token), "DELETE {plan} FROM {jobs} WHERE {ours}").rowcount != 1:
-            raise StaleDelivery("complete", first.id)
+        else:
+            _delete_own_row(self.connection, self.tables, first)
         if any(one.status is Status.FAILED for one in endings):
             raise ArgumentError("the rest of the chain is damaged")
+
+
+def _delete_own_row(connection: sa.Connection, tables: Tables, delivery: Delivery) -> None:
+    if _on_own_row(connection, tables, (delivery.id, delivery.token), "DELETE {plan} FROM {jobs} WHERE {ours}").rowcount != 1:
+        raise StaleDelivery("complete", delivery.id)
 
 
 def _deliveries(endings: Sequence[Ending]) -> list[Delivery]:

@@ -26,7 +26,7 @@ from .._workflows.counts import count_endings
 from .enqueue import enqueue
 from .failed_rows import copy_to_failed
 
-__all__ = ["FollowUp", "Transition"]
+__all__ = ["FollowUp", "Transition", "needs_row"]
 
 DAMAGED_CHAIN = Failure(Reason.DAMAGED, None, "the job is done, but the rest of its chain is damaged")
 
@@ -45,6 +45,13 @@ class FollowUp:
     """Some jobs are back at their old positions in the queue."""
     wake_at_least: int = 0
     """So many waiters of each limit that has a free slot."""
+
+
+def needs_row(registry: Registry, delivery: Delivery) -> bool:
+    """
+    Whether a done job has to go through `Transition.remove`.
+    """
+    return delivery.unique or delivery.is_chained or (registry.keeps_jobs and registry.retention(delivery.name) > 0)
 
 
 class Transition:
@@ -105,12 +112,6 @@ class Transition:
         self.admission.settled(delivery, keeps_turn=False)
         if delivery.batch is not None:
             self._batches.add(delivery.batch)
-
-    def needs_row(self, delivery: Delivery) -> bool:
-        """
-        Whether a done job has to go through `remove`.
-        """
-        return delivery.unique or delivery.is_chained or (self.registry.keeps_jobs and self.registry.retention(delivery.name) > 0)
 
     def finish(self) -> FollowUp:
         woken, keys = self.admission.flush()
