@@ -46,6 +46,7 @@ FIRST_PAUSE = 0.02
 NOTIFIED_SILENCE = 0.5
 HANDOVER_PAUSE = 0.1
 LONGEST_LINGER = 0.05
+TRICKLE = 3  # jobs per claim
 LONGEST_IDLE_PAUSE = 3.0
 TROUBLE_PAUSE = 0.5
 STILL_RUNS_DELAY = 1.0
@@ -95,6 +96,8 @@ class Claimer:
         self._last_found = self._last_handover = self._next_poll = self._prefetch_until = 0.0
         self._not_before = 0.0
         """A wakeup does not bring the next poll forward beyond this."""
+        self._search_by = math.inf
+        """When an ordinary claim has to follow those of announced jobs, which pass over other lanes and over jobs with keys."""
         self._was_woken = False
         self._is_full = False
         """The last claim brought as many jobs as it asked for, so there are more."""
@@ -171,7 +174,7 @@ class Claimer:
                 demand.free,
                 demand.wanted - demand.free,
                 self._stop,
-                announced=not self._is_full,
+                announced=not self._is_full and began < self._search_by,
                 best_effort=True,
                 max_jobs=self._jobs_left(),
             )
@@ -197,17 +200,25 @@ class Claimer:
             # claims bring any of them nothing overtakes the others.
             self._prefetch_until = now + IN_ORDER_EVERY if all(held.delivery.may_wait for held in claimed) else 0.0
         self._is_full = len(claimed) >= demand.wanted
-        # After a claim, wait as long as it took, so that more jobs come together. After a wakeup for nothing, back off.
         silence = now - self._last_found
-        self._not_before = now + min(now - began if claimed else silence / 20 if self._was_woken else 0.0, LONGEST_LINGER)
+        self._not_before = now + min(self._linger(len(claimed), now - began, silence), LONGEST_LINGER)
         self._was_woken = False
         if not claimed:  # a notification that arrives during a poll has to wait for it, so poll rarely while pushes notify
             silence = max(silence, min(self._listener.notified_for, NOTIFIED_SILENCE))
-        self._next_poll = self._not_before if self._is_full else now + self._pause(silence)
+        self._next_poll = self._not_before if self._is_full else min(now + self._pause(silence), self._search_by)
         if not claimed and now - self._last_handover < HANDOVER_PAUSE:  # empty polls would only slow the settler down
             self._next_poll = max(self._next_poll, now + HANDOVER_PAUSE)
         if self._listener.polled(bool(claimed)) or self._consumer.lookahead:
             self._next_poll = now
+
+    def _linger(self, found: int, took: float, silence: float) -> float:
+        """
+        Seconds for which wakeups have to wait after a claim: as long as it took, so that more jobs come together.
+        """
+        if not found:
+            return silence / 20 if self._was_woken else 0.0  # back off after a wakeup for nothing
+        # While claims keep up with the notifications, waiting would only delay the next job.
+        return 0.0 if found <= TRICKLE and self._listener.notified_for else took
 
     def claim(self, free: int, prefetch: int, stop: threading.Event, *, announced: bool = False, **options: Any) -> list[RunningJob]:
         """
@@ -220,7 +231,9 @@ class Claimer:
         self._emit(WorkerLooping, free=free)
         request = self._request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), **options)
         with self._outages.asking():
-            deliveries = self._listener.claim(request if announced else None) or self._consumer.claim(request)
+            deliveries = self._listener.claim(request if announced else None)
+            self._search_by = min(self._search_by, time.monotonic() + FIRST_PAUSE) if deliveries else math.inf
+            deliveries = deliveries or self._consumer.claim(request)
         return self._hold(deliveries, stop)
 
     def successor_request(self, count: int, /) -> ClaimRequest | None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 import gc
 import os
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -161,6 +162,44 @@ def test_a_push_is_found_while_a_worker_stops_asking_for_notifications(runs, eng
         from_elsewhere(engine, runs.queue)
         runs.await_one()
         runs.await_one()
+
+
+@pytest.mark.databases("postgresql")
+def test_a_stream_of_announced_jobs_does_not_hold_back_a_job_with_a_key(runs, engine, monkeypatch):
+    plain, wait = runs.queue.job(name="plain")(lambda: None), ChangeListener.wait
+    rounds, ended = iter(range(5)), threading.Event()
+
+    def push_and_wait(listener, pause, *, has_room):
+        if not (listener.is_idle and has_room):
+            return wait(listener, pause, has_room=has_room)
+        if next(rounds, None) is None:
+            return ended.wait()  # no more claims
+        time.sleep(claiming.FIRST_PAUSE)
+        with engine.begin() as connection:
+            plain.push(connection)
+            runs.queue.push_named(connection, "note", {}, unique="one")
+        return wait(listener, PATIENCE, has_room=True)
+
+    monkeypatch.setattr(wakeups, "BUSY", HOUR)
+    monkeypatch.setattr(lanes, "CHEAP_SEARCH", HOUR)
+    monkeypatch.setattr(ChangeListener, "wait", push_and_wait)
+    with working(runs.queue):
+        try:
+            runs.await_one()
+        finally:
+            ended.set()
+
+
+@pytest.mark.databases("postgresql")
+def test_a_slow_claim_of_one_job_does_not_delay_the_next_announced_job(runs, engine, hours, asleep, monkeypatch):
+    plan = claiming.Claimer._plan_next_poll
+    monkeypatch.setattr(claiming, "LONGEST_LINGER", HOUR)
+    monkeypatch.setattr(claiming.Claimer, "_plan_next_poll", lambda claimer, jobs, demand, began: plan(claimer, jobs, demand, began - HOUR))
+    with working(runs.queue, poll_max=HOUR):
+        wait_for(asleep)
+        for _ in range(2):
+            from_elsewhere(engine, runs.queue)
+            runs.await_one()
 
 
 @pytest.mark.databases("postgresql", "sqlite")
