@@ -54,7 +54,8 @@ class HandlerLoop:
         self._host = host
         self._on_death = on_death
         self._guard = threading.Lock()
-        self._tasks: set[Task] = set()  # a loop keeps no reference of its own
+        self._tasks: dict[Task, Callable[[Task], object]] = {}
+        """With what to call at their end. A loop keeps no reference of its own."""
         self._loop: asyncio.AbstractEventLoop | None = None
         """None until the first task."""
         self._pending: deque[tuple[contextvars.Context, Work, Callable[[Task], object]]] = deque()
@@ -117,19 +118,17 @@ class HandlerLoop:
 
     def _create_pending(self) -> None:
         self._is_woken = False  # first, or a task that is added meanwhile could be left without a wakeup
+        loop = asyncio.get_running_loop()
         for _ in range(len(self._pending)):
             variables, work, ended = self._pending.popleft()
-            variables.run(self._create, work, ended)
+            if variables.get(_host) is not self._host:
+                variables.run(_host.set, self._host)
+            task = variables.run(loop.create_task, work())  # an application's task factory may not take `context=`
+            self._tasks[task] = ended
+            task.add_done_callback(self._end, context=variables)
 
-    def _create(self, work: Work, ended: Callable[[Task], object]) -> None:
-        _host.set(self._host)
-        task = asyncio.create_task(work())
-        self._tasks.add(task)
-        task.add_done_callback(partial(self._end, ended))
-
-    def _end(self, ended: Callable[[Task], object], task: Task) -> None:
-        self._tasks.discard(task)
-        ended(task)
+    def _end(self, task: Task) -> None:
+        self._tasks.pop(task)(task)
 
     def _begin_closing(self) -> None:
         self._closing = asyncio.create_task(self._close())
@@ -140,7 +139,7 @@ class HandlerLoop:
                 if not task.cancelling():  # a second cancellation would interrupt its clean-up
                     task.cancel()
             if self._tasks:
-                await asyncio.wait(self._tasks, timeout=CLEANUP_TIMEOUT)
+                await asyncio.wait(list(self._tasks), timeout=CLEANUP_TIMEOUT)
             await self.lifespan.close()
         finally:
             self.blocking_calls.close()

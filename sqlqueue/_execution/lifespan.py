@@ -31,6 +31,15 @@ class Lifespan:
         self._holder: asyncio.Task[None] | None = None
         self._opened: asyncio.Future[None]
 
+    @property
+    def is_open(self) -> bool:
+        """
+        Whether a job can start without awaiting `open`.
+        """
+        if self._holder is None:
+            return self._factory is None
+        return self._opened.done() and not self._holder.done()
+
     async def open(self) -> None:
         """
         Wait until the lifespan is open. If it raises, so does this, and a later call opens it again.

@@ -125,7 +125,8 @@ async def run_delivery_async(
     running.in_thread = in_thread
     run = _Run(app, running, timeouts, caught)
     try:
-        await lifespan.open()
+        if not lifespan.is_open:
+            await lifespan.open()
     except BaseException:  # logged there. The job has not run, so it has used no attempt
         ended(Outcome(Status.RELEASED, REOPEN_PAUSE))
         return

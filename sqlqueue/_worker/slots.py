@@ -11,18 +11,18 @@ import time
 from collections import deque
 from collections.abc import Callable
 from queue import Empty
-from typing import Any
 
 from .._execution.chunks import into_runs, run_chunk
-from .._execution.event_loop import HandlerLoop, current_task_canceller
+from .._execution.event_loop import HandlerLoop
 from .._execution.loop_pools import use_separate_pools
-from .._execution.runner import Application, emit_attempted, run_delivery, run_delivery_async
+from .._execution.runner import Application, emit_attempted, run_delivery
 from .._execution.timeouts import Timeouts
 from .._jobs.context import RunningJob
 from .._jobs.event_bus import Listeners
 from .._jobs.logs import log
 from .._jobs.outcomes import RETURNED, Outcome
 from ..events import JobProcessing, JobProgressed
+from .async_jobs import AsyncJobs
 from .in_flight import InFlight
 from .isolation.pool import ChildPool
 from .lease_renewer import LeaseRenewer
@@ -64,12 +64,11 @@ class Slots:
         self._app = app
         self._listeners = listeners
         self._in_flight = in_flight
-        self._renewer = renewer
+        self._renew = renewer.renew_one
         self._settler = settler
         self._timeouts = timeouts
         self._children = children
         self._wakeup = wakeup
-        self._fail = fail
         self._guard = threading.Lock()
         self._waiting: stdlib_queue.SimpleQueue[tuple[list[RunningJob], float] | None] = stdlib_queue.SimpleQueue()
         """Single jobs and chunks, and the time by which each has to start."""
@@ -78,7 +77,6 @@ class Slots:
         """For each recent claim that time, and `_total_put` after it. A SimpleQueue cannot be inspected."""
         self._runs_at_overdue: int | None = None
         """How many jobs had run when one last waited too long."""
-        self._last_async_start = 0.0
         self._busy: deque[None] = deque()
         """A counter that needs no lock."""
         self.given = 0
@@ -86,15 +84,13 @@ class Slots:
         self.wake_at = -1
         """The claimer wants to be woken when so few jobs are left."""
         self._is_draining = False
+        self._is_stopping = lambda: self._is_draining  # shared by all jobs: a bound method would be a new object for each
         self._average: float | None = None
         self._window = settings.concurrency + MIN_SAMPLES
         """Over how many jobs the average goes. More after a large claim, where a few that waited for the GIL would distort it."""
         self._last_start = self._resume_at = 0.0
         self._loop = loop
-        self._places: stdlib_queue.SimpleQueue[None] = stdlib_queue.SimpleQueue()
-        """A semaphore for async jobs that run without a slot. threading.Semaphore is written in Python, and is slow for every job."""
-        for _ in range(settings.async_concurrency - settings.concurrency):
-            self._places.put(None)
+        self._async = AsyncJobs(settings, app=app, timeouts=timeouts, loop=loop, max_wait=MAX_WAIT, end=self._end, fail=fail)
 
     @property
     def busy(self) -> int:
@@ -154,7 +150,8 @@ class Slots:
             elif held.delivery.chunk is not None:
                 self._run_chunk(jobs)
             elif held.delivery.name in self._app.registry.async_names and not self._children.is_isolated(held.delivery.name):
-                self._run_async(held, start_by)
+                if self._start(held):
+                    self._async.start(held, start_by)
             else:
                 self.run_here(held)
             self._busy.pop()
@@ -188,19 +185,9 @@ class Slots:
             self._end(held, outcome)
 
     def _call_and_wait(self, held: RunningJob) -> Outcome:
-        loop = self._loop
-        if held.delivery.name not in self._app.registry.async_names:
-            return run_delivery(self._app, held, timeouts=self._timeouts, loop=loop)
-        outcomes, ended = list[Outcome](), threading.Event()
-        options: Any = {"timeouts": self._timeouts, "lifespan": loop.lifespan, "in_thread": loop.blocking_calls.run}
-
-        async def run() -> None:
-            held.interrupt = current_task_canceller()
-            await run_delivery_async(self._app, held, ended=outcomes.append, **options)
-
-        loop.start(run, lambda task: ended.set())
-        ended.wait()
-        return outcomes[0] if outcomes else RETURNED
+        if held.delivery.name in self._app.registry.async_names:
+            return self._async.run_and_wait(held)
+        return run_delivery(self._app, held, timeouts=self._timeouts, loop=self._loop)
 
     def _return(self, jobs: list[RunningJob]) -> None:
         for held in jobs:
@@ -242,9 +229,6 @@ class Slots:
         for _ in range(self._settings.concurrency):
             self._waiting.put(None)
 
-    def _is_stopping(self) -> bool:
-        return self._is_draining
-
     def _start(self, held: RunningJob) -> bool:
         """
         Note that a job starts. Returns False if it must not: then it is returned to the database.
@@ -259,7 +243,7 @@ class Slots:
         delivery = held.delivery
         held.started = self._last_start = time.monotonic()
         held.is_stopping = self._is_stopping
-        held.renew = self._renewer.renew_one
+        held.renew = self._renew
         if JobProgressed in self._listeners.kinds:
             held.emit_progress = self._listeners.progress_of(delivery, self._settings.name)
         if delivery.reclaimed_from is not None and delivery.chunk in (None, delivery.id):  # one line for a chunk
@@ -293,51 +277,3 @@ class Slots:
                 self._settler.put(held)
         if held.delivery.reclaimed_from is not None:
             self._wakeup.set()  # what was not allowed to run beside it may be claimed
-
-    def _run_async(self, held: RunningJob, start_by: float) -> None:
-        """
-        Start an async job on the event loop. Returns when the slot in whose thread this is called is free again: at once while there is
-        room on the loop, otherwise when some async job has ended.
-
-        A transactional job keeps its slot until it has a connection. Otherwise the worker would hoard jobs that only wait for the pool,
-        and the application's requests would wait behind them.
-        """
-        settings, loop = self._settings, self._loop
-        outcomes: list[Outcome] = []
-        held.is_async = True
-        connected = None
-        if self._app.registry.find(held.delivery.name).signature.session_type is not None:
-            connected = threading.Event()
-            held.on_connected = connected.set
-
-        async def run() -> None:
-            # It may have waited for the loop, behind handlers that block it. The first in line runs, however slow the loop is.
-            now = time.monotonic()
-            is_overdue = now > start_by and self._last_async_start > start_by - MAX_WAIT
-            if held.may_start and not is_overdue:
-                self._last_async_start = now
-                # An error that reaches the task is raised again in each coroutine around the handler, also where the job has its outcome.
-                with contextlib.suppress(GeneratorExit):
-                    held.interrupt = current_task_canceller()
-                    await run_delivery_async(
-                        self._app,
-                        held,
-                        ended=outcomes.append,
-                        timeouts=self._timeouts,
-                        lifespan=loop.lifespan,
-                        in_thread=loop.blocking_calls.run,
-                    )
-
-        def end(task: Any) -> None:
-            self._places.put(None)
-            held.on_connected()  # it may have ended without a connection
-            if not task.cancelled() and (error := task.exception()) is not None:
-                self._fail(error)
-            else:  # without an outcome it has not begun: another job's handler has cancelled all tasks that it found
-                self._end(held, outcomes[0] if outcomes else RETURNED, settings.concurrency / settings.async_concurrency)
-
-        if self._start(held):
-            loop.start(run, end)
-            if connected is not None:
-                connected.wait()
-            self._places.get()
