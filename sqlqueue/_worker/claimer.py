@@ -174,7 +174,7 @@ class Claimer:
                 demand.free,
                 demand.wanted - demand.free,
                 self._stop,
-                announced=not self._is_full and began < self._search_by,
+                announced=not self._is_full,
                 best_effort=True,
                 max_jobs=self._jobs_left(),
             )
@@ -231,10 +231,16 @@ class Claimer:
         self._emit(WorkerLooping, free=free)
         request = self._request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), **options)
         with self._outages.asking():
-            deliveries = self._listener.claim(request if announced else None)
-            self._search_by = min(self._search_by, time.monotonic() + FIRST_PAUSE) if deliveries else math.inf
-            deliveries = deliveries or self._consumer.claim(request)
+            deliveries = self._lease(request, announced=announced)
         return self._hold(deliveries, stop)
+
+    def _lease(self, request: ClaimRequest, *, announced: bool) -> list[Delivery]:
+        search_by, self._search_by = self._search_by, math.inf
+        if announced and time.monotonic() >= search_by:
+            return self._consumer.claim(request) or self._listener.claim(request)  # its search may be postponed
+        if deliveries := self._listener.claim(request if announced else None):
+            self._search_by = min(search_by, time.monotonic() + FIRST_PAUSE)
+        return deliveries or self._consumer.claim(request)
 
     def successor_request(self, count: int, /) -> ClaimRequest | None:
         """

@@ -191,6 +191,22 @@ def test_a_stream_of_announced_jobs_does_not_hold_back_a_job_with_a_key(runs, en
 
 
 @pytest.mark.databases("postgresql")
+def test_an_announced_job_is_claimed_when_the_ordinary_claim_is_due_and_may_not_search(runs, engine, hours, asleep, monkeypatch):
+    poll = claiming.Claimer._poll
+
+    def poll_when_overdue(claimer, *arguments):
+        claimer._search_by = 0
+        return poll(claimer, *arguments)
+
+    monkeypatch.setattr(lanes.KnownLanes, "next_search", HOUR)
+    monkeypatch.setattr(claiming.Claimer, "_poll", poll_when_overdue)
+    with working(runs.queue, poll_max=HOUR):
+        wait_for(asleep)
+        from_elsewhere(engine, runs.queue)
+        runs.await_one()
+
+
+@pytest.mark.databases("postgresql")
 def test_a_slow_claim_of_one_job_does_not_delay_the_next_announced_job(runs, engine, hours, asleep, monkeypatch):
     plan = claiming.Claimer._plan_next_poll
     monkeypatch.setattr(claiming, "LONGEST_LINGER", HOUR)
