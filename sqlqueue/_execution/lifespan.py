@@ -38,7 +38,7 @@ class Lifespan:
         """
         if self._holder is None:
             return self._factory is None
-        return self._opened.done() and not self._holder.done()
+        return self._opened.done() and self._opened.exception() is None and not self._holder.done()
 
     async def open(self) -> None:
         """

@@ -20,6 +20,7 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, OptionError, Queue, RegistrationError, Release, Worker, current_job
+from sqlqueue.events import JobAttempted
 from tests.acceptance.processes import Site, site_on
 from tests.execution.test_executor import error_of, run, run_named
 from tests.support.internals import Status, tables_of
@@ -521,6 +522,36 @@ def test_a_lifespan_is_open_while_async_handlers_run(engine: Engine, queue: Queu
     push(shop, "a")
     shop.drain().assert_all_done()
     assert seen == ["open", "run", "closed"]
+
+
+async def test_no_job_runs_without_its_lifespan_under_a_task_factory_that_lingers(engine, queue):
+    ended, loop = asyncio.Event(), asyncio.get_running_loop()
+    failed_in = set()
+
+    def lifespan():
+        failed_in.add(asyncio.current_task())
+        raise ConnectionError("the partner is away")
+
+    async def traced(coroutine):
+        result = await coroutine
+        if asyncio.current_task() in failed_in:
+            await ended.wait()
+        return result
+
+    shop = Queue(engine, lifespan=lifespan)
+
+    @shop.job(name="a")
+    async def run(): ...
+
+    attempts = []
+    shop.on(JobAttempted)(attempts.append)
+    push(shop, "a", 2)
+    loop.set_task_factory(lambda loop, coroutine, **options: asyncio.Task(traced(coroutine), **options))
+    async with Worker(shop, concurrency=1, async_concurrency=1):
+        await asyncio.to_thread(eventually, lambda: len(attempts) >= 2)
+        ended.set()
+    loop.set_task_factory(None)
+    assert {one.status for one in attempts} - {"returned"} == {"released"}
 
 
 def test_jobs_wait_for_a_lifespan_that_cannot_be_opened(engine: Engine, queue: Queue, observer: Engine) -> None:
