@@ -37,7 +37,7 @@ MILLISECONDS = timedelta(milliseconds=2)
 
 # --- hosts that are an hour off -----------------------------------------------------------------------------------------
 
-LEASE = 1.5
+LEASE = 6.0  # it has to outlast the stalls of a busy machine, or our own claim takes the long job
 HOST = """
     import logging, sys, threading, time
     from datetime import datetime, timedelta
@@ -189,8 +189,10 @@ def live_through(story: Story, hosts: list[Host], queue: Queue, observer: Engine
         story.stolen += queue.claim(host.name, limit=9)
         moment = moment_of(observer)
         until = jobs_in(observer, queue)[story.ids[host.name]["wait"]]["reserved_until"]
+        assert until is not None, host.said
         story.leases.setdefault(host.name, []).append((moment, until))
         assert host.process.poll() is None, host.said
+        assert not story.stolen, host.said
         return moment, until
 
     def is_done(host: Host) -> bool:
