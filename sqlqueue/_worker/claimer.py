@@ -46,7 +46,7 @@ FIRST_PAUSE = 0.02
 NOTIFIED_SILENCE = 0.5
 HANDOVER_PAUSE = 0.1
 LONGEST_LINGER = 0.05
-TRICKLE = 3  # jobs per claim
+SMALL_CLAIM = 3  # jobs; while claims are no larger, the worker keeps up with the pushes
 LONGEST_IDLE_PAUSE = 3.0
 TROUBLE_PAUSE = 0.5
 STILL_RUNS_DELAY = 1.0
@@ -218,7 +218,7 @@ class Claimer:
         if not found:
             return silence / 20 if self._was_woken else 0.0  # back off after a wakeup for nothing
         # While claims keep up with the notifications, waiting would only delay the next job.
-        return 0.0 if found <= TRICKLE and self._listener.notified_for else took
+        return 0.0 if found <= SMALL_CLAIM and self._listener.notified_for else took
 
     def claim(self, free: int, prefetch: int, stop: threading.Event, *, announced: bool = False, **options: Any) -> list[RunningJob]:
         """
@@ -292,6 +292,9 @@ class Claimer:
             else:
                 claimed.append(held)
         self._in_flight.add(*claimed)
+        if paused := self._consumer.paused:  # read last: steering has marked only the jobs that were in flight
+            for held in claimed:
+                held.is_withdrawn |= held.delivery.queue in paused
         return claimed
 
     def _reached_limit(self, seconds: float) -> str | None:

@@ -81,6 +81,21 @@ def test_a_pause_stops_prefetched_jobs(queue, observer, workload):
     assert {row["attempts"] for row in jobs(observer, queue)} == {0}
 
 
+@pytest.mark.databases("postgresql", "mysql", "mariadb")  # on SQLite the claim would lock out the pause
+def test_a_pause_that_is_seen_during_a_claim_stops_its_jobs(queue, observer):
+    claiming, ran = Gate(), []
+    queue.job(name="job", limit=1, limit_key=lambda context: claiming.pass_through() or "key")(lambda: ran.append(True))
+    push(queue, "job")
+    with working(queue):
+        claiming.await_arrivals()
+        queue.pause("default")
+        eventually(lambda: consumer_of(queue).paused)
+        claiming.open()
+        eventually(lambda: ran or any(row["reserved_token"] and not row["reserved_until"] for row in jobs(observer, queue)))
+    assert not ran
+    assert [row["attempts"] for row in jobs(observer, queue)] == [0]
+
+
 def test_a_pause_does_not_wait_for_other_maintenance(queue, observer, monkeypatch):
     gate, workload = Gate(), Workload(queue, "plain")
     monkeypatch.setattr(maintenance, "CLEANING", 0.1)
