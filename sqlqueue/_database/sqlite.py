@@ -33,6 +33,7 @@ RECIPE = (
     "isolation_level=None on connect, BEGIN on begin"
 )
 LOOK, SELDOM = 0.008, 0.04  # seconds between two looks at a file, and after a minute of silence
+REPEATS = (0.002, 0.008, 0.032)  # seconds after which a change is reported again
 
 
 class SQLite(Database):
@@ -190,7 +191,8 @@ class FileListener:
     """
     Watches the size and the time of the last change of the database's file and of its write-ahead log.
 
-    It opens no connection. Two commits within the same tick of the file system's clock look like one: then the next poll finds the job.
+    It opens no connection, so it can see a change too early: a commit becomes visible only after its fsync, and two writes within one tick
+    of the file system's clock look like one. Therefore it reports each change a few more times.
     """
 
     connection = None
@@ -201,17 +203,22 @@ class FileListener:
         self._selector.register(wakeup, selectors.EVENT_READ)
         self._quiet_since = time.monotonic()
         self._seen = self._look()
+        self._repeat_at: list[float] = []
 
     def wait(self, timeout: float) -> bool:
         until = time.monotonic() + timeout
         while (found := self._look()) == self._seen:
             now = time.monotonic()
+            if self._repeat_at and self._repeat_at[0] <= now:
+                self._repeat_at = [at for at in self._repeat_at if at > now]
+                return True
             # Each look wakes a core, so there are fewer after some silence: a thousandth of it lies between them.
-            pause = min(max(LOOK, (now - self._quiet_since) / 1000), SELDOM, until - now)
+            pause = min(max(LOOK, (now - self._quiet_since) / 1000), SELDOM, min([until, *self._repeat_at]) - now)
             if pause <= 0 or self._selector.select(pause):
                 return False
         self._seen = found
         self._quiet_since = time.monotonic()
+        self._repeat_at = [self._quiet_since + delay for delay in REPEATS]
         return True
 
     def announced(self) -> list[tuple[str, int]]:

@@ -30,6 +30,7 @@ from tests.support.internals import (
     lanes,
     listen,
     registry_of,
+    sqlite,
     supervisor_for,
     tables_of,
     wakeups,
@@ -310,6 +311,7 @@ def test_a_file_is_looked_at_less_often_after_some_silence(runs: Runs, engine: E
         return True
 
     monkeypatch.setattr(watch._selector, "select", ring)
+    monkeypatch.setattr(sqlite, "REPEATS", ())
     assert not watch.wait(1)
     watch._quiet_since -= 60
     assert not watch.wait(1)
@@ -318,6 +320,28 @@ def test_a_file_is_looked_at_less_often_after_some_silence(runs: Runs, engine: E
     assert not watch.wait(1)
     watch.close()
     assert pauses == [0.008, 0.04, 0.008]
+
+
+@pytest.mark.databases("sqlite")
+def test_a_commit_is_found_that_becomes_visible_after_its_last_write(runs, engine, hours, asleep, monkeypatch):
+    """In WAL mode it is visible only after the fsync, which does not change the file."""
+    monkeypatch.setattr(sqlite.FileListener, "_look", lambda listener: len(writes))
+    writes, find_lanes = [], lanes.find_lanes
+
+    def commit_after_the_search(*arguments):
+        found = find_lanes(*arguments)
+        if writes and connection.in_transaction():
+            connection.commit()
+        return found
+
+    monkeypatch.setattr(lanes, "find_lanes", commit_after_the_search)
+    with engine.connect() as connection:
+        connection.exec_driver_sql("PRAGMA journal_mode = WAL")
+        with working(runs.queue, poll_max=HOUR):
+            wait_for(asleep)
+            runs.queue.push_named(connection, "note", {})
+            writes.append("the job")
+            runs.await_one()
 
 
 def test_without_notify_a_worker_looks(runs: Runs, engine: Engine, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
