@@ -30,8 +30,8 @@ MAX_ROWS_PER_STATEMENT = 999  # MariaDB makes a table of a longer list of ids, a
 ROUNDS = 20  # a lane full of jobs that must not run does not keep a claim from the other lanes
 WAITING_LEASE = 15.0
 """
-Seconds that a lease lasts, at most, for jobs that do not run: prefetched ones, and those whose outcome is not written yet. When the
-worker is killed others get them after that, not after the whole lease. Not less: a server that restarts is away for as long.
+Seconds that the lease of a prefetched job lasts, at most, until it is renewed after the job's start. When the worker is killed, others
+get the job after that, not after the whole lease. Not less: a server that restarts is away for as long.
 """
 
 

@@ -17,8 +17,8 @@ from sqlalchemy import Engine
 
 from sqlqueue import JobContext, Queue, Worker
 from tests.acceptance.processes import Site, site_on
-from tests.support.internals import MAX_PREFETCHED, claiming, consumer_of, renewing, supervisor_for
-from tests.support.rows import moment_of, put, statements_of
+from tests.support.internals import MAX_PREFETCHED, claiming, consumer_claims, consumer_of, renewing, supervisor_for, tables_of
+from tests.support.rows import holding, lock_of, moment_of, put, statements_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, work_off, working
 
@@ -136,6 +136,20 @@ def test_a_prefetched_job_has_the_whole_lease_when_it_runs(queue: Queue, observe
         later = moment_of(observer) + timedelta(seconds=1800)
         eventually(lambda: [row["id"] for row in jobs(observer, queue) if (row["reserved_until"] or later) > later] == [id])
         gate.open()
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_a_prefetched_job_has_the_whole_lease_while_its_outcome_waits_for_a_lock(queue, engine, observer, monkeypatch):
+    """Otherwise an outage that is shorter than the lease would repeat finished work."""
+    monkeypatch.setattr(renewing, "WAITING_LEASE", 1.0)
+    monkeypatch.setattr(consumer_claims, "WAITING_LEASE", 1.0)
+    queue.job(name="quick")(lambda: None)
+    push(queue, "quick", 300)
+    (id,) = push(queue, "quick", unique="one")
+    keys = tables_of(queue).keys
+    with holding(engine, lock_of(keys, keys.c.job_id == id)), working(queue, concurrency=1, lease=3600):
+        later = moment_of(observer) + timedelta(seconds=1800)
+        eventually(lambda: [(row["id"], (row["reserved_until"] or later) > later) for row in jobs(observer, queue)] == [(id, True)])
 
 
 def test_no_more_jobs_than_asked_for_start(queue: Queue, observer: Engine) -> None:
