@@ -40,7 +40,7 @@ from .expressions import json_rows, on_conflict, rows_as_json
 from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener, channel_of
-from .schema import EARLIEST, LATEST, Query, Tables, built_for
+from .schema import EARLIEST, LATEST, POSTGRESQL_STORAGE, Query, Tables, built_for
 
 if TYPE_CHECKING:
     import socket
@@ -181,6 +181,8 @@ class PostgreSQL(Database):
         query = sa.text(f"SELECT n_dead_tup FROM pg_stat_all_tables WHERE relid = to_regclass(:jobs) AND {many}")
         if dead := connection.execute(query, {"jobs": jobs}).scalar():
             yield f"{dead:,} dead rows slow down every claim", f"run: VACUUM {jobs}"
+        if connection.scalar(sa.text("SELECT reloptions IS NULL FROM pg_class WHERE oid = to_regclass(:jobs)"), {"jobs": jobs}):
+            yield "the jobs table lacks its fillfactor and autovacuum settings", f"run: ALTER TABLE {jobs} SET ({POSTGRESQL_STORAGE})"
 
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
         conditions = [wanted.is_due("statement_timestamp()"), *wanted.conditions("octet_length", AMONG_IDS)]
