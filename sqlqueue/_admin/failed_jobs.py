@@ -128,8 +128,10 @@ class FailedJobs:
         Delete failed jobs. Returns how many.
 
         Raises:
-            OptionError: not exactly one of `id`, filters and `all`.
+            OptionError: not exactly one of `id`, filters and `all`; or `error` is empty.
         """
+        if filters.get("error") == "":  # such as an unset shell variable
+            raise OptionError("error is empty and would match nearly every failed job: give a text, or ask for all of them")
         forgotten = 0
         for group in self._selected(id, all, filters):
             forgotten += self._database.write(

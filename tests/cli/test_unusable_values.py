@@ -26,3 +26,10 @@ def test_a_key_that_is_not_utf8(queue, database):
     assert refused(2, "jobs", "list", "--name", "x", "--key", "\udcff", "--url", database.url) == "key must be valid UTF-8"
     with pytest.raises(OptionError, match="key must be valid UTF-8"):
         queue.find(key=Key("\udcff"))
+
+
+def test_an_empty_error_text_deletes_nothing(queue, database):
+    queue.job(name="job")(lambda: None)
+    queue.cancel(*push(queue, "job"))
+    assert refused(2, "failed", "forget", "--error", "", "--url", database.url).startswith("error is empty")
+    assert queue.failed.count() == 1
