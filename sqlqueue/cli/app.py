@@ -173,7 +173,7 @@ takes_app: Decorator = with_options(
 )
 takes_database: Decorator = with_options(
     takes_app,
-    _common("--prefix", "TEXT", "How the names of the tables begin. Only without --app.", default=PREFIX, show_default=True),
+    _common("--prefix", "TEXT", "The prefix of the table names. Only without --app.", default=PREFIX, show_default=True),
     _common("--schema", "NAME", "The schema of the tables. Only without --app."),
 )
 

@@ -39,7 +39,7 @@ def clear(queues: Sequence[str], force: bool) -> None:
 @takes_database
 def pause(queues: Sequence[str]) -> None:
     """
-    Let all workers take no more jobs of queues.
+    Pause queues, so that no worker claims their jobs.
 
     Running jobs go on. This lasts until `resume`, also for workers that start later.
     """
@@ -56,7 +56,7 @@ def pause(queues: Sequence[str]) -> None:
 @takes_database
 def resume(queues: Sequence[str]) -> None:
     """
-    End the pause of queues.
+    Resume paused queues.
     """
     queue = open_queue()
     paused = queue.paused()
@@ -69,7 +69,7 @@ def resume(queues: Sequence[str]) -> None:
 @takes_database
 def restart() -> None:
     """
-    Let all workers end after their running jobs, so that systemd or Docker starts them again.
+    Stop all workers gracefully, so that systemd or Docker restarts them.
 
     Workers inside other programs go on.
     """

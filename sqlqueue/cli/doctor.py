@@ -39,7 +39,7 @@ Finding = tuple[str, str]
 @takes_database
 def doctor() -> None:
     """
-    Look for what will cause trouble, and say what to do about it.
+    Check the setup for problems, and suggest fixes.
 
     Exits 1 if there is something. With --app it also knows the jobs of your code.
     """

@@ -43,7 +43,7 @@ takes_filters: Decorator = with_options(
     click.option("--since", type=TIMESTAMP, help="Only jobs that failed since then: 1h (ago), 2026-01-31, or a time in UTC."),
     click.option("--before", type=TIMESTAMP, help="Only jobs that failed before it."),
 )
-takes_dry_run: Decorator = click.option("--dry-run", is_flag=True, help="Only say how many jobs that would be.")
+takes_dry_run: Decorator = click.option("--dry-run", is_flag=True, help="Only count the matching jobs.")
 
 
 @failed.command("list")

@@ -190,7 +190,7 @@ def cancel_jobs(ids: Sequence[int]) -> None:
 @takes_database
 def run_jobs(ids: Sequence[int]) -> None:
     """
-    Let jobs run now that wait for their time or their next attempt.
+    Make delayed and retrying jobs due now.
     """
     change_each(ids, open_queue().run_now, "due now", "no job waits for its time with the id")
 

@@ -56,7 +56,7 @@ def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool)
 @takes_database
 def pause(name: str) -> None:
     """
-    Let a schedule push nothing until it is resumed.
+    Pause a schedule until it is resumed.
     """
     if not open_queue().schedules.pause(name):
         raise Failure(f"there is no schedule {name}: {WRITTEN_BY}")
@@ -68,7 +68,7 @@ def pause(name: str) -> None:
 @takes_database
 def resume(name: str) -> None:
     """
-    End the pause of a schedule.
+    Resume a paused schedule.
     """
     if not open_queue().schedules.resume(name):
         raise Failure(f"there is no schedule {name}: {WRITTEN_BY}")

@@ -50,7 +50,7 @@ def _parse_processes(text: str, name: str) -> int:
 )
 @click.option("--concurrency", type=int, default=10, show_default=True, help="How many jobs run at once, each in a thread.")
 @click.option("--async-concurrency", type=int, metavar="N", help="How many async jobs run at once.  [default: 100, or --concurrency]")
-@click.option("--processes", type=Parsed("n", _parse_processes), help="Supervise this many workers; auto for one a core.")
+@click.option("--processes", type=Parsed("n", _parse_processes), help="Supervise this many workers; auto for one per core.")
 @click.option("--isolated", is_flag=True, help="Run every handler in a child process, which a timeout or a cancellation kills.")
 @click.option("--reload", is_flag=True, help="Restart when a Python file changes. For development.")
 @click.option("--lease", type=DURATION, help="If this worker dies, its jobs run again after this time.  [default: 60]")
@@ -59,11 +59,11 @@ def _parse_processes(text: str, name: str) -> int:
 @click.option("--max-jobs", type=int, metavar="N", help="Stop after this many jobs.")
 @click.option("--max-time", type=DURATION, help="Stop after this time, when the running jobs have finished.")
 @click.option("--max-memory", type=MEBIBYTES, help="Stop when the process uses more memory than this.")
-@click.option("--max-child-memory", type=MEBIBYTES, help="Replace the process of isolated jobs beyond this.  [default: --max-memory]")
+@click.option("--max-child-memory", type=MEBIBYTES, help="Replace a child process that uses more than this.  [default: --max-memory]")
 @click.option("--import", "imports", multiple=True, metavar="MODULE", help="Import a module that has jobs. Repeatable.")
 @click.option("--wait-for-database", type=DURATION, default=60, show_default=True, help="How long to wait for it at the start.")
 @click.option("--shutdown-timeout", type=DURATION, help="How long running jobs may take to finish after a signal.")
-@click.option("--poll-max", type=DURATION, help="The longest pause between two looks at empty queues.")
+@click.option("--poll-max", type=DURATION, help="The longest interval between polls of empty queues.")
 @click.option("--notify/--no-notify", default=True, help="Let pushes wake the worker, or only poll.  [default: notify]")
 @click.option("--exit-on-stuck", is_flag=True, help="Exit 1 when a job ignores its timeout, or holds the GIL for longer than the lease.")
 @click.option("--verbose", "-v", is_flag=True, help="Log a line for each job.")
@@ -83,7 +83,7 @@ def work(
     **options: Any,
 ) -> None:
     """
-    Run jobs until a signal comes.
+    Run jobs until stopped.
 
     After SIGTERM or SIGINT (Ctrl-C) the worker takes no more jobs, lets the running ones finish and exits 0. A second signal, or the
     end of --shutdown-timeout, returns the running jobs to their queues. Then the worker exits 1.
