@@ -128,7 +128,8 @@ class HandlerLoop:
             task.add_done_callback(self._end, context=variables)
 
     def _end(self, task: Task) -> None:
-        self._tasks.pop(task)(task)
+        ended = self._tasks.pop(task)
+        ended(task)
 
     def _begin_closing(self) -> None:
         self._closing = asyncio.create_task(self._close())

@@ -182,8 +182,7 @@ class RunningJob:
 
         A job past its deadline is only returned. The next claim fails it, by the database's clock.
         """
-        now, expires = time.monotonic(), self.delivery.expires
-        return not (self.lost or self.is_withdrawn) and now <= self.confirmed + self.lease_seconds and (expires is None or now < expires)
+        return not (self.lost or self.is_withdrawn or self.lease_left < 0 or self.delivery.expires_within(0))
 
     @property
     def is_running(self) -> bool:
