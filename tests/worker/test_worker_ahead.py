@@ -147,9 +147,10 @@ def test_a_prefetched_job_has_the_whole_lease_while_its_outcome_waits_for_a_lock
     push(queue, "quick", 300)
     (id,) = push(queue, "quick", unique="one")
     keys = tables_of(queue).keys
-    with holding(engine, lock_of(keys, keys.c.job_id == id)), working(queue, concurrency=1, lease=3600):
+    with holding(engine, lock_of(keys, keys.c.job_id == id)) as lock, working(queue, concurrency=1, lease=3600):
         later = moment_of(observer) + timedelta(seconds=1800)
         eventually(lambda: [(row["id"], (row["reserved_until"] or later) > later) for row in jobs(observer, queue)] == [(id, True)])
+        lock.rollback()
 
 
 def test_no_more_jobs_than_asked_for_start(queue: Queue, observer: Engine) -> None:
