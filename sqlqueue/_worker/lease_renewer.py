@@ -57,7 +57,7 @@ class LeaseRenewer:
             for one in held
             if one.is_running and (one.lease_left < lease * 2 / 3 + waiting_lease / 3 or one.progress is not one.written_progress)
         ]
-        expiring = [one for one in held if not one.is_running and one.lease_left < waiting_lease * 2 / 3]
+        expiring = [one for one in held if not one.is_running and one.lease_left < one.lease_seconds * 2 / 3]
         waiting = [one for one in expiring if one.started is None]
         unsettled = [one for one in expiring if one.started is not None]  # they would run twice if their leases ended
         try:

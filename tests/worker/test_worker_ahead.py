@@ -153,6 +153,17 @@ def test_a_prefetched_job_has_the_whole_lease_while_its_outcome_waits_for_a_lock
         lock.rollback()
 
 
+def test_a_finished_job_is_renewed_when_a_third_of_its_lease_is_over(queue):
+    queue.job(name="quick")(lambda: None)
+    push(queue, "quick")
+    supervisor = supervisor_for(queue, lease=3600)
+    (held,) = supervisor._claimer.claim(1, 0, threading.Event())
+    supervisor._slots.run_here(held)  # no settler runs
+    held.confirmed -= 1201
+    assert supervisor._renewer.renew_all()
+    assert held.lease_left > 3000
+
+
 def test_no_more_jobs_than_asked_for_start(queue: Queue, observer: Engine) -> None:
     queue.job(name="noop")(lambda: None)
     push(queue, "noop", 1000)
