@@ -33,7 +33,7 @@ RECIPE = (
     "isolation_level=None on connect, BEGIN on begin"
 )
 LOOK, SELDOM = 0.008, 0.04  # seconds between two looks at a file, and after a minute of silence
-REPEATS = (0.002, 0.008, 0.032)  # seconds after which a change is reported again
+REPEATS = (0.002, 0.008, 0.032, 0.25)  # seconds after which a change is reported again
 
 
 class SQLite(Database):

@@ -335,6 +335,7 @@ def test_a_commit_is_found_that_becomes_visible_after_its_last_write(runs, engin
         return found
 
     monkeypatch.setattr(lanes, "find_lanes", commit_after_the_search)
+    monkeypatch.setattr(lanes, "CHEAP_SEARCH", HOUR)  # every poll searches, however slow the last one was
     with engine.connect() as connection:
         connection.exec_driver_sql("PRAGMA journal_mode = WAL")
         with working(runs.queue, poll_max=HOUR):
