@@ -9,7 +9,7 @@ What a contributor types, and the same in CI:
     nox -s lint types schemas lowest    the rest of the gate
     nox -s schemas -- --write           after a change of the tables
     nox -s docs                         the site, into site/; -- serve shows it at http://127.0.0.1:8000
-    nox -s nightly                      all tests, also those that take minutes, and storms on every database
+    nox -s nightly                      all tests, also those that take minutes, and chaos runs on every database
     nox -s bench | chaos                measure; kill things
 """
 
@@ -37,8 +37,8 @@ SMOKE = [
 IN_PARALLEL = ("-n", "auto", "--dist", "worksteal")
 REGULAR = "not chaos and not nightly and not compatibility"
 
-# SQLite tests mostly wait for fsync, so their files go to a RAM disk where there is a large one.
-if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 4 * 10**9:
+# A busy disk stalls databases for longer than the tests' short leases, so their files go to a RAM disk where there is a large one.
+if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 6 * 10**9:
     os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", "/dev/shm")
 
 
@@ -157,7 +157,7 @@ def lowest(session: nox.Session) -> None:
 
 @nox.session
 def nightly(session: nox.Session) -> None:
-    """Every test there is, and a storm of ten minutes on each database."""
+    """Every test there is, and a chaos run of ten minutes on each database."""
     install(session, "test")
     session.run("pytest", "-m", "", *IN_PARALLEL, *session.posargs)
     session.run("python", "-m", "tests.chaos.harness", "--database", ",".join(DATABASES), "--minutes", "10")
@@ -172,7 +172,7 @@ def bench(session: nox.Session) -> None:
 
 @nox.session
 def chaos(session: nox.Session) -> None:
-    """A storm over a queue: -- --database mysql,galera --minutes 10 --seed 42. Without arguments also the tests marked chaos."""
+    """Kill things under load: -- --database mysql,galera --minutes 10 --seed 42. Without arguments also the tests marked chaos."""
     install(session, "test")
     if not session.posargs:
         session.run("pytest", "-m", "chaos")

@@ -56,7 +56,7 @@ def pytest_configure(config: pytest.Config) -> None:
         os.environ.update({"SSL_CERT_FILE": os.devnull, "SSL_CERT_DIR": os.devnull})
     selected = names_in("SQLQUEUE_TEST_DATABASES", ",".join(NAMES))
     told: dict[str, str] = getattr(config, "workerinput", {})
-    servers = Servers(os.environ, told.get("servers"))
+    servers = Servers(os.environ, told.get("servers"), root=os.environ.get("PYTEST_DEBUG_TEMPROOT"))
     config.stash[SERVERS] = servers
     config.add_cleanup(servers.close)
     for name in names_in("SQLQUEUE_TEST_REQUIRE"):

@@ -492,10 +492,10 @@ class Servers:
     that the others are told of.
     """
 
-    def __init__(self, environ: Mapping[str, str], started_by_another: str | None = None) -> None:
+    def __init__(self, environ: Mapping[str, str], started_by_another: str | None = None, *, root: str | None = None) -> None:
         self.environ = environ
         self.started_by_another = Path(started_by_another) if started_by_another else None
-        self.folder = Path(tempfile.mkdtemp(prefix="sqlqueue-tests-"))
+        self.folder = Path(tempfile.mkdtemp(prefix="sqlqueue-tests-", dir=root))
         self.folder.chmod(0o711)  # PostgreSQL may run as somebody else
         self.guardian = Guardian(self.folder)
         self.pool = ThreadPoolExecutor(len(NAMES))
