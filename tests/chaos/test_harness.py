@@ -1,7 +1,7 @@
 """
-The checker finds what is wrong, and a short storm on every database finds nothing.
+The checker finds what is wrong, and a short chaos run on every database finds nothing.
 
-The gate lets a storm of a minute rage over each database. Longer ones: `nox -s chaos -- --database mysql --minutes 10`.
+Longer runs: `nox -s chaos -- --database mysql --minutes 10`.
 """
 
 from __future__ import annotations

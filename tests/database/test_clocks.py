@@ -216,6 +216,8 @@ def live_through(story: Story, hosts: list[Host], queue: Queue, observer: Engine
     # Somebody sets the clocks: one goes from behind to ahead, for the other summer time ends in a second.
     ahead, behind = hosts
     behind.set_clock(OFF["ahead"])
+    ahead.set_clock(datetime(2026, 10, 25, 0, 0, 0, tzinfo=UTC) - datetime.now(UTC))
+    eventually(lambda: ahead.offsets[-1] == "2:00:00", "the long job sees summer time")
     ahead.set_clock(datetime(2026, 10, 25, 0, 59, 59, tzinfo=UTC) - datetime.now(UTC))
     eventually(lambda: ahead.offsets[-2:] == ["2:00:00", "1:00:00"], "the long job sees summer time end")
     await_renewals(1.05)

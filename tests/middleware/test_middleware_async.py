@@ -35,7 +35,7 @@ from sqlqueue.middleware import (
 from tests.execution.test_executor import error_of
 from tests.middleware.test_middleware_builtin import delivered, keys_in, take, wait_until_empty
 from tests.producer.test_push_async import ASYNC_DRIVERS
-from tests.support.internals import MAX_THREADS, Outcome, Status, consumer_of, registry_of, run_one, tables_of
+from tests.support.internals import MAX_THREADS, Outcome, Status, consumer_of, maintenance, registry_of, run_one, tables_of
 from tests.support.rows import can_lock_rows, holding, lock_of
 from tests.support.servers import Database
 from tests.support.workers import eventually, failures, jobs, make_due, push, work_off, working
@@ -501,7 +501,8 @@ def test_an_async_job_leaves_its_slot_whatever_is_around_it(queue: Queue) -> Non
         gate.set()
 
 
-def test_the_loop_goes_on_while_a_stranger_has_locked_a_key(queue: Queue, engine: Engine, observer: Engine) -> None:
+def test_the_loop_goes_on_while_a_stranger_has_locked_a_key(queue, engine, observer, monkeypatch):
+    monkeypatch.setattr(maintenance.Repairer, "run", lambda repairer: None)  # it would delete the row that the stranger is to lock
     if not can_lock_rows(engine):
         pytest.skip("no rows are locked there")
     holder, *_ = delivered(queue, observer, 1)

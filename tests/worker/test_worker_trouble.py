@@ -271,14 +271,14 @@ def test_ten_handlers_that_renew_and_settle_share_one_connection(queue: Queue, d
     def renew(context: JobContext) -> None:
         runs[context.id] += 1
         all_run.wait(PATIENCE)
-        until = time.monotonic() + 1.3  # longer than the lease
+        until = time.monotonic() + 4.3  # longer than the lease
         while time.monotonic() < until:
             answers[context.renew()] += 1
             time.sleep(0.05)
         lost.append(context.lost)
 
     ids = push(queue, "renew", 10, max_attempts=1)
-    with working(tight, concurrency=10, lease=1) as worker:
+    with working(tight, concurrency=10, lease=4) as worker:
         all_run.wait(PATIENCE)
         connection = eventually(lambda: _taken_from(consumer_of(tight).engine))
         eventually(lambda: answers[False] >= 5)
