@@ -557,7 +557,7 @@ def test_many_jobs_at_once_take_few_connections_and_threads(queue: Queue, observ
         wait_until_empty(observer, queue)
     assert len(threads) == 150
     assert max(threads) <= MAX_THREADS
-    assert len(opened) <= MAX_THREADS + 4, "four for the worker itself"
+    assert len(opened) <= MAX_THREADS + 7, "one for each of the worker's six services, and one to listen"
     eventually(lambda: not any(thread.name in ("sqlqueue-blocking-calls", "sqlqueue-loop") for thread in threading.enumerate()))
 
 

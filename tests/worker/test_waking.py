@@ -647,4 +647,4 @@ def test_a_worker_with_many_slots_has_few_connections(queue: Queue, engine: Engi
         gate.await_arrivals(50)
         gate.open()
         eventually(lambda: queue.size("default") == 0 and not queue.stats())
-    assert len(opened) <= 5, "four, and one for the questions of this test"
+    assert len(opened) <= 8, "one for each of the worker's six services, one to listen, and one for the questions of this test"
