@@ -52,16 +52,19 @@ def test_a_worker_takes_the_next_job_after_any_trouble_that_passes(
         starts.append(context.attempt)
         ran.release()
 
-    makers = kinds(observer)
+    ids = []
     with working(queue) as worker:
-        for make in makers:
+        for make in kinds(observer):
             with at_statement(consumer_of(queue).engine, Trap(raising(make), times=times), "UPDATE") as trap:
-                push(queue, "note")
-                assert ran.acquire(timeout=PATIENCE), f"the worker did not get over {make()!r}"
+                for _ in range(10):  # a claim that had passed the trap before it was set may take the job
+                    ids += push(queue, "note")
+                    assert ran.acquire(timeout=PATIENCE), f"the worker did not get over {make()!r}"
+                    if trap.sprung == times:
+                        break
             assert trap.sprung == times
             assert queue.wait_empty(PATIENCE)
         worker.stop(PATIENCE)
         assert worker.summary is not None
-        assert worker.summary.counts == {"done": len(makers)}
-    assert starts == [1] * len(makers)
+        assert worker.summary.counts == {"done": len(ids)}
+    assert starts == [1] * len(ids)
     assert failures(observer, queue) == []
