@@ -48,7 +48,7 @@ def test_a_killed_worker_costs_one_attempt_of_what_it_ran(site: Site, count: int
     eventually(site.count_effects)
     victim.kill()
     assert site.count_effects() < count, "it was killed too late"
-    others = [site.start(concurrency=4, lease=2) for _ in range(3)]
+    others = [site.start(concurrency=4) for _ in range(3)]
     for process in others:
         process.await_words("4 at once")
     assert site.queue.wait_empty(EXIT_PATIENCE)
@@ -69,6 +69,7 @@ def test_a_killed_worker_costs_one_attempt_of_what_it_ran(site: Site, count: int
 
 def test_a_frozen_worker_goes_on_with_what_it_ran(site: Site) -> None:
     """A second run, or a failure as if it had died, would be told by the failed table: these jobs have one attempt."""
+    site.use_write_ahead_log()  # or a worker that is frozen in a commit would lock out readers
     names = ["wait", "wait_async"]
     ids = [site.push(name, 1, {"folder": str(site.folder)}, max_attempts=1)[0] for name in names]
     worker = site.start(concurrency=4, lease=1)

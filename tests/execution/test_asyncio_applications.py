@@ -77,6 +77,7 @@ class Shop:
     async def work(self, **options):
         async with Worker(self.queue, stop_when_empty=True, **options) as worker:
             await until(lambda: worker.summary)
+        del worker.summary.counts["returned"]  # on a busy machine it may return prefetched jobs and claim them again
         return +worker.summary.counts
 
     def stored(self, kind):

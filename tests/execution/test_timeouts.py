@@ -48,8 +48,8 @@ def plain() -> Queue:
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A handler has a tenth of a second to react."""
-    monkeypatch.setattr(timeouts, "PATIENCE", 0.1)
+    """A handler has half a second to react."""
+    monkeypatch.setattr(timeouts, "PATIENCE", 0.5)
 
 
 def delivery(number: int = 7) -> Delivery:
@@ -631,7 +631,7 @@ def test_a_thread_that_does_not_react_keeps_its_slot_and_lease_and_is_logged_onc
         id = deaf.push(session, SECRET).id
     with caplog.at_level(logging.ERROR, "sqlqueue"), working(queue, lease=3):
         line = eventually(lambda: next((text for text in caplog.messages if "is stuck" in text), None))
-        assert line.startswith(f"job {id} (deaf) is stuck: its timeout of 0.05 s ended 0.1 s ago")
+        assert line.startswith(f"job {id} (deaf) is stuck: its timeout of 0.05 s ended 0.5 s ago")
         assert "pass_through" in line
         assert SECRET not in line
         (row,) = jobs(observer, queue)

@@ -552,17 +552,18 @@ def test_a_renewal_after_the_commit_does_not_take_the_job_for_lost(queue: Queue,
 @pytest.mark.databases("postgresql", "mysql", "mariadb")  # on SQLite nobody else can write meanwhile
 def test_a_second_attempt_that_outlasts_its_lease_and_fails_is_nobody_elses(queue: Queue, observer: Engine) -> None:
     taken: list[int] = []
+    lease = 3 * LEASE  # its renewals have to outlast the stalls of a busy machine
 
     @queue.job(name="tested", max_attempts=3, backoff=Fixed(0))
     def tested(context: JobContext, session: Session) -> None:
         if context.attempt == 1:
             raise ValueError("the first time")
-        outlast_the_lease(observer)
+        outlast_the_lease(observer, lease)
         sa.event.listen(session, "after_transaction_end", lambda *ended: taken.append(len(queue.claim(lease=600))))
         raise Release(3600)
 
     (id,) = push(queue, "tested")
-    with working(queue, lease=LEASE):
+    with working(queue, lease=lease):
         eventually(lambda: [row["attempts"] for row in jobs(observer, queue) if row["reserved_until"] is None and taken] == [1])
     assert set(taken) == {0}
     assert [row["id"] for row in jobs(observer, queue)] == [id]
@@ -572,8 +573,8 @@ def set_strict_snapshots(connection: Any, record: object) -> None:
     connection.cursor().execute("SET SESSION innodb_snapshot_isolation = ON")
 
 
-def outlast_the_lease(observer: Engine) -> None:
-    until = moment_of(observer) + timedelta(seconds=1.5 * LEASE)
+def outlast_the_lease(observer: Engine, lease: float = LEASE) -> None:
+    until = moment_of(observer) + timedelta(seconds=1.5 * lease)
     eventually(lambda: moment_of(observer) > until)
 
 

@@ -17,7 +17,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext, LockTimeout, Queue, Worker, batch
 from sqlqueue.events import JobAttempted, JobProcessing
-from tests.support.internals import RETURNED, Settlement, claiming, consumer_of, maintenance, steering
+from tests.support.internals import RETURNED, Settlement, claiming, consumer_of, lanes, maintenance, steering
 from tests.support.rows import moment_of, put
 from tests.support.workers import PATIENCE, Gate, eventually, jobs, push, run_beside, work_off, working
 
@@ -165,6 +165,7 @@ def test_returned_jobs_wake_an_idle_worker(queue, observer, monkeypatch):
     push(queue, "job")
     (delivery,) = queue.claim(lease=3600)
     polls = []
+    monkeypatch.setattr(lanes, "SHARE", 0)  # a postponed search would wait for the end of the pause
     monkeypatch.setattr(claiming.Claimer, "_pause", lambda *arguments: polls.append(1) or 3600)
     with working(queue):
         eventually(lambda: len(polls) >= 2)  # before and after it has registered as idle

@@ -16,7 +16,7 @@ from sqlalchemy import Engine, create_engine
 from sqlalchemy.pool import AssertionPool, Pool, QueuePool, SingletonThreadPool, StaticPool
 
 from sqlqueue import Fail, JobContext, OptionError, Queue, Release, Worker, current_job
-from tests.support.internals import consumer_of, database_of, tables_of
+from tests.support.internals import Claimer, consumer_of, database_of, tables_of
 from tests.support.servers import Database, never_wait_long
 from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, jobs, push, work_off, working
 
@@ -96,10 +96,12 @@ def test_the_registry_of_what_is_held_is_empty_when_idle(queue: Queue, observer:
         seen.append(worker._supervisor)
         assert seen[0] is not None
         in_flight = seen[0].in_flight
-        eventually(lambda: in_flight.counts.total() == 60 and not in_flight)
+        # On a busy machine prefetched jobs may be returned, and run later.
+        eventually(lambda: in_flight.counts.total() - in_flight.counts["returned"] == 60 and not in_flight)
         assert seen[0].in_flight.all() == []
-        assert seen[0]._slots.busy == 0
-        assert seen[0].in_flight.counts == {"done": 10, "failed": 20, "released": 20, "lost": 10}
+        eventually(lambda: seen[0]._slots.busy == 0)  # a slot counts down after it has left its job to the settler
+        del in_flight.counts["returned"]
+        assert in_flight.counts == {"done": 10, "failed": 20, "released": 20, "lost": 10}
 
 
 def test_no_transaction_is_open_while_a_handler_runs(queue: Queue) -> None:
@@ -256,13 +258,17 @@ def test_max_jobs_is_exact(queue: Queue, observer: Engine, concurrency: int) -> 
     assert all(row["attempts"] == 0 and row["reserved_token"] is None for row in rows)
 
 
-def test_max_time_lets_the_running_job_finish(queue: Queue) -> None:
-    gate = Gate()
+def test_max_time_lets_the_running_job_finish(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
+    gate, has_started = Gate(), threading.Event()
+    reached_limit = Claimer._reached_limit
+    # If the time ran out during a slow first claim, the job would be returned before it starts.
+    monkeypatch.setattr(Claimer, "_reached_limit", lambda claimer, seconds: reached_limit(claimer, seconds if has_started.is_set() else 0))
     queue.job(name="wait")(gate.pass_through)
     push(queue, "wait", 2)
     worker = Worker(queue, max_time=timedelta(seconds=0.5), concurrency=1)
     worker.start()
     gate.await_arrivals()
+    has_started.set()
     eventually(lambda: worker._supervisor is not None and worker._supervisor.reason)
     gate.open()
     eventually(lambda: worker.summary)

@@ -120,7 +120,8 @@ def test_who_waits_in_the_memory_of_a_worker_that_dies_comes_back_within_seconds
     eventually(lambda: site.count_effects() > 300)
     process.kill()
     soon = moment_of(observer) + timedelta(seconds=15)
-    held = [row["reserved_until"] for row in jobs(observer, site.queue) if row["reserved_until"] is not None]
+    ran = {id for id, _ in site.effects()}  # these may have the whole lease until they are settled
+    held = [row["reserved_until"] for row in jobs(observer, site.queue) if row["reserved_until"] is not None and row["id"] not in ran]
     assert len([end for end in held if end > soon]) <= 2, "what ran"
 
 

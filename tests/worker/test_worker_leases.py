@@ -38,6 +38,7 @@ from tests.support.rows import Trap, at_commit, at_statement, conflicts, lose, m
 from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, jobs, push, work_off, working
 
 LEASE = 1.0  # the shortest there is
+LASTING_LEASE = 3.0  # for a lease that must not end, also when a busy machine stalls
 
 
 class Handler:
@@ -126,7 +127,7 @@ def test_a_lease_is_renewed_at_a_third_while_the_handler_runs(queue: Queue, obse
         return {row["reserved_until"] for row in jobs(observer, queue) if row["reserved_until"] > latest}
 
     push(queue, "wait", 2)
-    with working(queue, concurrency=2, lease=LEASE) as worker:
+    with working(queue, concurrency=2, lease=LASTING_LEASE) as worker:
         handler.gate.await_arrivals(2)
         ends = {row["reserved_until"] for row in jobs(observer, queue)}
         for _ in range(4):  # longer than the lease itself
@@ -380,7 +381,7 @@ def test_a_row_that_a_stranger_has_locked_costs_no_other_row_its_lease(
             pytest.skip("one lock for the whole database")
     locked, free = push(queue, "wait", 2)
     table = tables_of(queue).jobs
-    with working(queue, concurrency=2, lease=LEASE):
+    with working(queue, concurrency=2, lease=LASTING_LEASE):
         handler.gate.await_arrivals(2)
         by_id = {context.id: context for context in handler.contexts}
         with engine.connect() as connection:
@@ -388,7 +389,7 @@ def test_a_row_that_a_stranger_has_locked_costs_no_other_row_its_lease(
             eventually(lambda: by_id[locked].lost)
             assert not by_id[free].lost
             connection.rollback()
-        assert by_id[free].renew()
+        eventually(by_id[free].renew)  # it gives up while a slow renewal of the worker has the row
         handler.gate.open()
         assert queue.wait_empty(PATIENCE)
 

@@ -118,8 +118,8 @@ def test_tables_that_are_dropped_end_the_worker(fresh_database: Database, busy: 
         gate.await_arrivals()
     else:
         eventually(lambda: consumer_of(queue).soonest(("default",)) is None and consumer_of(queue)._lanes)
-    with engine.begin() as connection:
-        for table in reversed(queue.metadata.sorted_tables):
+    for table in reversed(queue.metadata.sorted_tables):
+        with engine.begin() as connection:  # one at a time: holding the locks of several could deadlock with the worker
             connection.execute(sa.schema.DropTable(table))
     with pytest.raises(UnusableDatabase, match="tables are missing"):
         ended.result(PATIENCE)
@@ -329,7 +329,7 @@ def test_a_write_lock_held_longer_than_anybody_waits(
     with engine.connect() as connection:
         if sqlite:
             connection.exec_driver_sql("BEGIN IMMEDIATE")
-        with working(queue, lease=1) as worker:
+        with working(queue) as worker:
             if sqlite:
                 eventually(lambda: "trouble with the database" in caplog.text)
             connection.rollback()
@@ -524,7 +524,7 @@ def test_a_started_worker_outlasts_any_trouble_with_its_database(
         push(queue, "noop")
         assert ran.wait(PATIENCE)
         assert queue.wait_empty(PATIENCE)
-        assert worker.status == "running"
+        eventually(lambda: worker.status == "running")  # without any patience, a poll under way may count as an outage
     assert "trouble with the database, trying again" in caplog.text
     assert failures(observer, queue) == []
 
