@@ -20,6 +20,7 @@ DATA = ROOT / "benchmarks/results/figures.json"
 CHART = ROOT / "docs/images/benchmarks.svg"
 PAGE = ROOT / "docs/background/benchmarks.md"
 BEGIN, END = "<!-- figures -->", "<!-- /figures -->"
+SINGLE_SAMPLE = "then latency"  # of W6: too noisy to publish
 Report = dict[str, dict[str, Any]]  # one run for each database
 
 # Title, workload, and whom sqlqueue is compared with. None stands for the best peer.
@@ -98,7 +99,7 @@ def section(report: Report, prefixes: tuple[str, ...]) -> str:
     rows: dict[tuple[str, str], dict[str, str]] = {}
     for name, run in report.items():
         for figure in run["figures"]:
-            if figure["workload"].startswith(prefixes):
+            if figure["workload"].startswith(prefixes) and not figure["workload"].endswith(SINGLE_SAMPLE):
                 title = figure["workload"].partition(" ")[2].split(", ", 1)[-1]
                 column = f"{title} ({figure['unit']})" if figure["unit"] else title
                 label = f"**{OURS}**" if figure["contestant"] == OURS else figure["contestant"]
