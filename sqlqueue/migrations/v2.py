@@ -1,7 +1,7 @@
 """
 Version 2: finished jobs, statistics by job name, the errors of earlier attempts, checkpoints, and schedules made at run time.
 
-It only adds tables and nullable columns, so no row is rewritten and release 0.2 keeps working.
+It only adds tables and nullable columns, so no row is rewritten and release 0.2 keeps working. Released with 0.3, and frozen.
 """
 
 from __future__ import annotations

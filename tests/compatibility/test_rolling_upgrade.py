@@ -1,5 +1,5 @@
 """
-A worker of release 0.2 and one of today drain backlogs together, before and after the tables are migrated under them.
+A worker of a release and one of today drain backlogs together, before and after the tables are migrated under them.
 """
 
 import itertools
@@ -10,7 +10,7 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.compatibility.releases import TODAY
+from tests.compatibility.releases import RELEASES, TODAY
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.compatibility
@@ -27,8 +27,9 @@ def push_backlog(queue, numbers):
             queue.push_named(session, "broken", {}, max_attempts=3)
 
 
-def test_limits_order_and_schedules_hold_through_a_rolling_upgrade(fresh_database, built):
-    url, old = fresh_database.url, built("0.2")
+@pytest.mark.parametrize("name", list(RELEASES)[1:])
+def test_limits_order_and_schedules_hold_through_a_rolling_upgrade(fresh_database, built, name):
+    url, old = fresh_database.url, built(name)
     old.sqlqueue("migrate", url=url)
     old.shop("create_runs", url)
     engine = sa.create_engine(url, connect_args={"timeout": 60} if fresh_database.name == "sqlite" else {})

@@ -43,6 +43,30 @@ def assert_whole(url, filled):
     assert difference(url, tables_of()) == []
 
 
+PRINT_STEPS = """
+import sys
+from alembic.migration import MigrationContext
+from alembic.operations import Operations
+from sqlqueue import migrations
+for dialect in ("postgresql", "mysql", "mariadb", "sqlite"):
+    op = Operations(MigrationContext.configure(dialect_name=dialect, opts={"as_sql": True, "literal_binds": True}))
+    migrations.upgrade(op, int(sys.argv[1]))
+    migrations.downgrade(op, int(sys.argv[1]))
+"""
+
+
+@pytest.mark.parametrize("name", list(RELEASES)[1:])
+def test_the_migration_steps_of_a_release_are_frozen(built, name):
+    version = built(name).python("-c", "from sqlqueue import migrations; print(migrations.VERSION)")
+    # Older releases of SQLAlchemy print a table's options in any order.
+    released, today = (
+        [sorted(line.rstrip(";").replace(")", ") ").split()) for line in one.python("-c", PRINT_STEPS, version).splitlines()]
+        for one in (built(name), TODAY)
+    )
+    assert ["CREATE", "TABLE", "sqlqueue_jobs"] in [words[1:] for words in released]
+    assert today == released
+
+
 def test_migrate_upgrades_what_a_release_has_stored(fresh_database, release):
     filled = create_and_fill(release, fresh_database.url)
     assert not TODAY.sqlqueue("migrate", url=fresh_database.url).startswith("created")
