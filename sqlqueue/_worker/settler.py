@@ -23,7 +23,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
 from .._jobs.failure import one_line
 from .._jobs.logs import job_log, log, log_ended
-from .._jobs.outcomes import Outcome, Status
+from .._jobs.outcomes import RETURNED, Outcome, Status
 from .._lifecycle.transition import FollowUp
 from ..events import SettlementFailed
 from .in_flight import InFlight
@@ -127,8 +127,19 @@ class Settler:
             # thread.
             if self._pace and self.backlog < MAX_IDS_PER_STATEMENT:
                 give_up.wait(max(self._pace - (time.monotonic() - began), 0.0))
-        if self._again:
-            self._settle(self._again, is_last_try=True)
+
+    def settle_rest(self) -> None:
+        """
+        The last try, after `run` has ended or failed and the slots start nothing more. Covers all jobs that are not running.
+
+        It reads `InFlight` and not the queue: any thread may have had a job in hand when the worker stopped, or have died with it.
+        """
+        for held in self._in_flight.running():
+            if held.started is None:
+                held.outcome = RETURNED
+        ended = [held for held in self._in_flight.all() if held.outcome is not None and not held.outcome.committed]
+        if rest := list(dict.fromkeys(self._again + ended)):
+            self._settle(rest, is_last_try=True)
 
     def _collect(self, group: list[RunningJob]) -> bool:
         """

@@ -150,7 +150,7 @@ class Slots:
             elif held.delivery.chunk is not None:
                 self._run_chunk(jobs)
             elif held.delivery.name in self._app.registry.async_names and not self._children.is_isolated(held.delivery.name):
-                if self._start(held):
+                if self._start(jobs):
                     self._async.start(held, start_by)
             else:
                 self.run_here(held)
@@ -165,7 +165,7 @@ class Slots:
         """
         if held.delivery.chunk is not None:
             self._run_chunk([held])
-        elif not self._start(held):
+        elif not self._start([held]):
             return
         elif self._children.is_isolated(held.delivery.name):
             self._end(held, self._children.run(held))
@@ -176,11 +176,8 @@ class Slots:
         """
         A chunk keeps its slot until all its calls have ended, also if its handler is async.
         """
-        if self._is_draining:
-            self._return(jobs)
+        if not self._start(jobs):
             return
-        for held in jobs:
-            self._note_start(held)
         for held, outcome in zip(jobs, run_chunk(self._app.registry, jobs, self._call_and_wait), strict=True):
             self._end(held, outcome)
 
@@ -229,19 +226,26 @@ class Slots:
         for _ in range(self._settings.concurrency):
             self._waiting.put(None)
 
-    def _start(self, held: RunningJob) -> bool:
+    def _start(self, jobs: list[RunningJob]) -> bool:
         """
-        Note that a job starts. Returns False if it must not: then it is returned to the database.
+        Note that a job or a chunk starts. Returns False if it must not: then it is returned to the database.
         """
-        if self._is_draining or not held.may_start:
-            self._end(held, RETURNED)
-            return False
-        self._note_start(held)
-        return True
+        # A chunk checks its own members.
+        if not self._is_draining and (jobs[0].delivery.chunk is not None or jobs[0].may_start):
+            self._last_start = now = time.monotonic()
+            for held in jobs:
+                held.started = now
+            if not self._is_draining:  # again: a worker that stops returns all jobs without `started`, and those must not run
+                for held in jobs:
+                    self._announce(held)
+                return True
+        for held in jobs:
+            held.started = None
+        self._return(jobs)
+        return False
 
-    def _note_start(self, held: RunningJob) -> None:
+    def _announce(self, held: RunningJob) -> None:
         delivery = held.delivery
-        held.started = self._last_start = time.monotonic()
         held.is_stopping = self._is_stopping
         held.renew = self._renew
         if JobProgressed in self._listeners.kinds:

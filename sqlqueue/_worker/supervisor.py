@@ -330,6 +330,11 @@ class Supervisor:
         self._settling.join(GRACE)
         self._closing.set()
         self._settling.join(LAST_TRY)
+        if self._claiming.is_alive():  # it may be adding jobs
+            self._claiming.join(max(until - time.monotonic(), 0.0))
+        if not self._settling.is_alive():
+            (last_try := self._thread("settle", self._settler.settle_rest)).start()
+            last_try.join(max(until - time.monotonic(), LAST_TRY))
         for held in self.in_flight.all():
             log.error("job %d (%s) is left behind, as if its worker had died", *held.label)
             held.mark_lost("its worker has stopped")
@@ -338,7 +343,7 @@ class Supervisor:
         self._loop.close(GRACE)
         self._registry.close_outlets()
         self._children.close()
-        for thread in (self._claiming, self._renewing, self._maintaining, self._scheduling, *(self._running if is_clean else ())):
+        for thread in (self._renewing, self._maintaining, self._scheduling, *(self._running if is_clean else ())):
             if thread.ident is not None:  # it was started
                 thread.join(max(until - time.monotonic(), 0.0))
 

@@ -91,7 +91,8 @@ from sqlqueue._worker.claimer import Claimer
 from sqlqueue._worker.isolation.loading import QueueLoader
 from sqlqueue._worker.memory import memory_in_use
 from sqlqueue._worker.outages import LONGEST_OUTAGE
-from sqlqueue._worker.slots import MAX_PREFETCHED
+from sqlqueue._worker.settler import Settler
+from sqlqueue._worker.slots import MAX_PREFETCHED, Slots
 from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import ChangeListener, Wakeup
 from sqlqueue._worker.worker import settings_of
@@ -146,7 +147,9 @@ __all__ = [
     "RunningJob",
     "ServerKind",
     "Settlement",
+    "Settler",
     "Signature",
+    "Slots",
     "Status",
     "Summary",
     "Supervisor",

@@ -17,7 +17,17 @@ from sqlalchemy import Engine
 
 from sqlqueue import JobContext, Queue, Worker
 from tests.acceptance.processes import Site, site_on
-from tests.support.internals import MAX_PREFETCHED, claiming, consumer_claims, consumer_of, renewing, supervisor_for, tables_of
+from tests.support.internals import (
+    MAX_PREFETCHED,
+    Settler,
+    Slots,
+    claiming,
+    consumer_claims,
+    consumer_of,
+    renewing,
+    supervisor_for,
+    tables_of,
+)
 from tests.support.rows import holding, lock_of, moment_of, put, statements_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, work_off, working
@@ -276,3 +286,61 @@ def test_what_waits_is_handed_back_after_a_fault(queue: Queue, observer: Engine)
     left = jobs(observer, queue)
     assert len([row for row in left if row["reserved_until"] is not None]) <= 2, "what ran just then"
     assert {row["attempts"] for row in left if row["reserved_until"] is None} == {0}
+
+
+@pytest.mark.parametrize("moment", ["before a slot has them", "while they are returned", "in the claimer", "in the settler"])
+def test_jobs_that_never_started_keep_their_attempt_whenever_a_fault_comes(
+    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch, moment: str
+) -> None:
+    faulted, settler_ended = threading.Event(), threading.Event()
+    give, collect, run = Slots.put, Settler.put, Settler.run
+
+    def settle(settler: Settler, give_up: threading.Event) -> None:
+        try:
+            if moment == "in the settler":
+                assert faulted.wait(PATIENCE)
+                raise MemoryError
+            run(settler, give_up)
+        finally:
+            settler_ended.set()
+
+    def give_late(slots: Slots, claimed: list[Any]) -> None:
+        if moment == "in the claimer":
+            raise MemoryError
+        assert worker._supervisor is not None
+        if moment != "in the settler":
+            worker._supervisor.fail(MemoryError())
+        faulted.set()
+        assert moment == "while they are returned" or settler_ended.wait(PATIENCE)
+        eventually(lambda: slots._is_draining)
+        give(slots, claimed)
+
+    def collect_late(settler: Settler, held: Any) -> None:
+        assert threading.current_thread() is threading.main_thread() or settler_ended.wait(PATIENCE)  # main closes it
+        collect(settler, held)
+
+    monkeypatch.setattr("sqlqueue._worker.supervisor.GRACE", PATIENCE)
+    monkeypatch.setattr(Settler, "run", settle)
+    monkeypatch.setattr(Settler, "put", collect_late)
+    monkeypatch.setattr(Slots, "put", give_late)
+    queue.job(name="never")(lambda: None)
+    push(queue, "never", 3)
+    worker = Worker(queue, concurrency=3)
+    with pytest.raises(MemoryError):
+        worker.run()
+    assert [(row["reserved_until"], row["attempts"]) for row in jobs(observer, queue)] == [(None, 0)] * 3
+
+
+def test_a_job_that_is_done_is_not_run_again_after_a_fault_of_the_settler(queue: Queue, observer: Engine) -> None:
+    consumer = consumer_of(queue)
+
+    def fail_once(*args: Any, **kwargs: Any) -> None:
+        del consumer.settle
+        raise MemoryError
+
+    consumer.settle = fail_once
+    queue.job(name="noop")(lambda: None)
+    push(queue, "noop")
+    with pytest.raises(MemoryError):
+        Worker(queue).run()
+    assert jobs(observer, queue) == []
