@@ -18,6 +18,7 @@ from .base import CONNECT_TIMEOUT
 from .connecting import connect_to_url
 from .engines import PRODUCER_WAIT, consumer_url, database_of, read_url
 from .failover import follow_failovers
+from .libpq_arguments import OF_OTHER_CLIENTS
 from .postgresql import prepare_nothing_behind_a_pooler
 
 if TYPE_CHECKING:
@@ -52,7 +53,9 @@ class OwnAsyncEngines:
         if named == "asyncpg" and _needs_libpq(self._given):
             drivers = ("psycopg",)
         elif named in drivers:
-            url, drivers = url.set(query=self._given.query) if named == "asyncpg" else url, (named,)
+            drivers = (named,)
+            if named == "asyncpg":
+                url = url.set(query=self._given.query).difference_update_query(OF_OTHER_CLIENTS)
         if backend in ("mysql", "mariadb") and named != "asyncmy" and any(name.startswith("ssl") for name in url.query):
             raise NotConfigured("async MySQL drivers read TLS options differently than PyMySQL: give the queue an AsyncEngine")
         for driver in drivers:
@@ -88,6 +91,8 @@ async def _hold_engine(url: URL) -> AsyncIterator[AsyncEngine]:
     if engine.driver == "psycopg":
         connect_to_url(engine.sync_engine, database_of(engine.dialect))
         event.listen(engine.sync_engine, "connect", prepare_nothing_behind_a_pooler)
+    elif engine.driver == "asyncpg":
+        event.listen(engine.sync_engine, "do_connect", _connect_with_asyncpg)
     elif engine.driver != "aiosqlite":
         event.listen(engine.sync_engine, "do_connect", _connect_in_time)
     try:
@@ -110,6 +115,24 @@ def _connect_in_time(dialect: Dialect, record: Any, args: Any, arguments: dict[s
     # The connect_timeout of MySQL drivers does not cover the wait for the server's greeting.
     connecting = util.greenlet_spawn(dialect.connect, *args, **arguments)
     return util.await_only(asyncio.wait_for(connecting, arguments.get("connect_timeout") or CONNECT_TIMEOUT))
+
+
+def _connect_with_asyncpg(dialect: Dialect, record: Any, args: Any, arguments: dict[str, Any]) -> Any:
+    """
+    As `prepare_nothing_behind_a_pooler`. asyncpg only takes that setting when it connects, so behind a pooler it connects again.
+    """
+    connection = _connect_in_time(dialect, record, args, arguments)
+    driver = connection.driver_connection
+    try:
+        # Without parameters nothing is prepared, and the answer is the number of rows.
+        if util.await_only(driver.execute(f"SELECT WHERE pg_backend_pid() = {driver.get_server_pid():d}")) == "SELECT 1":
+            return connection
+    except BaseException:
+        driver.terminate()
+        raise
+    connection.close()
+    unnamed = {"statement_cache_size": 0, "prepared_statement_cache_size": 0, "prepared_statement_name_func": lambda: ""}
+    return _connect_in_time(dialect, record, args, arguments | unnamed)
 
 
 def pool_capacity(engine: Engine) -> int | None:

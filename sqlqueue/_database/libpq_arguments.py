@@ -21,7 +21,7 @@ from urllib.parse import parse_qsl
 
 from .base import CONNECT_TIMEOUT, Untranslatable, current_password
 
-__all__ = ["for_libpq", "query_for_libpq"]
+__all__ = ["OF_OTHER_CLIENTS", "for_libpq", "query_for_libpq"]
 
 RENAMED = {"database": "dbname", "timeout": "connect_timeout", "ssl_context": "ssl", "startup_params": "server_settings"}
 SHARED = (

@@ -5,6 +5,7 @@ and each session serves everybody.
 
 from __future__ import annotations
 
+import asyncio
 import configparser
 import re
 import threading
@@ -19,6 +20,7 @@ import sqlalchemy as sa
 from click.testing import CliRunner
 from sqlalchemy import Engine, create_engine
 from sqlalchemy.exc import OperationalError
+from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 from sqlalchemy.pool import NullPool
 
@@ -223,6 +225,35 @@ def test_a_producer_that_was_given_a_url_prepares_nothing_either(one: Database) 
     finally:
         for own in queues:
             consumer_of(own).close()
+
+
+@pytest.mark.parametrize("options", ["", "pgbouncer=true"])
+@pytest.mark.parametrize("driver", ["asyncpg", "psycopg"])
+def test_async_handlers_of_a_queue_with_only_a_url_prepare_nothing(one: Database, driver: str, options: str) -> None:
+    url = sa.make_url(one.url).set(drivername=f"postgresql+{driver}").update_query_string(options)
+    with Queue(url) as queue:
+
+        @queue.job(name="count", max_attempts=1)
+        async def count(session: AsyncSession) -> None:
+            assert session.get_bind().dialect.driver == driver
+            assert await session.scalar(sa.text("SELECT CAST(:n AS int) + 1"), {"n": 1}) == 2
+            rows = await session.stream_scalars(sa.text("SELECT generate_series(1, 200)"))
+            assert await session.scalar(sa.text("SELECT ARRAY[CAST('1 day' AS interval)]"))
+            assert len([row async for row in rows]) == 200
+
+        before = state_left(one)["statements"]
+        push(queue, "count", 12)
+        assert work_off(queue).counts == {"done": 12}
+        assert state_left(one)["statements"] == before
+
+
+def test_without_a_pooler_asyncpg_prepares_statements(queue: Queue, database: Database) -> None:
+    async def count_prepared() -> Any:
+        with Queue(sa.make_url(database.url).set(drivername="postgresql+asyncpg")) as direct:
+            async with direct.begin_async() as session:
+                return await session.scalar(sa.text("SELECT count(*) FROM pg_prepared_statements"))
+
+    assert asyncio.run(count_prepared())
 
 
 def test_without_a_pooler_statements_are_prepared(queue: Queue) -> None:
