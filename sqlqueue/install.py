@@ -9,6 +9,7 @@ import contextlib
 import io
 from argparse import Namespace
 from dataclasses import dataclass
+from importlib.util import cache_from_source
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -20,10 +21,12 @@ from alembic.util import rev_id
 
 from . import migrations
 from ._database import OFFLINE_URLS, schema_of
-from ._database.schema import Tables
+from ._database.schema import Tables, build_tables
+from ._database.versions import table_version
 from ._deprecated import Operations, RevisionAsPath, create_tables, render_ddl, render_operations, tables_exist
 from ._queue import Queue, parts_of
 from .errors import OptionError, SqlQueueError, UnusableDatabase
+from .migrations._exclusive import exclusive_transaction
 
 __all__ = ["InstallError", "Revision", "migrate", "render_sql", "write_revision"]
 __all__ += ["AlreadyInstalled", "Operations", "create_tables", "render_ddl", "render_operations", "tables_exist"]  # deprecated
@@ -53,19 +56,27 @@ def migrate(engine: sa.Engine, tables: Queue | Tables) -> int:
     """
     Bring the tables of a queue to the newest version. Returns the version that they had before, 0 if they are new or had none.
 
+    If another process is migrating them, it waits for that one.
+
     Raises:
         InstallError: another table has the name of one of them.
     """
-    tables = _tables(tables)
-    with engine.begin() as connection:
+    return apply_steps(engine, parts_of(tables).database.tables if isinstance(tables, Queue) else tables)[0]
+
+
+def apply_steps(engine: sa.Engine, tables: Tables) -> tuple[int, bool]:
+    """
+    Returns what `migrate` returns, and whether the tables are new.
+    """
+    prefix, schema = _names(tables)[0], schema_of(engine, tables.jobs)
+    with exclusive_transaction(engine, prefix, schema) as connection:
         context = MigrationContext.configure(connection, opts={"target_metadata": tables.metadata})
-        prefix, schema = _names(tables)[0], schema_of(engine, tables.jobs)
-        before = migrations.recorded_version(connection, prefix, schema) or 0
+        before, is_new = migrations.recorded_version(connection, prefix, schema) or 0, table_version(connection, tables) is None
         try:
             migrations.upgrade(operations.Operations(context), migrations.VERSION, prefix=prefix, schema=schema)
         except UnusableDatabase as error:
             raise InstallError(str(error)) from None
-    return before
+    return before, is_new
 
 
 def render_sql(tables: Queue | Tables, dialect: str, *, after: int = 0, unversioned: bool = False) -> str:
@@ -96,7 +107,15 @@ def _upgrade(context: MigrationContext, tables: Tables, after: int, unversioned:
 
 
 def _tables(given: Queue | Tables) -> Tables:
-    return parts_of(given).database.tables if isinstance(given, Queue) else given
+    """
+    The tables as the database knows them: scripts and revisions run without the `schema_translate_map` of the queue's engine.
+    """
+    if not isinstance(given, Queue):
+        return given
+    tables, source = parts_of(given).database.tables, parts_of(given).database.source
+    if not isinstance(source, sa.Engine) or (schema := schema_of(source, tables.jobs)) == tables.jobs.schema:
+        return tables
+    return build_tables(sa.MetaData(naming_convention=tables.metadata.naming_convention), prefix=_names(tables)[0], schema=schema)
 
 
 def _names(tables: Tables) -> tuple[str, str | None]:
@@ -183,6 +202,9 @@ def _write(tables: Tables, config: Config, head: str | None) -> Revision:
         raise InstallError(f"the project has {len(heads)} heads: {', '.join(heads)}; choose one with --head")
 
     arguments = revision_arguments(tables, after)
+    # Alembic overwrites a file that has the name of the new one, as happens if the template has only a date.
+    is_unique = "%(rev)s" in script.file_template
+    script.file_template += "" if is_unique else "_%(rev)s"
     written = script.generate_revision(
         rev_id(),
         f"{tables.jobs.fullname.removesuffix('jobs')}tables version {migrations.VERSION}",
@@ -193,7 +215,23 @@ def _write(tables: Tables, config: Config, head: str | None) -> Revision:
         downgrades=f"migrations.downgrade({arguments})",
     )
     assert isinstance(written, Script)
-    return Revision(Path(written.path), program, is_new=True)
+    return Revision(Path(written.path) if is_unique else _without_suffix(Path(written.path)), program, is_new=True)
+
+
+def _without_suffix(path: Path) -> Path:
+    """
+    Rename a revision to what the project's template says, if that name is free.
+    """
+    wanted = path.with_stem(path.stem.rpartition("_")[0])
+    if wanted.with_suffix(".pyc").exists():  # a compiled revision, which it would hide
+        return path
+    try:
+        wanted.hardlink_to(path)  # unlike a rename it never replaces a file
+    except OSError:
+        return path
+    path.unlink()
+    Path(cache_from_source(str(path))).unlink(missing_ok=True)  # with `sourceless` it would count as another revision
+    return wanted
 
 
 def revision_arguments(tables: Tables, after: int | None) -> str:

@@ -35,7 +35,7 @@ def install(directory: Path | None, head: str | None) -> None:
     """
     from ..install import write_revision
 
-    revision = write_revision(parts_of(find_queue()).database.tables, directory or Path(), head=head)
+    revision = write_revision(find_queue(), directory or Path(), head=head)
     click.echo(f"{'written' if revision.is_new else 'the project has this revision already'}: {printable(str(revision.path))}")
     if revision.program == "flask db":
         command = "flask db upgrade" + (" heads" if head else "")
@@ -57,20 +57,22 @@ def migrate(sql: bool, dialect: str | None) -> None:
 
 
 def run_migration(*, sql: bool, dialect: str | None) -> None:
-    from ..install import migrate, render_sql
+    from ..install import apply_steps, render_sql
 
     if dialect is not None:
         if not sql:
             raise WrongUsage("--dialect needs --sql")
-        click.echo(render_sql(parts_of(find_queue()).database.tables, dialect), nl=False)
+        click.echo(render_sql(find_queue(), dialect), nl=False)
         return
     queue = open_queue(may_create=True)
     engine, tables = parts_of(queue).database.engine, parts_of(queue).database.tables
-    with engine.connect() as connection:
-        before = table_version(connection, tables)
     if sql:
-        click.echo(render_sql(tables, engine.dialect.name, after=before or 0, unversioned=before == 0), nl=False)
-    elif migrate(engine, tables) >= migrations.VERSION:
+        with engine.connect() as connection:
+            found = table_version(connection, tables)
+        click.echo(render_sql(queue, engine.dialect.name, after=found or 0, unversioned=found == 0), nl=False)
+        return
+    before, is_new = apply_steps(engine, tables)
+    if before >= migrations.VERSION:
         click.echo(f"nothing to do: the tables have version {before}")
     else:
-        click.echo(f"{'created' if before is None else 'upgraded'} the tables: version {migrations.VERSION}")
+        click.echo(f"{'created' if is_new else 'upgraded'} the tables: version {migrations.VERSION}")

@@ -18,8 +18,10 @@ from alembic.autogenerate import compare_metadata
 from alembic.config import Config
 from alembic.runtime.migration import MigrationContext
 from alembic.script import Script, ScriptDirectory
+from click.testing import CliRunner
 
 from sqlqueue import Queue
+from sqlqueue.cli import main
 from sqlqueue.install import InstallError, migrate, render_sql, write_revision
 from tests.support.internals import OFFLINE_URLS, POSTGRESQL_STORAGE, Tables, build_tables
 from tests.support.servers import Database
@@ -594,3 +596,43 @@ def test_autogenerate_leaves_the_next_version_to_install(fresh_database: Databas
     tables.controls.append_column(sa.Column("note", sa.Integer()))
     config = project.config(fresh_database.url, tables.metadata)
     command.check(config)
+
+
+@pytest.mark.parametrize("template", ["%%(year)d", "revision", "%%(rev).0sx", "%%(year)d/%%(slug).0sx"])
+def test_a_file_template_without_the_revision_never_overwrites_a_file(project: Project, tables: Tables, template: str) -> None:
+    project.set_option("file_template", template)
+    project.set_option("recursive_version_locations", "true")
+    theirs = project.add("orders")
+    (path,) = project.versions.rglob("*.py")
+    before = path.read_bytes()
+    written = write_revision(tables, project.directory).path
+    assert path.read_bytes() == before
+    assert set(project.versions.rglob("*.py")) == {path, written}
+    assert set(project.parents().values()) == {None, theirs}
+
+
+def test_a_file_template_without_the_revision_is_followed_if_the_name_is_free(project: Project, tables: Tables) -> None:
+    project.set_option("file_template", "%%(slug)s")
+    assert write_revision(tables, project.directory).path.name == "sqlqueue_tables_version_2.py"
+    assert list(project.files()) == ["sqlqueue_tables_version_2.py"]
+
+
+@pytest.mark.parametrize(
+    ("given", "schemas", "used"), [(None, {None: "tenant"}, "tenant"), ("x", {"x": "y"}, "y"), ("x", {"x": None}, None)]
+)
+def test_the_revision_and_the_sql_follow_the_schema_translate_map(
+    project: Project, monkeypatch: pytest.MonkeyPatch, given: str | None, schemas: dict[Any, Any], used: str | None
+) -> None:
+    application = ModuleType("translated")
+    engine = connect(f"sqlite:///{project.directory}/shop.db").execution_options(schema_translate_map=schemas)
+    vars(application)["queue"] = queue = Queue(engine, schema=given)
+    monkeypatch.setitem(sys.modules, "translated", application)
+
+    def run(*arguments: str) -> str:
+        return CliRunner().invoke(main, [*arguments, "--app", "translated:queue"], catch_exceptions=False).stdout
+
+    expected = render_sql(tables_of(schema=used), "postgresql")
+    assert render_sql(queue, "postgresql") == run("migrate", "--sql", "--dialect", "postgresql") == expected
+    assert run("install", "--dir", str(project.directory)).startswith("written")
+    assert not write_revision(tables_of(schema=used), project.directory).is_new
+    assert not write_revision(queue, project.directory).is_new

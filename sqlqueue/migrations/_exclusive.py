@@ -1,0 +1,83 @@
+"""
+Lets one process migrate at a time, as every replica of an application may try to at its start.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import itertools
+import logging
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+import sqlalchemy as sa
+
+from ._locking import PATIENCE
+
+PAUSE = 0.2
+NOT_SUPPORTED = 1235  # GET_LOCK, by some versions of Galera
+
+_logger = logging.getLogger("sqlqueue")
+
+
+@contextmanager
+def exclusive_transaction(engine: sa.Engine, prefix: str, schema: str | None) -> Iterator[sa.Connection]:
+    """
+    A transaction that begins when no other one migrates these tables. Its lock ends with its connection at the latest.
+
+    It polls, because a wait in the database would be cut short by lock timeouts.
+    """
+    with engine.connect() as connection, ExitStack() as after_commit:
+        name = hashlib.sha256(f"sqlqueue {schema or engine.dialect.default_schema_name}.{prefix}".encode()).hexdigest()[:15]
+        if engine.dialect.name != "sqlite":
+            connection.execution_options(isolation_level="READ COMMITTED")  # to see what the one before has done
+        until = time.monotonic() + PATIENCE  # on SQLite any transaction may hold the lock
+        for tries in itertools.count():
+            if engine.dialect.name == "sqlite":
+                is_ours = _lock_file(connection, may_wait=time.monotonic() < until)
+            elif engine.dialect.name == "postgresql":  # for the transaction, as a pooler may give the session to others
+                is_ours = connection.scalar(sa.text(f"SELECT pg_try_advisory_xact_lock({int(name, 16)})"))
+            else:
+                is_ours = _lock_on_mysql(connection, f"sqlqueue {name}", after_commit)
+            if is_ours:
+                break
+            connection.rollback()
+            if not tries:
+                _logger.warning("waiting for another process that migrates or has locked the database")
+            time.sleep(PAUSE)
+        yield connection
+        connection.commit()
+
+
+def _lock_file(connection: sa.Connection, *, may_wait: bool) -> bool:
+    driver: Any = connection.connection.driver_connection
+    if getattr(driver, "autocommit", None) is True:  # its commit() would not end our transaction
+        return True
+    try:
+        connection.begin()
+        if driver.in_transaction:  # perhaps without the write lock
+            connection.exec_driver_sql("ROLLBACK")
+        connection.exec_driver_sql("BEGIN IMMEDIATE")
+    except sa.exc.OperationalError as error:
+        if may_wait and "database is locked" in str(error.orig):
+            return False
+        raise
+    return True
+
+
+def _lock_on_mysql(connection: sa.Connection, name: str, after_commit: ExitStack) -> bool:
+    def release() -> None:
+        if not connection.invalidated:
+            connection.rollback()
+            connection.execute(sa.select(sa.func.release_lock(name)))
+
+    try:
+        if is_ours := connection.scalar(sa.select(sa.func.get_lock(name, 0))):
+            after_commit.callback(release)
+    except sa.exc.DBAPIError as error:
+        if error.orig is None or error.orig.args[:1] != (NOT_SUPPORTED,):
+            raise
+        return True
+    return bool(is_ours)
