@@ -17,6 +17,8 @@ from .._jobs.endings import Ending
 from .._jobs.event_bus import Listeners
 from .._jobs.failure import Failure, Reason, one_line
 from .._jobs.logs import log, log_ended
+from .._jobs.outcomes import Outcome, Status
+from .._jobs.tracing import report_failure
 from .._jobs.workflows import pop_callback_header
 from .._lifecycle.cancelling import ending_of
 from .._lifecycle.transition import Transition
@@ -169,7 +171,9 @@ def report(listeners: Listeners, screening: Screening, worker: str) -> None:
     for batch, number in Counter(row.batch_id for row in screening.skipped).items():
         log.info("%d jobs of batch %s are skipped: it was cancelled, or stopped after a failure", number, batch)
     for queue, row, failure in screening.rejected:
-        log_ended(logging.ERROR, "failed", f": {one_line(failure.message)}", id=row.id, name=row.name, queue=queue, attempt=row.attempts)
+        job = {"job_id": row.id, "job_name": row.name, "queue": queue, "attempt": row.attempts}
+        log_ended(logging.ERROR, "failed", f": {one_line(failure.message)}", job)
+        report_failure(job, Outcome(Status.FAILED, failure=failure))
         if JobFailed in listeners.kinds:
             try:
                 headers = {} if row.headers is None else checked_headers(row.headers)

@@ -96,7 +96,7 @@ class HandlerLoop:
     def _start_thread(self) -> asyncio.AbstractEventLoop:
         started: Future[asyncio.AbstractEventLoop] = Future()
         self._thread = threading.Thread(target=self._run_loop, args=(started,), name="sqlqueue-loop", daemon=True)
-        self._thread.start()
+        contextvars.Context().run(self._thread.start)  # it must not inherit the context of the job that needs it first
         return started.result(START_TIMEOUT)
 
     # --- in the thread of the loop

@@ -21,6 +21,7 @@ from sqlalchemy import Pool, event
 from .._database.invalidation import release_locks
 from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
+from .._jobs import tracing
 from .._jobs.backoff import delay_after, seconds
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import CallNext, CommitPage, Layer, RunningJob, make_current
@@ -93,15 +94,15 @@ def run_delivery(
         options = {"caught": caught, "timeouts": timeouts, "in_session": in_session}
         return await_only(_run_on_this_loop(app, running, **options)) if can_await() else _run_on_own_loop(app, running, **options)
     run = _Run(app, running, timeouts, caught)
+    # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
+    variables = contextvars.copy_context()
     try:
         if CHECKPOINT_HEADER in running.delivery.headers:
             load_cursor(running)
-        # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
-        variables = contextvars.copy_context()
         variables.run(variables.run(run.prepare, in_session, loop))
     except BaseException as error:  # sys.exit() and KeyboardInterrupt of a handler end the job, not the worker
-        return run.judge(error)
-    return run.judge()
+        return variables.run(run.judge, error)
+    return variables.run(run.judge)
 
 
 async def run_delivery_async(
@@ -191,6 +192,7 @@ class _Run:
         self._chunked: ChunkedJob | None = None
         self._deliveries = [running.delivery]
         self._watch: Watch | None = None
+        self._trace: tracing.RunTrace | None = None
         self._is_sensitive = False
         self._is_committed = False
         """The transaction of a transactional handler has completed the job."""
@@ -202,6 +204,8 @@ class _Run:
         running = self._running
         job = self._registry.find(self._delivery.name)
         signature = job.signature
+        if tracing.tracer is not None:
+            self._trace = tracing.RunTrace(tracing.tracer, self._delivery, is_sensitive=bool(signature.sensitive))
         if isinstance(job, ChunkedJob):
             self._chunked, self._deliveries = job, [member.delivery for member in running.members or [running]]
             running.save_checkpoint = refuse_in_chunk
@@ -335,16 +339,28 @@ class _Run:
         """
         self._running.arguments = dict  # they may be large, and the job is held until it is settled
         if error is not None and self._is_committed:
-            log.warning("job %d (%s) is done; then its middleware raised %s", *self._running.label, type(error).__name__)
+            log.warning(
+                "job %d (%s) is done; then its middleware raised %s", *self._running.label, type(error).__name__, job=self._delivery
+            )
             error = None
         if error is None:
             is_plain = not (self._timed_out or self._is_committed)  # most are, and to make an outcome takes 1.5 µs
-            return DONE if is_plain else Outcome(Status.DONE, timed_out=self._timed_out, committed=self._is_committed)
+            outcome = DONE if is_plain else Outcome(Status.DONE, timed_out=self._timed_out, committed=self._is_committed)
+            return outcome if self._trace is None else self._trace.end(outcome)
         if type(error) is Halted:  # from a checkpoint in middleware
             error = self._running.halted_by or error
         if self._caught is not None:
             self._caught(error)
-        return replace(self._judge_error(error), timed_out=self._timed_out)
+        outcome = replace(self._judge_error(error), timed_out=self._timed_out)
+        if self._trace is not None:
+            # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.
+            is_own = len(self._deliveries) == 1 and not self._running.lost
+            outcome = self._trace.end(outcome, error if is_own else None, may_be_killed=self._running.on_change is not None)
+        trace = outcome.failure and outcome.failure.traceback  # none after a Release that came too late for the deadline
+        if not trace or self._caught is not None or self._is_sensitive:
+            return outcome
+        forget_variables(error)
+        return replace(outcome, error=shortened(error, trace))
 
     def judge_cut_off(self, error: BaseException) -> Outcome:
         """
@@ -374,11 +390,7 @@ class _Run:
         is_timeout = any(issubclass(type(link), JobTimeout) for link in chain(error))
         reason = Reason.FAILED_BY_JOB if is_final else Reason.TIMED_OUT if is_timeout else Reason.EXCEPTION
         failure = Failure.from_exception(error, reason, with_message=not self._is_sensitive)
-        outcome = retry_or_fail(self._registry, delivery, failure, is_final=is_final or (is_timeout and bool(options.fail_on_timeout)))
-        if self._caught is not None or self._is_sensitive:
-            return outcome
-        forget_variables(error)
-        return replace(outcome, error=shortened(error, failure.traceback))
+        return retry_or_fail(self._registry, delivery, failure, is_final=is_final or (is_timeout and bool(options.fail_on_timeout)))
 
 
 def retry_or_fail(registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool) -> Outcome:

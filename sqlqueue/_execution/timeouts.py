@@ -5,6 +5,7 @@ Timeouts of handlers: a thread that watches the clock, interrupts handlers that 
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import ctypes
 import math
 import sys
@@ -17,6 +18,7 @@ from types import FrameType
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from .._jobs.logs import log
+from .._jobs.tracing import untraced
 from ..errors import JobTimeout
 
 if TYPE_CHECKING:
@@ -226,9 +228,10 @@ class Timeouts:
         with self._guard:
             if self._thread is None:
                 thread = threading.Thread(target=self._work, name="sqlqueue-timeouts", daemon=True)
-                thread.start()
+                contextvars.Context().run(thread.start)  # it must not inherit the context of the job that needs it first
                 self._thread = thread
 
+    @untraced()
     def _work(self) -> None:
         while not self._is_closed:
             self._next_due = math.inf  # a handler that is added from now on wakes this thread
@@ -259,6 +262,7 @@ class Timeouts:
             watch.seconds,
             PATIENCE,
             stack,
+            job=delivery,
         )
         if self._on_stuck is not None:
             self._on_stuck(delivery)

@@ -214,7 +214,7 @@ class RunningJob:
         # A job that had a place of a concurrency limit stays lost: another job may have taken the place.
         if self.lost and self.outcome is None and not self.has_place:
             self.lost, self.lost_because = False, None
-            log.warning("job %d (%s) is still ours, and goes on: its lease is renewed", *self.label)
+            log.warning("job %d (%s) is still ours, and goes on: its lease is renewed", *self.label, job=self.delivery)
 
     def mark_lost(self, why: str) -> None:
         """
@@ -222,7 +222,7 @@ class RunningJob:
         """
         if self.outcome is None and not self.lost:
             self.lost, self.lost_because = True, why
-            log.warning("job %d (%s) may run elsewhere now: %s", *self.label, why)
+            log.warning("job %d (%s) may run elsewhere now: %s", *self.label, why, job=self.delivery)
 
     def cancel(self) -> None:
         """
@@ -230,7 +230,7 @@ class RunningJob:
         """
         if self.outcome is None and self.lost_because != CANCELLED:
             self.lost, self.lost_because = True, CANCELLED
-            log.warning("job %d (%s) is cancelled", *self.label)
+            log.warning("job %d (%s) is cancelled", *self.label, job=self.delivery)
             self.interrupt()
 
 

@@ -4,11 +4,13 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from typing import TypeVar
 
 from .._deprecated import HeadersNames
+from . import tracing
 from .context import Layer
 from .event_bus import complain, plain_function
 from .options import PushOptions
@@ -71,6 +73,9 @@ class Headers(HeadersNames):
                     headers = _checked({**headers, **_checked(more), **own})
             except BaseException as error:  # telemetry must not stop a business transaction
                 complain("headers.fill", fill, error)
+        if tracing.tracer is not None:
+            with contextlib.suppress(Exception):  # there may be no room for more headers
+                headers = _checked(tracing.tracer.add_trace(headers))
         return headers
 
 

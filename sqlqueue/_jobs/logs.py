@@ -6,11 +6,28 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from typing import Any
+from collections.abc import Mapping
+from typing import Any, Protocol
 
 from .failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
 
-__all__ = ["job_log", "log", "log_ended"]
+__all__ = ["JOB_FIELDS", "fields_of", "job_log", "log", "log_ended"]
+
+JOB_FIELDS = ("job_id", "job_name", "queue", "attempt")
+
+
+class Attempt(Protocol):
+    id: int
+    name: str
+    queue: str
+    attempt: int
+
+
+def fields_of(job: Attempt) -> dict[str, Any]:
+    """
+    The attributes by which a log record names its job.
+    """
+    return dict(zip(JOB_FIELDS, (job.id, job.name, job.queue, job.attempt), strict=True))
 
 
 class QuietLogger:
@@ -27,21 +44,23 @@ class QuietLogger:
         """
         return self._logger.isEnabledFor(level)
 
-    def log(self, level: int, text: str, *values: object, **options: Any) -> None:
+    def log(self, level: int, text: str, *values: object, job: Attempt | None = None, **options: Any) -> None:
         with contextlib.suppress(BaseException):
+            if job is not None:
+                options["extra"] = fields_of(job)
             self._logger.log(level, text, *map(_truncated, values), stacklevel=2, **options)
 
     def info(self, text: str, *values: object) -> None:
         self.log(logging.INFO, text, *values)
 
-    def warning(self, text: str, *values: object) -> None:
-        self.log(logging.WARNING, text, *values)
+    def warning(self, text: str, *values: object, job: Attempt | None = None) -> None:
+        self.log(logging.WARNING, text, *values, job=job)
 
     def debug(self, text: str, *values: object) -> None:
         self.log(logging.DEBUG, text, *values)
 
-    def error(self, text: str, *values: object) -> None:
-        self.log(logging.ERROR, text, *values)
+    def error(self, text: str, *values: object, job: Attempt | None = None) -> None:
+        self.log(logging.ERROR, text, *values, job=job)
 
 
 def _truncated(value: object) -> object:
@@ -54,18 +73,16 @@ log = QuietLogger("sqlqueue")
 job_log = QuietLogger("sqlqueue.jobs")
 
 
-def log_ended(
-    level: int, status: str, text: str, *, id: int, name: str, queue: str, attempt: int, error: BaseException | None = None
-) -> None:
+def log_ended(level: int, status: str, text: str, job: Mapping[str, Any], error: BaseException | None = None) -> None:
     """
     Log how one attempt at a job has ended.
 
     The job's name stands in the text before its values are filled in: by that, error trackers put records into groups.
 
     Args:
+        job: the `JOB_FIELDS`.
         error: its traceback goes with the record.
     """
-    name = str(_truncated(str(name)))  # a damaged row can hold anything
-    about = {"job_id": id, "job_name": name, "queue": queue, "attempt": attempt}
+    name = str(_truncated(str(job["job_name"])))  # a damaged row can hold anything
     literally = name.replace("%", "%%")
-    job_log.log(level, f"{status} %d {literally}%s", id, text, extra=about, exc_info=error)
+    job_log.log(level, f"{status} %d {literally}%s", job["job_id"], text, extra={**job, "job_name": name}, exc_info=error)

@@ -86,6 +86,8 @@ class Outcome:
     """The timeout ended while the handler ran."""
     committed: bool = False
     """The transaction of a transactional handler has written it already."""
+    is_reported: bool = False
+    """The run has sent its failure to an error tracker."""
 
 
 DONE = Outcome(Status.DONE)

@@ -20,6 +20,7 @@ from .._database import database_of
 from .._database.expressions import microseconds
 from .._database.schema import Tables
 from .._database.sessions import check_async, check_session, producer_connection
+from .._jobs import tracing
 from .._jobs.annotations import is_event_class
 from .._jobs.backoff import seconds
 from .._jobs.event_bus import Listeners
@@ -264,7 +265,8 @@ class Pusher:
         """
         Check a workflow that is stored to be pushed later, and fill in its headers.
         """
-        return replace_jobs(workflow, partial(self._prepare, filled={}))
+        with tracing.untraced():
+            return replace_jobs(workflow, partial(self._prepare, filled={}))
 
     def _prepare(self, job: BoundJob, filled: dict[tuple[str, int], PushOptions]) -> BoundJob:
         """
@@ -279,7 +281,7 @@ class Pusher:
             size = f"{len(job.payload)} bytes as JSON, more than max_payload={self._max_payload}"
             raise ArgumentError(f"payload: the arguments of {job.name} take {size}")
         job = job.for_push()
-        if not self.headers.functions:
+        if not self.headers.functions and tracing.tracer is None:
             return job
         place = job.name, id(job.options)
         if place not in filled:

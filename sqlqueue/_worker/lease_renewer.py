@@ -76,7 +76,7 @@ class LeaseRenewer:
                 if self._renew([held], self._settings.lease):
                     return held.confirmed >= asked
             except DATABASE_ERRORS as error:
-                log.warning("job %d could not be renewed by its handler: %s", held.delivery.id, first_line(error))
+                log.warning("job %d could not be renewed by its handler: %s", held.delivery.id, first_line(error), job=held.delivery)
             if time.monotonic() - asked > self._settings.lease / 6:
                 break
             time.sleep(BLOCKED_PAUSE)

@@ -18,6 +18,7 @@ from .._database.controls import delete_old_controls
 from .._database.queue_database import QueueDatabase
 from .._finished.statistics import write_tallies
 from .._jobs.logs import log
+from .._jobs.tracing import untraced
 from .._schedules.declared_rows import delete_old_schedules
 from .._unique.freeing import LONGEST_AGO
 from .._waiting.cancelled import delete_ended_leases
@@ -94,6 +95,7 @@ class Maintenance:
         self._attempt("deregister", lambda: self._write(deregister_worker, self._settings.name))
         steering.join()
 
+    @untraced()
     def _repeat(self, tasks: list[Task], stop: threading.Event) -> None:
         # At random moments, so that workers that are started together do not all do the same at the same time.
         due = [time.monotonic() + every * random.random() for _, every, _ in tasks]

@@ -22,8 +22,9 @@ from .._jobs.context import CANCELLED, RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
 from .._jobs.failure import one_line
-from .._jobs.logs import job_log, log, log_ended
+from .._jobs.logs import fields_of, job_log, log, log_ended
 from .._jobs.outcomes import RETURNED, Outcome, Status
+from .._jobs.tracing import report_failure
 from .._lifecycle.transition import FollowUp
 from ..events import SettlementFailed
 from .in_flight import InFlight
@@ -254,23 +255,15 @@ class Settler:
         if problem is not None:
             if outcome.failure is not None:  # it is recorded nowhere else
                 problem += f"; the attempt had failed with {one_line(outcome.failure.last_error)}"
-            log.log(
-                logging.WARNING, "the outcome of job %d (%s, attempt %d) %s", *held.label, delivery.attempt, problem, exc_info=outcome.error
-            )
+            text = "the outcome of job %d (%s, attempt %d) %s"
+            log.log(logging.WARNING, text, *held.label, delivery.attempt, problem, job=delivery, exc_info=outcome.error)
         elif job_log.speaks(level := LEVELS.get(outcome.status, logging.INFO)):
             attempt = f", attempt {delivery.attempt} of {delivery.max_attempts}" if delivery.max_attempts > 1 else ""
             took = "" if held.started is None else f" in {held.took:.3f} s"
             note = f": {outcome.note}" if outcome.note else ""
-            log_ended(
-                level,
-                outcome.status,
-                f"{attempt}{took}{note}",
-                id=delivery.id,
-                name=delivery.name,
-                queue=delivery.queue,
-                attempt=delivery.attempt,
-                error=outcome.error,
-            )
+            log_ended(level, outcome.status, f"{attempt}{took}{note}", fields_of(delivery), outcome.error)
+        if problem is None and outcome.failure is not None:
+            report_failure(fields_of(delivery), outcome)
         listeners = self._listeners
         if listeners.kinds and held.started is not None:  # of a job that had not started there is nothing to tell
             listeners.emit_outcome(delivery, self._settings.name, outcome, lost=problem is not None)

@@ -253,7 +253,9 @@ class Slots:
         if delivery.reclaimed_from is not None and delivery.chunk in (None, delivery.id):  # one line for a chunk
             until = "" if delivery.held_until is None else f" until {delivery.held_until:%Y-%m-%d %H:%M:%S} UTC"
             attempt = f"attempt {delivery.attempt} of {delivery.max_attempts}"
-            log.warning("job %d (%s) was held by %s%s, runs again as %s", *held.label, delivery.reclaimed_from, until, attempt)
+            log.warning(
+                "job %d (%s) was held by %s%s, runs again as %s", *held.label, delivery.reclaimed_from, until, attempt, job=delivery
+            )
         if self._listeners.kinds:
             self._listeners.emit(JobProcessing, delivery, worker=self._settings.name)
 

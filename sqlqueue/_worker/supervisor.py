@@ -22,6 +22,7 @@ from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.logs import log
 from .._jobs.outcomes import Outcome, Status
+from .._jobs.tracing import untraced
 from .._queue import QueueParts
 from .._schedules.scheduler import Scheduler
 from ..events import WorkerInterrupted, WorkerStopping
@@ -228,6 +229,7 @@ class Supervisor:
         self.signals.put(None)
 
     def _thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
+        @untraced()
         def work() -> None:
             try:
                 run()
@@ -336,7 +338,7 @@ class Supervisor:
             (last_try := self._thread("settle", self._settler.settle_rest)).start()
             last_try.join(max(until - time.monotonic(), LAST_TRY))
         for held in self.in_flight.all():
-            log.error("job %d (%s) is left behind, as if its worker had died", *held.label)
+            log.error("job %d (%s) is left behind, as if its worker had died", *held.label, job=held.delivery)
             held.mark_lost("its worker has stopped")
         self._timeouts.close()
         # After the settler has ended: the cancellation of a job that must not be repeated would be settled as a retry.

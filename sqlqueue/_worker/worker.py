@@ -24,6 +24,7 @@ from .._jobs.backoff import seconds
 from .._jobs.logs import log
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
+from .._jobs.tracing import untraced
 from .._queue import Queue, parts_of
 from ..errors import OptionError, RegistrationError
 from .isolation.loading import QueueLoader, check_factory
@@ -264,6 +265,7 @@ class Worker:
         self._has_run, self._stopped_early = True, False
         return supervisor
 
+    @untraced()
     def _run(self, supervisor: Supervisor, run: Callable[[], bool]) -> bool:
         began = time.monotonic()
         supervisor.thread = threading.get_ident()

@@ -4,19 +4,16 @@ The recipes, followed as written: in a folder with the files of the page, with p
 
 from __future__ import annotations
 
-import gzip
-import http.server
 import json
 import os
 import re
 import shlex
 import subprocess
 import sys
-import threading
 import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -218,31 +215,12 @@ def test_sentry_gets_the_failed_job_with_its_name(follow: Callable[[str], Recipe
     sentry.add_the_shop()
     sentry.run("from shop import *\nwith queue.begin() as session: place_order(session, 'nowhere')")
     [[work]] = sentry.lines()
-    with listening() as (port, received):
-        sentry.environment["SENTRY_DSN"] = f"http://key@127.0.0.1:{port}/1"
-        sentry.type(f"{work} --max-jobs 2")
-    [event] = [item for item in received if "exception" in item]
+    setup = (sentry.folder / "monitoring.py").read_text()
+    collecting = "from tests.telemetry.sentry_transport import Collecting\n"
+    sentry.write("monitoring.py", collecting + setup.replace("integrations=", "transport=Collecting, integrations="))
+    sentry.environment["SENTRY_DSN"] = "http://key@sentry.invalid/1"
+    sentry.type(f"{work} --max-jobs 2")
+    [sent] = sentry.folder.glob("*.sentry")
+    [event] = [item for item in map(json.loads, sent.read_text().splitlines()) if item["kind"] == "event"]
     assert event["exception"]["values"][-1]["value"] == "the address has no @"
     assert event["tags"] == {"job": "send_receipt", "queue": "default"}
-
-
-@contextmanager
-def listening() -> Iterator[tuple[int, list[Any]]]:
-    """A server that takes what Sentry's client sends, line by line."""
-    received: list[Any] = []
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_POST(self) -> None:
-            body = self.rfile.read(int(self.headers["Content-Length"]))
-            if self.headers.get("Content-Encoding") == "gzip":
-                body = gzip.decompress(body)
-            received.extend(json.loads(line) for line in body.splitlines() if line.startswith(b"{"))
-            self.send_response(200)
-            self.end_headers()
-
-        def log_message(self, format: str, *values: object) -> None: ...
-
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield server.server_port, received
-        server.shutdown()

@@ -9,6 +9,8 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
+from ..._jobs import tracing
+from ...logs import JobFilter
 from .exceptions import PackedError, pack
 
 __all__ = ["Logged", "forward_unhandled", "logger_levels"]
@@ -49,6 +51,7 @@ class _Forwarder(logging.Handler):
         super().__init__()
         self._send = send
         self._fallback = fallback
+        self.addFilter(JobFilter())
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
@@ -56,6 +59,7 @@ class _Forwarder(logging.Handler):
         except Exception:
             self.handleError(record)
             return
+        attributes["_was_traced"] = tracing.tracer is not None  # then the worker's error tracker must not report it again
         error = record.exc_info[1] if record.exc_info else None
         if not self._send(Logged(attributes, None if error is None else pack(error))):
             _handle(self._fallback, record)

@@ -85,7 +85,7 @@ class ChildPool:
         try:
             child = self._take_idle(held) or self._start(held)
         except OSError as error:
-            log.error("job %d (%s) waits, as no process could be started for it: %s", *held.label, error)
+            log.error("job %d (%s) waits, as no process could be started for it: %s", *held.label, error, job=held.delivery)
             return NO_CHILD
         except RegistrationError as error:
             self._fail(error)

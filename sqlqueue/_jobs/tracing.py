@@ -1,0 +1,91 @@
+"""
+Where an error tracker hooks into pushes and runs. Its SDK is set up once for the process, so this is not a part of a queue.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import replace
+from typing import Any, Protocol
+
+from .delivery import Delivery
+from .failure import shortened
+from .logs import fields_of
+from .outcomes import Outcome
+
+__all__ = ["RunTrace", "Tracer", "report_failure", "tracer", "untraced"]
+
+
+class Tracer(Protocol):
+    def add_trace(self, headers: Mapping[str, str]) -> Mapping[str, str]:
+        """
+        Return the headers of a push with the current trace.
+        """
+
+    def untraced(self) -> AbstractContextManager[object]:
+        """
+        Around the worker's own work, which belongs to no trace.
+        """
+
+    def run(self, delivery: Delivery, *, is_sensitive: bool) -> AbstractContextManager[Callable[[], object]]:
+        """
+        Around one run. Yields what marks it as failed.
+        """
+
+    def report(self, job: Mapping[str, Any], outcome: Outcome, error: BaseException | None) -> bool:
+        """
+        Report a failed attempt, if it is worth it. Returns whether it was.
+        """
+
+    def flush(self) -> None: ...
+
+
+tracer: Tracer | None = None
+
+
+@contextmanager
+def untraced() -> Iterator[None]:
+    with ExitStack() as stack:
+        if tracer is not None:
+            with suppress(Exception):
+                stack.enter_context(tracer.untraced())
+        yield
+
+
+class RunTrace:
+    """
+    The trace of one run. It begins and ends in the same copy of the context variables. Nothing that the tracer raises reaches the caller.
+    """
+
+    def __init__(self, tracer: Tracer, delivery: Delivery, *, is_sensitive: bool) -> None:
+        self._tracer = tracer
+        self._delivery = delivery
+        self._stack = ExitStack()
+        self._mark_failed: Callable[[], object] = lambda: None
+        with suppress(BaseException):
+            self._mark_failed = self._stack.enter_context(tracer.run(delivery, is_sensitive=is_sensitive))
+
+    def end(self, outcome: Outcome, error: BaseException | None = None, *, may_be_killed: bool = False) -> Outcome:
+        """
+        Args:
+            error: what to report. None if the outcome is not certain to be this job's failure.
+            may_be_killed: this is a child process, so a report must not wait in memory.
+        """
+        with suppress(BaseException), self._stack:
+            if outcome.failure is not None:
+                self._mark_failed()
+                if error is not None and self._tracer.report(fields_of(self._delivery), outcome, shortened(error)):
+                    outcome = replace(outcome, is_reported=True)
+                    if may_be_killed:
+                        self._tracer.flush()
+        return outcome
+
+
+def report_failure(job: Mapping[str, Any], outcome: Outcome) -> None:
+    """
+    Report a failure that no run has reported: its process was killed, or it did not run at all.
+    """
+    if tracer is not None and outcome.failure is not None and not outcome.is_reported:
+        with suppress(BaseException):
+            tracer.report(job, outcome, outcome.error)

@@ -1,0 +1,71 @@
+"""
+For the application's logging configuration: a filter that names the running job, and a formatter for JSON.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from datetime import UTC, datetime
+from typing import Any
+
+from ._jobs.context import current_job
+from ._jobs.logs import JOB_FIELDS, fields_of
+
+__all__ = ["JSONFormatter", "JobFilter"]
+
+STANDARD = frozenset((*vars(logging.makeLogRecord({})), "message", "asctime"))
+
+
+class JobFilter(logging.Filter):
+    """
+    Gives each record the attributes `job_id`, `job_name`, `queue` and `attempt`. They are None outside a job. It rejects no record.
+
+    Add it to a handler: the filters of a logger do not see the records of its children.
+
+    Example:
+        `handler.addFilter(JobFilter())`
+    """
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        for name, value in _job_of(record).items():
+            setattr(record, name, value)
+        return True
+
+
+class JSONFormatter(logging.Formatter):
+    """
+    Writes each record as a JSON object in one line, with its job and its `extra` fields, as `sqlqueue work --log-format json` does.
+
+    Example:
+        `handler.setFormatter(JSONFormatter())`
+    """
+
+    def format(self, record: logging.LogRecord) -> str:
+        line: dict[str, Any] = {"time": datetime.fromtimestamp(record.created, UTC).isoformat(), "level": record.levelname.lower()}
+        line |= {"logger": record.name, "message": record.getMessage()}
+        line |= {name: _for_json(value) for name, value in _job_of(record).items() if value is not None}
+        if record.exc_info and (error := record.exc_info[1]) is not None:
+            line |= {"error": type(error).__name__, "traceback": self.formatException(record.exc_info) if record.exc_info[2] else ""}
+        if record.stack_info:
+            line["stack"] = record.stack_info
+        for name, value in vars(record).items():
+            if name not in STANDARD and name not in JOB_FIELDS and not str(name).startswith("_"):
+                line.setdefault(str(name), _for_json(value))
+        return json.dumps(line, default=str)
+
+
+def _job_of(record: logging.LogRecord) -> dict[str, Any]:
+    """
+    What the record says itself wins: it may come from another thread or process, or be about another job.
+    """
+    running = {} if (job := current_job()) is None else fields_of(job)
+    return {name: getattr(record, name, running.get(name)) for name in JOB_FIELDS}
+
+
+def _for_json(value: object) -> object:
+    try:
+        json.dumps(value, default=str, allow_nan=False)
+    except (TypeError, ValueError):  # a cycle, a key that is not a string, or NaN
+        return repr(value)
+    return value

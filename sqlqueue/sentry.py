@@ -1,0 +1,213 @@
+"""
+Errors and traces for Sentry: a scope and a transaction for each run, in the trace of its push.
+
+It needs the extra `sentry`.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import partial
+from typing import Any
+
+import sentry_sdk
+from sentry_sdk import tracing_utils
+from sentry_sdk.integrations import Integration
+from sentry_sdk.integrations import logging as sentry_logging
+from sentry_sdk.scope import add_global_event_processor
+from sentry_sdk.utils import event_from_exception
+
+from ._jobs import tracing
+from ._jobs.delivery import Delivery
+from ._jobs.failure import LOGGED_MESSAGE_LENGTH, NOT_RECORDED, clean_text
+from ._jobs.logs import JOB_FIELDS, fields_of
+from ._jobs.outcomes import Outcome, Status
+
+__all__ = ["SqlQueueIntegration"]
+
+ORIGIN = "auto.queue.sqlqueue"
+FLUSH_SECONDS = 2.0
+HOLDS_ARGUMENTS = re.compile(r"(jobs|batches|schedules)\b")  # the ends of our tables' names
+
+_sdk: Any = sentry_sdk  # versions 2 and 3 differ in how they trace
+_is_untraced = ContextVar("sqlqueue_untraced", default=False)
+
+
+class SqlQueueIntegration(Integration):
+    """
+    Gives each run of a job its own scope and transaction, and reports its failure there. It covers all queues of the process.
+
+    Args:
+        capture_retries: also report attempts that will be retried, as warnings.
+
+    Example:
+        `sentry_sdk.init(dsn, integrations=[SqlQueueIntegration()])`
+    """
+
+    identifier = "sqlqueue"
+
+    def __init__(self, *, capture_retries: bool = False) -> None:
+        self.capture_retries = capture_retries
+
+    @staticmethod
+    def setup_once() -> None:
+        tracing.tracer = _Tracer()
+        add_global_event_processor(_process_event)
+        # Its lines about failures would be reported a second time, outside of the run.
+        getattr(sentry_logging, "ignore_logger_for_events", sentry_logging.ignore_logger)("sqlqueue.jobs")
+
+
+class _Tracer:
+    def add_trace(self, headers: Mapping[str, str]) -> Mapping[str, str]:
+        if _integration() is None or _is_untraced.get() or "sentry-trace" in headers:
+            return headers
+        trace = dict(sentry_sdk.get_current_scope().iter_trace_propagation_headers())
+        if "baggage" in trace and "baggage" in headers:  # OpenTelemetry uses the same header
+            others = [member for member in headers["baggage"].split(",") if not member.strip().startswith("sentry-")]
+            trace["baggage"] = ",".join([*others, trace["baggage"]])
+        return {**headers, **trace}
+
+    @contextmanager
+    def untraced(self) -> Iterator[None]:
+        with _clean_scope(is_untraced=True):
+            if _streams_spans():  # a query without a parent span would be a transaction of its own
+                unsampled = getattr(_sdk.traces, "NoOpSpan", None) or _sdk.traces.NoOpStreamedSpan
+                unsampled(scope=sentry_sdk.get_current_scope())
+            yield
+
+    @contextmanager
+    def run(self, delivery: Delivery, *, is_sensitive: bool) -> Iterator[Callable[[], object]]:
+        if _integration() is None:
+            yield lambda: None
+            return
+        with _clean_scope(is_untraced=False) as scope:
+            scope.add_event_processor(partial(_name_job, fields_of(delivery)))
+            if is_sensitive:
+                scope.add_event_processor(_remove_values)
+            with _transaction(delivery) as mark_failed:
+                yield mark_failed
+
+    def report(self, job: Mapping[str, Any], outcome: Outcome, error: BaseException | None) -> bool:
+        is_final, integration = outcome.status is Status.FAILED, _integration()
+        if outcome.failure is None or integration is None or not (is_final or integration.capture_retries):
+            return False
+        event: Any
+        if error is None:
+            failure = outcome.failure
+            event, hint = {"message": clean_text(failure.last_error, LOGGED_MESSAGE_LENGTH)}, None
+            event["fingerprint"] = ["sqlqueue", job["job_name"], failure.error_class or str(failure.reason)]
+        else:
+            event, hint = event_from_exception(error, mechanism={"type": "sqlqueue", "handled": not is_final}, **_event_options())
+        sentry_sdk.capture_event(_name_job(job, event | {"level": "error" if is_final else "warning"}), hint)
+        return True
+
+    def flush(self) -> None:
+        sentry_sdk.flush(FLUSH_SECONDS)
+
+
+def _integration() -> Any:
+    return sentry_sdk.get_client().get_integration(SqlQueueIntegration)
+
+
+def _event_options() -> dict[str, Any]:
+    return {"client_options": sentry_sdk.get_client().options} if hasattr(_sdk, "start_transaction") else {}
+
+
+def _streams_spans() -> bool:
+    is_enabled = getattr(tracing_utils, "has_span_streaming_enabled", lambda options: False)
+    return not hasattr(_sdk, "start_transaction") or is_enabled(sentry_sdk.get_client().options)
+
+
+@contextmanager
+def _clean_scope(*, is_untraced: bool) -> Iterator[sentry_sdk.Scope]:
+    """
+    A copy of the scope with the application's tags, but without the user and the breadcrumbs of whoever has started the worker.
+    """
+    token = _is_untraced.set(is_untraced)
+    try:
+        with sentry_sdk.isolation_scope() as scope:
+            scope.clear_breadcrumbs()
+            scope.set_user(None)
+            yield scope
+    finally:
+        _is_untraced.reset(token)
+
+
+@contextmanager
+def _transaction(delivery: Delivery) -> Iterator[Callable[[], object]]:
+    trace = dict(delivery.headers) if "sentry-trace" in delivery.headers else {}
+    about = {
+        "messaging.system": "sqlqueue",
+        "messaging.destination.name": delivery.queue,
+        "messaging.message.id": str(delivery.id),
+        "messaging.message.retry.count": delivery.attempt - 1,
+        "messaging.message.receive.latency": round(delivery.waited * 1000),
+    }
+    if _streams_spans():
+        _sdk.traces.continue_trace(trace)
+        about |= {"sentry.op": "queue.process", "sentry.origin": ORIGIN, "sentry.segment.name.source": "task"}
+        with _sdk.traces.start_span(name=delivery.name, attributes=about, parent_span=None) as span:
+            yield partial(setattr, span, "status", "error")
+        return
+    continued = _sdk.continue_trace(trace, op="queue.process", name=delivery.name, source="task", origin=ORIGIN)
+    with _sdk.start_transaction(continued) as transaction:
+        transaction.set_status("ok")
+        for name, value in about.items():
+            transaction.set_data(name, value)
+        yield partial(transaction.set_status, "internal_error")
+
+
+# --- events
+
+
+def _name_job(job: Mapping[str, Any], event: Any, hint: object = None) -> Any:
+    if "job" not in event.setdefault("contexts", {}):
+        event["contexts"]["job"] = {name.removeprefix("job_"): value for name, value in job.items()}
+        event["tags"] = {"job": job["job_name"], "queue": job["queue"], **event.get("tags", {})}
+        event.setdefault("transaction", job["job_name"])
+    return event
+
+
+def _process_event(event: Any, hint: Any) -> Any:
+    """
+    Sees every event of the process, because the arguments of a push are also in the trail of the request that makes it.
+    """
+    if _is_untraced.get():
+        event["breadcrumbs"] = {"values": []}  # the worker's queries, and its lines about other jobs
+        if (record := hint.get("log_record")) is not None:
+            if record.process != os.getpid() and vars(record).get("_was_traced"):
+                return None
+            if all(getattr(record, name, None) is not None for name in JOB_FIELDS):
+                _name_job({name: getattr(record, name) for name in JOB_FIELDS}, event)
+    _remove_parameters(event, lambda statement: HOLDS_ARGUMENTS.search(statement) is not None)
+    for frame in _frames(event):
+        if str(frame.get("module")).startswith("sqlqueue."):
+            frame.pop("vars", None)
+    return event
+
+
+def _remove_values(event: Any, hint: object) -> Any:
+    """
+    For a job with a `Sensitive` argument, which any variable, query or error's message may hold.
+    """
+    _remove_parameters(event, lambda statement: True)
+    for frame in _frames(event):
+        frame.pop("vars", None)
+    for exception in event.get("exception", {}).get("values", ()):
+        exception["value"] = NOT_RECORDED
+    return event
+
+
+def _remove_parameters(event: Any, is_secret: Callable[[str], bool]) -> None:
+    for crumb in event.get("breadcrumbs", {}).get("values", ()):
+        if crumb.get("category") == "query" and is_secret(str(crumb.get("message"))):
+            (crumb.get("data") or {}).pop("db.params", None)
+
+
+def _frames(event: Any) -> Iterator[dict[str, Any]]:
+    for value in (value for part in ("exception", "threads") for value in event.get(part, {}).get("values", ())):
+        yield from (value.get("stacktrace") or {}).get("frames", ())

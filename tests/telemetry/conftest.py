@@ -1,0 +1,3 @@
+from tests.processes.conftest import host
+
+__all__ = ["host"]

@@ -1,0 +1,168 @@
+"""
+Sentry's real SDK, in processes of their own because it patches the standard library. Nothing is sent anywhere.
+"""
+
+from __future__ import annotations
+
+import json
+import textwrap
+from typing import Any
+
+import pytest
+
+from tests.processes.programs import Host
+
+pytestmark = pytest.mark.databases("sqlite")
+
+PRELUDE = """
+import logging, os, sentry_sdk
+from sqlqueue import Worker
+from tests.telemetry import sentry_app as app
+from tests.telemetry.sentry_app import queue
+queue.configure(os.environ["SQLQUEUE_URL"])
+"""
+WORK = "Worker(queue, stop_when_empty=True, concurrency=1).run()"
+
+
+class Sent:
+    """What the programs in a folder have given to Sentry. Spans have the same form, streamed or as part of a transaction."""
+
+    def __init__(self, host: Host) -> None:
+        self.text = "".join(file.read_text() for file in sorted(host.folder.glob("*.sentry")))
+        items = [json.loads(line) for line in self.text.splitlines()]
+        self.events = [item for item in items if item["kind"] == "event"]
+        self.spans: list[dict[str, Any]] = [span for item in items if item["kind"] == "span" for span in item["items"]]
+        for item in items:
+            if item["kind"] == "transaction":
+                self.spans.append({**item["contexts"]["trace"], "name": item["transaction"], "is_segment": True})
+                self.spans += [{**span, "name": span["description"]} for span in item["spans"]]
+        self.transactions = [span for span in self.spans if span.get("is_segment")]
+
+
+def run(host: Host, *code: str) -> Sent:
+    program = host.python("-c", "\n".join(map(textwrap.dedent, (PRELUDE, *code, "sentry_sdk.flush()"))))
+    assert program.wait() == 0
+    return Sent(host)
+
+
+def message(event: dict[str, Any]) -> str:
+    if "exception" in event:
+        return event["exception"]["values"][-1]["value"]
+    return event["logentry"]["message"].replace("%d", "%s").replace("%g", "%s") % tuple(event["logentry"]["params"])
+
+
+@pytest.mark.parametrize("name", ["plain", "async", "isolated"])
+@pytest.mark.parametrize("has_handlers", [False, True])
+def test_each_run_has_its_own_scope_and_its_error_is_reported_in_it_once(host: Host, name: str, has_handlers: bool) -> None:
+    ids = {user: host.push(name, {"user": user}, max_attempts=1) for user in ("ann", "bob")}
+    sent = run(host, "logging.basicConfig()" if has_handlers else "", WORK)
+    assert sorted(map(message, sent.events)) == ["about ann", "about bob", "ann", "bob"]
+    for event in sent.events:
+        user = message(event).removeprefix("about ")
+        assert event.get("user") == ({"id": "ann"} if user == "ann" else None)
+        assert event["tags"] == {"region": "north", user: "was here", "job": name, "queue": "default"}
+        assert event["contexts"]["job"] == {"id": ids[user], "name": name, "queue": "default", "attempt": 1}
+        assert {crumb["message"] for crumb in event["breadcrumbs"]["values"]} <= {user, f"about {user}"}
+        assert event["transaction"] == name
+        if "exception" in event:
+            assert event["exception"]["values"][-1]["stacktrace"]["frames"][-1]["vars"] == {"user": repr(user)}
+    assert [span["name"] for span in sent.transactions] == [name, name]
+    assert all(span["status"].endswith("error") for span in sent.transactions)
+    assert len({span["trace_id"] for span in sent.transactions}) == 2
+
+
+def test_a_run_continues_the_trace_of_its_push_and_the_worker_itself_has_no_spans(host: Host) -> None:
+    push = """
+        with getattr(sentry_sdk, "start_transaction", sentry_sdk.start_span)(name="request"), queue.begin() as session:
+            app.transactional.options(headers={"baggage": "tenant=north"}).push(session)
+            baggage = session.execute(queue.metadata.tables["sqlqueue_jobs"].select()).one().headers
+        assert "tenant=north" in baggage and "sentry-trace_id" in baggage
+        queue.schedule("yearly", "0 0 1 1 *", app.released.bind())
+    """
+    sent = run(host, push, WORK)
+    request, job = sent.transactions
+    assert (request["name"], job["name"], job["status"]) == ("request", "transactional", "ok")
+    assert (job["trace_id"], job["parent_span_id"]) == (request["trace_id"], request["span_id"])
+    assert [span["parent_span_id"] for span in sent.spans if span["name"] == "SELECT 4711"] == [job["span_id"]]
+    assert {span["trace_id"] for span in sent.spans} == {request["trace_id"]}
+    assert sent.events == []
+
+
+def test_a_scheduled_run_starts_a_trace(host: Host) -> None:
+    sent = run(host, "queue.schedule('often', app.transactional.bind(), every=1)", "Worker(queue, max_jobs=2).run()")
+    assert [(span["name"], span.get("parent_span_id")) for span in sent.transactions] == [("transactional", None)] * 2
+    assert len({span["trace_id"] for span in sent.transactions}) == 2
+
+
+def test_sensitive_arguments_are_not_sent(host: Host) -> None:
+    push = """
+        def push():
+            with queue.begin() as session:
+                app.secret.push(session, "s3c" + "ret")
+        push()
+        sentry_sdk.capture_message("pushed")
+    """
+    sent = run(host, push, WORK)
+    assert len(sent.events) == 3
+    assert {value["type"] for value in sent.events[-1]["exception"]["values"]} == {"ExceptionGroup", "KeyError", "ValueError"}
+    assert "s3cret" not in sent.text
+
+
+@pytest.mark.parametrize("captures_retries", [False, True])
+def test_retries_are_reported_only_on_request(host: Host, monkeypatch: pytest.MonkeyPatch, captures_retries: bool) -> None:
+    if captures_retries:
+        monkeypatch.setenv("CAPTURE_RETRIES", "1")
+    host.push("released")
+    host.push("flaky", max_attempts=2)
+    sent = run(host, "Worker(queue, max_jobs=3, concurrency=1).run()")
+    expected = [("warning", "attempt 1")] * captures_retries + [("error", "attempt 2")]
+    assert [(event["level"], message(event)) for event in sent.events] == expected
+    assert [span["status"] for span in sent.transactions if span["name"] == "released"] == ["ok"]
+
+
+def test_failures_outside_of_a_handler_are_reported_with_their_job(host: Host) -> None:
+    names = ["killed", "unknown", "plain"]  # the last one lacks its argument
+    ids = {name: host.push(name, max_attempts=1) for name in names}
+    ids["released"] = host.push("released", deadline=0.001)
+    sent = run(host, WORK)
+    assert len(sent.events) == len(ids)
+    assert {event["tags"]["job"]: event["contexts"]["job"]["id"] for event in sent.events} == ids
+    assert [(event["transaction"], event["breadcrumbs"]["values"]) for event in sent.events] == [
+        (one["tags"]["job"], []) for one in sent.events
+    ]
+
+
+def test_the_timeout_of_an_isolated_job_is_reported_although_its_child_is_killed(host: Host) -> None:
+    host.push("slow", max_attempts=1)
+    assert {event["exception"]["values"][-1]["type"] for event in run(host, WORK).events} == {"JobTimeout"}
+
+
+def test_the_worker_reports_for_a_child_without_sentry(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("LATE_INIT", "1")
+    id = host.push("isolated", {"user": "ann"}, max_attempts=1)
+    sent = run(host, "app.init(); logging.basicConfig()", WORK)
+    assert [(message(event), event["contexts"]["job"]["id"]) for event in sent.events] == [("about ann", id), ("ann", id)]
+
+
+def test_a_stuck_job_is_not_reported_in_the_scope_of_the_first_job_with_a_timeout(host: Host) -> None:
+    host.push("timed")
+    host.push("stubborn")
+    [event] = run(host, "from tests.support.internals import timeouts; timeouts.PATIENCE = 0.05", WORK).events
+    assert "is stuck" in message(event)
+    assert (event["tags"]["job"], event["transaction"]) == ("stubborn", "stubborn")
+
+
+def test_only_the_bad_item_of_a_chunk_is_reported(host: Host) -> None:
+    push = """
+        with queue.begin() as session:
+            ids = [app.chunked.push(session, item).id for item in range(4)]
+    """
+    [event] = run(host, push, WORK).events
+    assert (message(event), event["contexts"]["job"]["id"]) == ("1 items", host.queue.failed.list()[0].id)
+
+
+def test_an_error_inside_sentry_changes_no_outcome(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("BROKEN_HOOK", "1")
+    id = host.push("flaky", max_attempts=1)
+    run(host, WORK)
+    assert host.await_failure(id).error_message == "attempt 1"
