@@ -23,10 +23,15 @@ def main() -> None:
     defaults = [signal.signal(number, _stop) for number in SIGNALS]
     from .cli import main as program
 
-    if not _is_worker():
+    if _is_worker():
+        from ._worker.lingering import exiting_in_time
+
+        with exiting_in_time():
+            program()
+    else:
         for number, default in zip(SIGNALS, defaults, strict=True):
             signal.signal(number, default)
-    program()
+        program()
 
 
 def _is_worker() -> bool:

@@ -21,6 +21,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from .channel import Channel
+from .lingering import exiting_in_time
 
 __all__ = ["ChildProcess", "describe_exit", "die_with_subprocesses", "main"]
 
@@ -128,8 +129,15 @@ def describe_exit(code: int) -> str:
 
 
 def _interpreter_flags() -> list[str]:
-    flags = ["-P", *["-O"] * sys.flags.optimize, *(f"-W{option}" for option in sys.warnoptions), f"-Xutf8={sys.flags.utf8_mode}"]
-    return [*flags, "-B"] if sys.dont_write_bytecode else flags
+    flags = sys.flags
+    counts = {"I": flags.isolated, "E": flags.ignore_environment, "s": flags.no_user_site, "S": flags.no_site}
+    counts |= {"O": flags.optimize, "b": flags.bytes_warning, "B": sys.dont_write_bytecode, "P": 1}
+    options = sys._xoptions | {"utf8": flags.utf8_mode}  # noqa: SLF001  # documented
+    return [
+        *(f"-{letter * count}" for letter, count in counts.items() if count),
+        *(f"-W{option}" for option in sys.warnoptions),
+        *(f"-X{name}" if value is True else f"-X{name}={value}" for name, value in options.items()),
+    ]
 
 
 def _pipe(reader: contextlib.ExitStack, writer: contextlib.ExitStack) -> tuple[io.FileIO, io.FileIO]:
@@ -188,7 +196,7 @@ def main(messages: int, dumps: int, lifeline: int) -> None:
     faulthandler.register(DUMP_SIGNAL, dumps)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True, errors="backslashreplace")  # a kill would lose what is buffered
-    with contextlib.closing(Channel(socket.socket(fileno=messages))) as channel:
+    with exiting_in_time(), contextlib.closing(Channel(socket.socket(fileno=messages))) as channel:
         channel.receive()(channel)
 
 

@@ -44,9 +44,21 @@ def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
         # A claim and a settlement wait for three answers of the database each. At 5 ms for a turn of each thread that runs a handler, two
         # workers with short jobs starve while their slots are busy.
         sys.setswitchinterval(SWITCH_INTERVAL)
-    for number in (getattr(signal, name) for name in NAMES if hasattr(signal, name)):
-        # The handler runs between two bytecodes of this thread, perhaps inside a lock, so it does nothing else.
-        _before[number] = signal.signal(number, lambda number, frame: signals.put(number))
+    numbers = [getattr(signal, name) for name in NAMES if hasattr(signal, name)]
+    hangup = getattr(signal, "SIGHUP", None)
+    if hangup is not None and signal.getsignal(hangup) is signal.SIG_DFL:  # not under nohup, or if the program has a use for it
+        numbers.append(hangup)
+    received: list[int] = []
+
+    def handle(number: int, frame: object) -> None:
+        # It runs between two bytecodes of this thread, perhaps inside a lock, so it does nothing else.
+        received.append(number)
+        # A hangup never counts towards a second signal: a terminal that closes sends two, and systemd may send one with SIGTERM.
+        if len(received) == 1 or (number != hangup and len(received) - received.count(hangup or 0) > 1):
+            signals.put(number)
+
+    for number in numbers:
+        _before[number] = signal.signal(number, handle)
     try:
         yield
     finally:

@@ -340,7 +340,9 @@ def test_the_unit_of_systemd_is_well_formed() -> None:
 
 def test_the_container_gives_the_signals_to_the_worker() -> None:
     [image] = blocks("docs/operations/workers.md", "dockerfile")
-    assert {line.split()[0] for line in lines(image)} <= {"FROM", "WORKDIR", "COPY", "RUN", "ENV", "CMD"}
+    assert {line.split()[0] for line in lines(image)} <= {"FROM", "WORKDIR", "COPY", "RUN", "ENV", "ENTRYPOINT", "CMD"}
+    assert 'ENTRYPOINT ["tini", "--"]' in lines(image)
+    assert any(line.startswith("RUN apt-get") and "tini" in line.split() for line in lines(image))
     [started] = [line.removeprefix("CMD ") for line in lines(image) if line.startswith("CMD ")]
     assert json.loads(started)[:2] == ["sqlqueue", "work"]
 

@@ -7,11 +7,12 @@ from __future__ import annotations
 import contextlib
 import math
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 __all__ = ["usable_cores"]
 
-CPU_QUOTA = Path("/sys/fs/cgroup/cpu.max")
+CGROUPS, OWN_CGROUPS = Path("/sys/fs/cgroup"), Path("/proc/self/cgroup")
 
 
 def usable_cores() -> int:
@@ -19,7 +20,24 @@ def usable_cores() -> int:
     The cores that this process may use. A container sees all of its host's, so its CPU quota counts too.
     """
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    with contextlib.suppress(OSError, ValueError):  # no cgroup, or the quota is "max"
-        quota, period = map(int, CPU_QUOTA.read_text().split())
-        cores = min(cores, math.ceil(quota / period))
+    for files in _quota_files():
+        with contextlib.suppress(OSError, ValueError):  # no such cgroup, or the quota is "max"
+            quota, period = (int(word) for file in files for word in file.read_text().split())
+            if quota > 0:
+                cores = min(cores, math.ceil(quota / period))
     return cores
+
+
+def _quota_files() -> Iterator[list[Path]]:
+    """
+    The files with quota and period, for this process's cgroup and all above it. A container may see its own as the root.
+    """
+    yield [CGROUPS / "cpu.max"]
+    with contextlib.suppress(OSError, ValueError):
+        for line in OWN_CGROUPS.read_text().splitlines():
+            _, controllers, path = line.split(":", 2)
+            for group in ((own := Path(path.lstrip("/"))), *own.parents):
+                if not controllers:  # cgroup v2
+                    yield [CGROUPS / group / "cpu.max"]
+                elif "cpu" in controllers.split(","):
+                    yield [CGROUPS / controllers / group / name for name in ("cpu.cfs_quota_us", "cpu.cfs_period_us")]

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import importlib
 import pickle
+import runpy
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -51,7 +52,12 @@ class QueueLoader:
 
     def load(self) -> Queue:
         QueueLoader.is_loading = True
-        spawn.prepare(self.main)
+        if (name := self.main.get("init_main_from_name", "")).endswith(".__main__"):  # which multiprocessing skips
+            main = ModuleType("__mp_main__")
+            vars(main).update(runpy.run_module(name, run_name="__mp_main__", alter_sys=True))
+            sys.modules["__main__"] = sys.modules["__mp_main__"] = main
+        else:
+            spawn.prepare(self.main)
         queue = pickle.loads(self.factory)()
         if not isinstance(queue, Queue):
             raise RegistrationError(f"queue_factory must return a Queue, got {type(queue).__name__}")
@@ -81,7 +87,7 @@ def _find_global(queue: Queue, likely: list[str]) -> tuple[str, str]:
 
 def _find_main() -> dict[str, str]:
     main = sys.modules["__main__"]
-    if main.__spec__ is not None:
+    if main.__spec__ is not None and main.__spec__.name != "__main__":  # a directory that is run has that name
         return {"init_main_from_name": main.__spec__.name}
     if getattr(main, "__file__", "<stdin>") == "<stdin>":
         raise RegistrationError("isolated jobs cannot be defined in an interactive session: move them and their Queue to a module")
