@@ -80,6 +80,7 @@ nav:
       - operations/scaling.md
       - operations/migrations.md
       - operations/monitoring.md
+      - operations/logging.md
       - operations/dashboard.md
       - operations/troubleshooting.md
       - operations/postgresql.md

@@ -1,71 +1,112 @@
 """
-The library's log on stderr, as text or JSON.
+The log of a worker on stderr, as text or JSON, beside whatever the application has configured.
 """
 
 from __future__ import annotations
 
-import json
+import copy
 import logging
+import logging.handlers
+import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
-from datetime import UTC, datetime
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from ..logs import JobFilter, JSONFormatter
 from .output import printable
 
 __all__ = ["log_to_stderr"]
 
+NEVER_PRINT = (logging.NullHandler, logging.handlers.SocketHandler, logging.handlers.SysLogHandler, logging.handlers.SMTPHandler)
+
 
 class _Lines(logging.Formatter):
     """
-    Escapes what a terminal would take for a command.
+    Says where the application's lines come from, and escapes what a terminal would take for a command.
     """
 
     def formatMessage(self, record: logging.LogRecord) -> str:
-        return printable(super().formatMessage(record))
+        time = self.formatTime(record, "%H:%M:%S")
+        if record.name.partition(".")[0] == "sqlqueue":
+            return printable(f"{time} {record.message}")
+        JobFilter().filter(named := copy.copy(record))
+        job = "" if vars(named)["job_id"] is None else " [{job_id} {job_name}]".format_map(vars(named))
+        return printable(f"{time} {record.levelname} {record.name}{job} {record.message}", keep_newlines=True)
 
     def formatException(self, ei: Any) -> str:
         # Without a traceback there is only the error, which the message names already.
         return printable(super().formatException(ei), keep_newlines=True) if ei[2] else ""
 
 
-class _JSONLines(logging.Formatter):
+def _prints(handler: logging.Handler) -> bool:
     """
-    Writes each record as a JSON object in one line.
+    Whether it writes to the console. One that we do not know may, as those of rich and loguru do.
     """
-
-    def format(self, record: logging.LogRecord) -> str:
-        line: dict[str, Any] = {"time": datetime.fromtimestamp(record.created, UTC).isoformat(), "level": record.levelname.lower()}
-        line |= {"logger": record.name, "message": record.getMessage()}
-        line |= {name: getattr(record, name) for name in ("job_id", "job_name", "queue", "attempt") if hasattr(record, name)}
-        if record.exc_info and record.exc_info[1] is not None:
-            line |= {"error": type(record.exc_info[1]).__name__, "traceback": self.formatException(record.exc_info)}
-        return json.dumps(line, default=str)
+    if isinstance(handler, logging.FileHandler):
+        return handler.baseFilename in ("/dev/stdout", "/dev/stderr")
+    if isinstance(handler, logging.StreamHandler):
+        return handler.stream in (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__)
+    return not isinstance(handler, NEVER_PRINT)
 
 
 @contextmanager
 def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
     """
-    Show what the library logs, unless the application has set up its loggers.
+    Print the library's lines unless the application does, and the application's lines unless it has a handler for them.
+
+    The root logger gets no handler, which would turn a later `logging.basicConfig()` into a no-op.
     """
-    library, jobs = logging.getLogger("sqlqueue"), logging.getLogger("sqlqueue.jobs")
+    root, library, jobs = logging.root, logging.getLogger("sqlqueue"), logging.getLogger("sqlqueue.jobs")
+    formatter, configured = JSONFormatter() if as_json else _Lines(), list(root.handlers)
     # An application's dictConfig disables every logger that it does not name.
     library.disabled = jobs.disabled = False
     if jobs.level == logging.NOTSET or verbose:
         jobs.setLevel(logging.INFO if verbose else logging.WARNING)
-    if library.handlers:
+
+    def format_console(record: object = None) -> bool:
+        """
+        Also for the handler that the first `logging.info()` adds to a root logger without one.
+        """
+        for other in root.handlers:
+            is_plain = isinstance(other, logging.StreamHandler) and _prints(other) and other.formatter is not formatter
+            if is_plain and (as_json or (other not in configured and _has_default_format(other))):
+                undo.callback(other.setFormatter, other.formatter)
+                other.setFormatter(formatter)
+        return True
+
+    def is_unprinted(record: logging.LogRecord) -> bool:
+        others = [*jobs.handlers] if record.name == jobs.name else []
+        others += root.handlers if library.propagate else ()
+        return format_console() and not any(map(_prints, others))
+
+    fallback, own = logging.StreamHandler(), logging.StreamHandler()
+    fallback.formatter = own.formatter = formatter
+    own.addFilter(is_unprinted)
+    with ExitStack() as undo:
+        format_console()
+        root.addFilter(format_console)
+        undo.callback(root.removeFilter, format_console)
+        undo.callback(setattr, logging, "lastResort", logging.lastResort)
+        logging.lastResort = fallback
+        if not configured and root.level == logging.WARNING:
+            undo.callback(root.setLevel, root.level)
+            root.setLevel(logging.INFO)
+        if as_json:
+            logging.captureWarnings(True)
+            undo.callback(logging.captureWarnings, False)
+        for logger in (library, logging.getLogger("py.warnings")) if as_json else (library,):
+            if not logger.handlers:
+                logger.addHandler(own)
+                undo.callback(logger.removeHandler, own)
+        if own in library.handlers and library.level == logging.NOTSET:
+            undo.callback(library.setLevel, logging.NOTSET)
+            library.setLevel(logging.INFO)
         yield
-        return
-    handler = logging.StreamHandler()
-    handler.setFormatter(_JSONLines() if as_json else _Lines("%(asctime)s %(message)s", "%H:%M:%S"))
-    level, propagate = library.level, library.propagate
-    library.addHandler(handler)
-    library.propagate = False
-    if level == logging.NOTSET:
-        library.setLevel(logging.INFO)
+
+
+def _has_default_format(handler: logging.Handler) -> bool:
+    probe = logging.makeLogRecord({"name": "name", "msg": "message"})
     try:
-        yield
-    finally:
-        library.removeHandler(handler)
-        library.setLevel(level)
-        library.propagate = propagate
+        return handler.format(probe) == logging.Formatter(logging.BASIC_FORMAT).format(probe)
+    except Exception:  # it needs fields that a filter adds
+        return False

@@ -5,6 +5,7 @@ The command `work`: a worker as a process, or a group of them.
 from __future__ import annotations
 
 import atexit
+import io
 import logging
 import os
 import sys
@@ -17,7 +18,6 @@ from typing import Any
 
 import click
 
-from .._jobs.logs import log
 from .._queue import Queue, parts_of
 from .._worker import Worker
 from .._worker.channel import Channel
@@ -98,11 +98,15 @@ def work(
     if reload and options["shutdown_timeout"] is None:
         options["shutdown_timeout"] = RELOAD_SHUTDOWN_TIMEOUT
     options["queues"] = [name.strip() for part in queues for name in part.split(",")] or None
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(line_buffering=True)  # for what handlers print
     app = _Application(dict(click.get_current_context().obj), imports, verbose, as_json=log_format == "json")
     if processes is not None or reload:
         sys.exit(_supervise(app, options, processes or 1, reload=reload, metrics_port=metrics_port))
     worker = app.worker(options)
-    with app.logging(), _serving_metrics(worker.queue, metrics_port):
+    registry = parts_of(worker.queue).registry
+    isolates = worker.isolated or any(registry.code(name).isolated for names in registry.queues().values() for name in names)
+    with app.logging(), _serving_metrics(worker.queue, metrics_port, has_children=isolates):
         exit_code = worker.run()
     _exit_if_cut_short(exit_code)
 
@@ -161,7 +165,7 @@ def _supervise(app: _Application, options: dict[str, Any], processes: int, *, re
         for listener in listeners.kinds[type(event)]:
             listener(event)
 
-    with app.logging(), _serving_metrics(queue, metrics_port):
+    with app.logging(), _serving_metrics(queue, metrics_port, has_children=True):
         group = Group(settings, partial(_work_in_group, app, options | {"max_time": None}, tuple(listeners.kinds)), count)
         with _watching_files(group.reload) if reload else nullcontext():
             exit_code = group.run()
@@ -212,24 +216,11 @@ def _watching_files(on_change: Callable[[str], object]) -> Iterator[None]:
         thread.join()
 
 
-@contextmanager
-def _serving_metrics(queue: Queue, port: int | None) -> Iterator[None]:
+def _serving_metrics(queue: Queue, port: int | None, *, has_children: bool) -> AbstractContextManager[None]:
     if port is None:
-        yield
-        return
+        return nullcontext()
     try:
-        from prometheus_client import start_http_server
-
-        from ..prometheus import Metrics
+        from .metrics import serving_metrics
     except ImportError:
         raise WrongUsage("--metrics-port needs the extra: pip install 'sqlqueue-outbox[prometheus]'") from None
-    try:
-        server, thread = start_http_server(port, registry=Metrics(queue).registry)
-    except OSError as error:
-        raise WrongUsage(f"--metrics-port {port}: {error.strerror}") from None
-    log.info("metrics are served on port %d", server.server_port)
-    try:
-        yield
-    finally:
-        server.shutdown()
-        thread.join()
+    return serving_metrics(queue, port, has_children=has_children)

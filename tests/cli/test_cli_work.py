@@ -305,11 +305,11 @@ def test_an_application_that_sets_up_logging_keeps_its_own(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path
 ) -> None:
     push(queue, engine, "note", text="hello")
-    for own, expected in (("", r"\d\d:\d\d:\d\d done "), (OWN_LOGGER, "mine INFO done ")):
+    for own in ("", OWN_LOGGER):
         (tmp_path / "logged.py").write_text(textwrap.dedent(LOGGED).replace("OWN", own))
         push(queue, engine, "note", text="hello")
         code, lines = start("work", "--app", "logged:queue", "--url", database.url, "--stop-when-empty", "-v").wait()
         assert code == 0
         jobs = [line for line in lines if " note" in line]
         assert jobs
-        assert all(re.match(expected, line) for line in jobs)
+        assert all(line.startswith("mine INFO done ") for line in jobs)

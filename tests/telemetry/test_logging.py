@@ -1,0 +1,149 @@
+"""
+`sqlqueue work` beside the application's logging, output and metrics.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import logging
+import urllib.request
+
+import pytest
+
+from sqlqueue import Queue
+from sqlqueue.logs import JobFilter, JSONFormatter
+from tests.processes.programs import Host, Program
+from tests.support.workers import eventually, push
+from tests.telemetry.test_metrics import samples
+
+pytestmark = pytest.mark.databases("sqlite")
+
+APP = """
+import logging, os, warnings
+from prometheus_client import Counter, Gauge, Histogram
+from sqlqueue import Queue
+
+queue, log = Queue(), logging.getLogger("shop")
+mails, sizes = Counter("mails", "Mails.", ["kind"]), Histogram("sizes", "Sizes.")
+busy = Gauge("busy", "Busy.", multiprocess_mode="livesum")
+
+@queue.job(name="talk")
+def talk():
+    log.info("hello", extra={"order": 7})
+    logging.error("through the root logger")
+    log.info("hello again")
+    warnings.warn("careful")
+    raise ValueError("no stamp")
+
+@queue.job(name="configure")
+def configure():
+    logging.basicConfig(filename="app.log")
+
+@queue.job(name="count")
+def count():
+    print("counted")
+    mails.labels("receipt").inc()
+    sizes.observe(3)
+
+@queue.job(name="count_apart", isolated=True)
+def count_apart(die: bool = False):
+    count()
+    if die:
+        busy.inc()
+        os._exit(1)
+"""
+
+
+def work(host: Host, options: str = "", setup: str = "") -> Program:
+    (host.folder / "talking.py").write_text(f"{APP}\n{setup}\n")
+    return host.work(f"--app talking:queue --concurrency 1 {options}")
+
+
+def talk(host: Host, options: str = "", setup: str = "") -> str:
+    host.push("talk", max_attempts=1)
+    worker = work(host, f"--stop-when-empty {options}", setup)
+    assert worker.wait() == 0
+    return worker.log
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_failures_reach_the_file_of_the_application_and_stderr(host: Host, is_late: bool) -> None:
+    if is_late:
+        host.push("configure")
+    printed = talk(host, setup="" if is_late else "configure()")
+    assert printed.count("talk in") == (host.folder / "app.log").read_text().count("talk in") == 1
+
+
+def test_nothing_is_printed_twice_if_the_application_prints_its_log(host: Host) -> None:
+    printed = talk(host, setup="logging.basicConfig(level='INFO', format='mine %(message)s')")
+    assert printed.count("mine failed 1 talk") == printed.count("talk in") == printed.count("hello again") == 1
+
+
+def test_the_text_log_names_the_job_of_a_line(host: Host) -> None:
+    printed = talk(host)
+    for line in ("INFO shop [1 talk] hello\n", "ERROR root [1 talk] through", "INFO shop [1 talk] hello again\n", " failed 1 talk"):
+        assert printed.count(line) == 1
+
+
+@pytest.mark.parametrize(("options", "setup"), [("", ""), ("--isolated", ""), ("--processes 1", ""), ("", "logging.basicConfig(level=20)")])
+def test_every_line_is_json_and_names_its_job(host: Host, options: str, setup: str) -> None:
+    lines = [json.loads(line) for line in talk(host, f"--log-format json {options}", setup).splitlines()]
+    of_job = [line for line in lines if line["logger"] != "sqlqueue"]
+    assert [line["logger"] for line in of_job] == ["shop", "root", "shop", "py.warnings", "sqlqueue.jobs"]
+    assert {(line["job_id"], line["job_name"], line["queue"], line["attempt"]) for line in of_job} == {(1, "talk", "default", 1)}
+    assert (of_job[0]["order"], of_job[-1]["error"]) == (7, "ValueError")
+    assert not any("job_id" in line for line in lines if line not in of_job)
+
+
+def test_the_filter_and_the_formatter_serve_any_handler(queue: Queue) -> None:
+    text, as_json = logging.StreamHandler(io.StringIO()), logging.StreamHandler(io.StringIO())
+    text.addFilter(JobFilter())
+    text.setFormatter(logging.Formatter("%(job_name)s %(attempt)s %(message)s"))
+    as_json.setFormatter(JSONFormatter())
+    log = logging.Logger("shop")
+    log.handlers = [as_json, text]
+
+    @queue.job(name="talk")
+    async def talk() -> None:
+        log.info("inside", extra={"odd": {(1, 2): float("nan")}, "level": "mine"})
+
+    push(queue, "talk")
+    queue.drain().assert_all_done()
+    log.info("outside")
+    assert text.stream.getvalue() == "talk 1 inside\nNone None outside\n"
+    inside, outside = map(json.loads, as_json.stream.getvalue().splitlines())
+    assert (inside["job_name"], inside["level"], inside["odd"]) == ("talk", "info", "{(1, 2): nan}")
+    assert set(outside) == {"time", "level", "logger", "message"}
+
+
+def test_what_a_handler_prints_is_written_at_once(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    host.push("count")
+    worker = work(host, "--verbose")
+    worker.await_log("done 1 count")
+    assert "counted\n" in worker.log
+
+
+@pytest.mark.parametrize(("options", "has_directory"), [("", False), ("--processes 2", False), ("", True)])
+def test_the_metrics_of_handlers_are_served_and_summed(
+    host: Host, monkeypatch: pytest.MonkeyPatch, options: str, has_directory: bool
+) -> None:
+    if has_directory:
+        monkeypatch.setenv("PROMETHEUS_MULTIPROC_DIR", str(host.folder))
+    host.push("count")
+    host.push("count_apart", {"die": True}, max_attempts=1)
+    host.push("count_apart")
+    worker = work(host, f"--metrics-port 0 --verbose {options}")
+    (port,) = worker.await_log(r"served on port (\d+)")
+    worker.await_log(r"(done|failed) \d count", 3)
+
+    def scrape() -> str:
+        return urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics").read().decode()
+
+    eventually(lambda: samples(scrape()).get(("sqlqueue_runs_total", "count", "done")) == 1)
+    found = samples(page := scrape())
+    assert (found["mails_total", "receipt"], found["sizes_count",], found["sizes_bucket", "5.0"], found["sizes_sum",]) == (3, 3, 3, 9)
+    assert has_directory or found["busy",] == 0
+    assert page.count("# TYPE sqlqueue_runs_total") == page.count("# TYPE mails_total") == 1
+    assert worker.stop() == 0
