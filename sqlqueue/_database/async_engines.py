@@ -14,6 +14,7 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.pool import AsyncAdaptedQueuePool, QueuePool
 
 from ..errors import NotConfigured
+from .awaiting import await_only
 from .base import CONNECT_TIMEOUT
 from .connecting import connect_to_url
 from .engines import PRODUCER_WAIT, consumer_url, database_of, read_url
@@ -114,7 +115,7 @@ def _needs_libpq(url: URL) -> bool:
 def _connect_in_time(dialect: Dialect, record: Any, args: Any, arguments: dict[str, Any]) -> Any:
     # The connect_timeout of MySQL drivers does not cover the wait for the server's greeting.
     connecting = util.greenlet_spawn(dialect.connect, *args, **arguments)
-    return util.await_only(asyncio.wait_for(connecting, arguments.get("connect_timeout") or CONNECT_TIMEOUT))
+    return await_only(asyncio.wait_for(connecting, arguments.get("connect_timeout") or CONNECT_TIMEOUT))
 
 
 def _connect_with_asyncpg(dialect: Dialect, record: Any, args: Any, arguments: dict[str, Any]) -> Any:
@@ -125,7 +126,7 @@ def _connect_with_asyncpg(dialect: Dialect, record: Any, args: Any, arguments: d
     driver = connection.driver_connection
     try:
         # Without parameters nothing is prepared, and the answer is the number of rows.
-        if util.await_only(driver.execute(f"SELECT WHERE pg_backend_pid() = {driver.get_server_pid():d}")) == "SELECT 1":
+        if await_only(driver.execute(f"SELECT WHERE pg_backend_pid() = {driver.get_server_pid():d}")) == "SELECT 1":
             return connection
     except BaseException:
         driver.terminate()

@@ -6,7 +6,9 @@ from __future__ import annotations
 
 import sys
 
-from sqlalchemy.util.concurrency import await_only, greenlet_spawn, in_greenlet
+from sqlalchemy.util.concurrency import greenlet_spawn, in_greenlet
+
+from .._database.awaiting import await_only
 
 __all__ = ["await_only", "can_await", "greenlet_spawn"]
 

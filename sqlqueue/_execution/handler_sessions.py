@@ -15,9 +15,10 @@ from sqlalchemy.orm import Session, scoped_session
 from .._database.queue_database import QueueDatabase
 from .._jobs.context import CommitPage
 from .greenlets import await_only
+from .pool_shares import take_share
 from .session_scopes import registered
 
-__all__ = ["HandlerSession", "SessionType", "checked_session", "is_async_type", "open_session"]
+__all__ = ["HandlerSession", "SessionType", "checked_session", "is_async_type", "open_session", "open_within_share"]
 
 SessionType: TypeAlias = type[Any]
 """The annotation of a handler's session parameter."""
@@ -34,13 +35,18 @@ class HandlerSession:
     sync: Session | sa.Connection
     """The same object, or the synchronous one inside an async one."""
     on_close: Callable[[], object] = lambda: None
+    after_close: Callable[[], object] = lambda: None
     commit_page: CommitPage = field(init=False, repr=False, compare=False)
     """Set by whoever owns the transaction."""
 
     def close(self) -> None:
         self.on_close()  # first, as a task may be cancelled in the next step
-        with contextlib.suppress(Exception):  # whatever is wrong with it, the pool looks after its connection
-            self.sync.close()
+        try:
+            with contextlib.suppress(Exception):  # whatever is wrong with it, the pool looks after its connection
+                self.sync.close()
+        finally:
+            after_close, self.after_close = self.after_close, lambda: None
+            after_close()
 
 
 def is_async_type(kind: SessionType) -> bool:
@@ -55,6 +61,31 @@ def open_session(database: QueueDatabase, kind: SessionType) -> HandlerSession:
         return await_only(_open_async(database, kind))
     session = database.new_connection() if issubclass(kind, sa.Connection) else checked_session(database.new_session(kind))
     return HandlerSession(session, session)
+
+
+def open_within_share(database: QueueDatabase, kind: SessionType) -> HandlerSession:
+    """
+    `open_session`, as soon as jobs may take another connection from its pool.
+    """
+    is_session = issubclass(kind, Session) or hasattr(kind, "sync_session_class")
+    # A session connects when it is first used. A Connection does so at once, so a session has to tell its pool.
+    opened = open_session(database, kind if is_session else _async_session_class() if is_async_type(kind) else Session)
+    assert isinstance(opened.sync, Session)
+    with contextlib.ExitStack() as on_error:
+        on_error.callback(opened.close)
+        give_back = on_error.callback(take_share(opened.sync, database.tables))
+        if not is_session:
+            opened.close()
+            opened = open_session(database, kind)
+        opened.after_close = give_back
+        on_error.pop_all()
+    return opened
+
+
+def _async_session_class() -> SessionType:
+    from sqlalchemy.ext.asyncio import AsyncSession
+
+    return AsyncSession
 
 
 async def _open_async(database: QueueDatabase, kind: SessionType) -> HandlerSession:

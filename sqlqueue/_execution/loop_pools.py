@@ -19,7 +19,7 @@ from sqlalchemy.pool import AsyncAdaptedQueuePool, Pool
 
 from .greenlets import await_only, can_await, greenlet_spawn
 
-__all__ = ["use_separate_pools"]
+__all__ = ["has_separate_pools", "use_separate_pools"]
 
 _current = threading.local()
 _wrapping = threading.Lock()
@@ -32,6 +32,10 @@ def use_separate_pools() -> None:
     with _wrapping:
         _wrap_pool_class()
     _current.by_loop = {}
+
+
+def has_separate_pools() -> bool:
+    return hasattr(_current, "by_loop")
 
 
 class LoopPools:

@@ -28,7 +28,7 @@ from .._jobs.outcomes import Discard, Fail, NotStarted, Release
 from .._lifecycle.in_handler import lock_deliveries, lock_delivery, needs_lock
 from ..errors import NotTransactional, StaleDelivery
 from .greenlets import await_only, can_await
-from .handler_sessions import HandlerSession, SessionType, open_session
+from .handler_sessions import HandlerSession, SessionType, open_within_share
 
 __all__ = ["InSession", "Work", "run_in_session", "was_committed"]
 
@@ -226,7 +226,7 @@ def _begin(database: QueueDatabase, delivery: Delivery, kind: SessionType) -> tu
     """
     opened: HandlerSession | None = None
     try:
-        opened = open_session(database, kind)
+        opened = open_within_share(database, kind)
         connection = _connection_of(opened.sync, database.tables)
         database_of(connection.dialect).guard(connection)
         has_missed_lock = delivery.last_error is not None and any(sign in delivery.last_error for sign in MISSED_A_LOCK)

@@ -349,7 +349,7 @@ async def test_waiting_for_the_pool_uses_no_attempt(open_shop):
 
 @pytest.mark.databases("postgresql")
 async def test_jobs_for_which_the_pool_has_no_room_are_left_to_other_workers(open_shop, observer):
-    shop, go, started = open_shop(pool_size=4, max_overflow=0), asyncio.Event(), []
+    shop, go, started = open_shop(pool_size=9, max_overflow=0), asyncio.Event(), []
 
     @shop.job()
     async def handle(session: AsyncSession):
