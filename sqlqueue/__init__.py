@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from ._jobs.options import Key
     from ._jobs.outcomes import Discard, Fail, Release
     from ._jobs.serialization import Sensitive
+    from ._jobs.signature import supplies
     from ._jobs.workflows import Batch, Chain, batch, chain
     from ._queue import Queue
     from ._schedules.values import ScheduleInfo
@@ -98,6 +99,7 @@ __all__ = [
     "batch",
     "chain",
     "current_job",
+    "supplies",
 ]
 
 # The module of each name, which is imported when the name is first used. So the program can set its signal handlers before it loads
@@ -118,6 +120,7 @@ _HOMES = {
     "._jobs.options": ("Key",),
     "._jobs.outcomes": ("Discard", "Fail", "Release"),
     "._jobs.serialization": ("Sensitive",),
+    "._jobs.signature": ("supplies",),
     "._jobs.workflows": ("Batch", "Chain", "batch", "chain"),
     "._queue": ("Queue",),
     "._schedules.values": ("ScheduleInfo",),

@@ -15,11 +15,11 @@ import sqlalchemy as sa
 from .._database.schema import FAR, Query, Tables
 from .._database.versions import has_v2, missing_job_columns
 from .._finished.attempts import AttemptError, read_errors
-from .._finished.recording import HIDDEN
+from .._finished.recording import redacted
 from .._jobs.context import Progress
 from .._jobs.json_codecs import JSON
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json
+from .._jobs.serialization import from_json, without_reserved
 from .._jobs.workflows import CALLBACK_HEADER, jobs_in, unpack
 from .._workflows.nesting import RETRIED
 from ..errors import ArgumentError, SqlQueueError
@@ -160,14 +160,14 @@ def visible_arguments(row: sa.RowMapping, registry: Registry) -> dict[str, JSON]
     The arguments that may be shown. Those of finished jobs were redacted when they were written, so they need no code.
     """
     try:
-        arguments = from_json(row["payload"])
+        arguments = without_reserved(from_json(row["payload"]))
         if row["state"] in FINISHED and not registry.knows(row["name"]):
             return arguments
         signature = registry.find(row["name"]).signature
-        shown = signature.names - signature.sensitive  # one that the function does not take any more may have been sensitive
+        signature.resolve()
     except SqlQueueError:
         return None
-    return {name: value if name in shown else HIDDEN for name, value in arguments.items()}
+    return redacted(arguments, signature.may_show)
 
 
 def _headers(text: str | None) -> dict[str, str]:

@@ -4,7 +4,6 @@ Counting jobs and looking them up.
 
 from __future__ import annotations
 
-import json
 import time
 from datetime import UTC, datetime, timedelta
 
@@ -17,7 +16,8 @@ from .._jobs.backoff import seconds
 from .._jobs.json_codecs import JSON
 from .._jobs.options import Key, check_id, check_integer, check_queue_name
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json
+from .._jobs.serialization import from_json, read_value
+from ..errors import ArgumentError
 from . import job_queries as reports
 from .job_queries import JobInfo, QueueStats, info_of
 from .records import JobRecord, read_job, record_of, visible_arguments
@@ -73,8 +73,8 @@ class Reports:
         if (row := self._row(id)) is None:
             return None, None
         try:
-            return json.loads(row.get("result") or "null"), row.get("result_error")
-        except (ValueError, RecursionError):
+            return read_value(row.get("result") or "null", "result", as_json=True), row.get("result_error")
+        except ArgumentError:
             return None, "what is stored is not JSON"
 
     def arguments(self, id: int) -> dict[str, JSON] | None:

@@ -5,7 +5,6 @@ What jobs have returned.
 from __future__ import annotations
 
 import asyncio
-import json
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
@@ -23,7 +22,8 @@ from .._jobs.backoff import seconds
 from .._jobs.context import RunningJob, current_job, running_job
 from .._jobs.options import check_id, check_job_name
 from .._jobs.registry import Registry
-from ..errors import JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
+from .._jobs.serialization import read_value
+from ..errors import ArgumentError, JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
 from .batch_queries import get_batch
 from .records import read_job, record_of
 from .states import QUEUED, is_kept
@@ -159,16 +159,17 @@ class Results:
         if row["result"] is None:
             return None
         self._registry.import_all()
+        prefix = f"job {row['id']} is done, but its stored result"
         try:
-            value = json.loads(row["result"])
-            if not self._registry.knows(row["name"]):
-                return value
+            value = read_value(row["result"], prefix)
+        except ArgumentError as error:
+            raise ResultNotKept(str(error)) from None
+        if not self._registry.knows(row["name"]):
+            return value
+        try:
             return self._registry.find(row["name"]).signature.result_serializer().decode(value)
         except (SqlQueueError, UnsupportedAnnotation, NameError) as error:
-            problem = f"does not fit the return annotation of {row['name']}: {error}"
-        except (ValueError, RecursionError):  # not chained: a JSONDecodeError holds the whole text
-            problem = "is not JSON"
-        raise ResultNotKept(f"job {row['id']} is done, but its stored result {problem}")
+            raise ResultNotKept(f"{prefix} does not fit the return annotation of {row['name']}: {error}") from None
 
 
 def _current() -> RunningJob | None:

@@ -23,7 +23,7 @@ from .._database.versions import require_v2
 from .._jobs.failure import Reason
 from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json
+from .._jobs.serialization import from_json, without_reserved
 from .._jobs.stored_keys import stored_key
 from ..errors import ArgumentError, OptionError
 from .records import JobRecord, job_tables, record_of, select_records, visible_arguments
@@ -235,7 +235,7 @@ class Search:
         arguments = visible_arguments(row, self.registry)
         if arguments is None and not self.visible_only:
             with suppress(ArgumentError):
-                arguments = from_json(row["payload"])
+                arguments = without_reserved(from_json(row["payload"]))
         return all(term.matches(row["id"], str(row["name"]), arguments) for term in terms)
 
 

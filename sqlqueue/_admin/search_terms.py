@@ -16,6 +16,7 @@ from .._jobs.annotations import UnsupportedAnnotation
 from .._jobs.json_codecs import JSON
 from .._jobs.options import JOB_NAME
 from .._jobs.serialization import Serializer, from_json
+from .._jobs.untyped import split
 from ..errors import ArgumentError, OptionError
 
 __all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "parse_search"]
@@ -106,7 +107,7 @@ def argument_terms(arguments: object) -> tuple[Term, ...]:
     """
     if not isinstance(arguments, Mapping) or len(arguments) > MAX_TERMS or not all(isinstance(name, str) for name in arguments):
         raise OptionError(f'arguments must be a dict of at most {MAX_TERMS} values by name, as in {{"order_id": 7}}')
-    return tuple(Term(name, (_encoded(name, value),)) for name, value in arguments.items())
+    return tuple(Term(name, _encodings(name, value)) for name, value in arguments.items())
 
 
 def check_search_text(text: object, name: str) -> str:
@@ -119,12 +120,21 @@ def check_search_text(text: object, name: str) -> str:
     return text
 
 
-def _encoded(name: str, value: object) -> JSON:
-    try:
-        encoded: JSON = None if value is None else Serializer(f"arguments: {name}", type(value)).encode(value)
-    except UnsupportedAnnotation:
-        raise ArgumentError(f"arguments: {name} is a {type(value).__name__}, which JSON cannot carry") from None
-    return encoded
+def _encodings(name: str, value: object) -> tuple[JSON, ...]:
+    """
+    The value as it is stored with an annotation of its type, and without one. They differ in the order of a set, for example.
+    """
+    found, refusal = [], ArgumentError(f"arguments: {name} is a {type(value).__name__}, which JSON cannot carry")
+    for annotation in (object, type(value)):
+        try:
+            found.append(split(Serializer(f"arguments: {name}", annotation).encode(value))[0])
+        except ArgumentError as error:
+            refusal = refusal if annotation is object else error
+        except UnsupportedAnnotation:
+            pass
+    if not found:
+        raise refusal
+    return tuple(found[:1] if found[0] == found[-1] else found)
 
 
 def _entries(arguments: dict[str, JSON]) -> Iterator[tuple[str, JSON]]:

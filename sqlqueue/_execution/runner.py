@@ -220,12 +220,14 @@ class _Run:
         layers = self._layers()
         if not (layers or signature.takes_context) and job.name == self._delivery.name:
             make_current(running)
-            return self._caller(signature, in_session, partial(job.function, **arguments))
+            return self._caller(signature, in_session, signature.bind(job.function, arguments))
         context = running.make_context()
         context.name = job.name  # the row may have an old name, by which middleware would count and lock apart from the others
         make_current(context)
         running.on_loop = partial(await_on, loop)
-        call = self._caller(signature, in_session, partial(job.function, *((context,) if signature.takes_context else ()), **arguments))
+        call = self._caller(
+            signature, in_session, signature.bind(job.function, arguments, *((context,) if signature.takes_context else ()))
+        )
         return wrap(
             call, [adapted(layer, is_async=signature.is_async, loop=loop) for layer in layers], context, is_async=signature.is_async
         )

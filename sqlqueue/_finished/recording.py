@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 import sqlalchemy as sa
@@ -15,14 +15,15 @@ from .._database import Database, after, database_of, joined_by_id, json_rows, m
 from .._database.schema import Tables, built_once
 from .._database.versions import HOW_TO_MIGRATE, has_v2
 from .._jobs.endings import Ending
+from .._jobs.json_codecs import JSON
 from .._jobs.logs import log
 from .._jobs.outcomes import Status
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json, to_json
+from .._jobs.serialization import from_json, to_json, without_reserved, write_value
 from .._jobs.signature import Signature
 from ..errors import ArgumentError, SqlQueueError
 
-__all__ = ["HIDDEN", "encode_result", "record_finished"]
+__all__ = ["encode_result", "record_finished", "redacted"]
 
 HIDDEN = "(sensitive)"
 MAX_RESULT_BYTES = MAX_STATEMENT_BYTES = 1024 * 1024
@@ -38,7 +39,7 @@ def encode_result(signature: Signature, value: object) -> tuple[str | None, str 
         serializer = signature.result_serializer()
         if serializer.is_sensitive:
             return None, "its annotation is marked Sensitive"
-        text = to_json(serializer.encode(value))
+        text = write_value(serializer.encode(value))
     except Exception as error:  # only our own messages are known to quote no values
         problem = str(error).replace("the parameter", "the return type") if isinstance(error, SqlQueueError) else type(error).__name__
         return None, f"it cannot be encoded: {problem[:500].encode('unicode_escape').decode()}"
@@ -67,20 +68,28 @@ def record_finished(connection: sa.Connection, tables: Tables, registry: Registr
             connection.execute(_recording(tables, database, database.plan_comment()), values)
 
 
+def redacted(payload: Mapping[str, JSON], may_show: Callable[[str], bool]) -> dict[str, JSON]:
+    """
+    The arguments for people. The type table is left out: it repeats the keys of dicts, which may be sensitive.
+    """
+    return {name: value if may_show(name) else HIDDEN for name, value in without_reserved(payload).items()}
+
+
 def _redacted_payloads(connection: sa.Connection, tables: Tables, registry: Registry, group: Sequence[Ending]) -> dict[int, str]:
     """
     The payloads of jobs of one name, if they may hold sensitive values. Any argument that this code does not know may be one.
     """
     try:
         signature = registry.find(group[0].name).signature
-        shown = signature.names - signature.sensitive
+        signature.resolve()
+        may_show: Callable[[str], bool] = signature.may_show
     except SqlQueueError:
-        shown = frozenset()
-    ids = [one.id for one in group if one.delivery is None or not shown.issuperset(one.delivery.payload)]
+        may_show = frozenset[str]().__contains__
+    ids = [one.id for one in group if one.delivery is None or not all(map(may_show, one.delivery.payload))]
     jobs, payloads = tables.jobs.c, {}
     for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))) if ids else ():
         try:
-            payloads[row.id] = to_json({name: value if name in shown else HIDDEN for name, value in from_json(row.payload).items()})
+            payloads[row.id] = to_json(redacted(from_json(row.payload), may_show))
         except (ArgumentError, ValueError):
             payloads[row.id] = "{}"
     return payloads

@@ -7,34 +7,69 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 import json
-from collections.abc import Mapping, Set
+from collections.abc import Callable, Mapping, Set
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal
 from typing import Any
 
 from .class_codecs import exact_seconds
-from .json_codecs import JSON
-from .serialization import Serializer
+from .json_codecs import JSON, JSON_TYPES
+from .serialization import RESERVED, Serializer, to_json, with_types
+from .untyped import UNTYPED_CODEC, split
 
 __all__ = ["arguments_key", "literal_arguments_key"]
 
 MAX_PLAIN_DIGITS = 100  # longer decimals are written with an exponent
 
 
-def arguments_key(payload: str, serializers: Mapping[str, Serializer], defaults: Mapping[str, Any]) -> str:
+def arguments_key(payload: str, serializer_of: Callable[[str], Serializer | None], defaults: Mapping[str, Any]) -> str:
     """
     The key that all equal arguments share. Arguments with their default value are left out, so a job keeps its key when its function
     gains a parameter.
     """
-    arguments = {}
-    for name, written in json.loads(payload).items():
-        arguments[name] = _canonical(written, serializers.get(name))
-        if name in defaults:
-            with suppress(Exception):  # a default need not fit its annotation
-                if _text(_canonical(serializers[name].encode(defaults[name]), serializers[name])) == _text(arguments[name]):
+    arguments = _spellings(payload, serializer_of)
+    for name in arguments.keys() & defaults.keys():
+        with suppress(Exception):  # a default need not fit its annotation
+            if serializer := serializer_of(name):
+                default = _spellings(to_json({name: serializer.encode(defaults[name])}), serializer_of)[name]
+                if _text(default) == _text(arguments[name]):
                     del arguments[name]
-    return _digest(arguments)
+    # Arguments with a type table stand apart, so that no plain JSON has their key.
+    plain = {name: spelling for name, (is_typed, spelling) in arguments.items() if not is_typed}
+    typed = {name: spelling for name, (is_typed, spelling) in arguments.items() if is_typed}
+    return _digest(plain | {RESERVED: typed} if typed else plain)
+
+
+def _spellings(payload: str, serializer_of: Callable[[str], Serializer | None]) -> dict[str, tuple[bool, JSON]]:
+    """
+    For each argument, whether it has a type table, and the JSON that all equal values share.
+    """
+    stored = json.loads(payload)
+    typed = stored[RESERVED]["types"] if RESERVED in stored else ()
+    spellings = {}
+    for name, written in (with_types(stored, "unique") if typed else stored).items():
+        canonical = _canonical(written, serializer_of(name))
+        spellings[name] = (True, _tagged(canonical)) if name in typed else (False, canonical)
+    return spellings
+
+
+def _tagged(value: Any) -> JSON:
+    """
+    A value that a type table has restored, with the type in front of each part.
+    """
+    if isinstance(value, dict):
+        return ["dict", *sorted(map(_tagged, value.items()), key=_text)]
+    if isinstance(value, Set):  # a set and a frozenset can be equal
+        return ["set", *sorted(map(_tagged, value), key=_text)]
+    if isinstance(value, list | tuple):
+        return [type(value).__name__, *map(_tagged, value)]
+    if type(value) in JSON_TYPES:
+        return _with_whole_numbers(value)
+    written, name = split(UNTYPED_CODEC.encode(value, 0))
+    with suppress(OverflowError):  # datetime.min in a zone east of UTC
+        written = _unified(written, value, in_model=False)
+    return [name, written]
 
 
 def literal_arguments_key(payload: str) -> str:
@@ -48,7 +83,7 @@ def _digest(arguments: JSON) -> str:
     return f"arguments:{hashlib.sha256(_text(arguments).encode()).hexdigest()}"
 
 
-def _text(value: JSON) -> str:
+def _text(value: object) -> str:
     return json.dumps(value, sort_keys=True)
 
 
@@ -63,6 +98,8 @@ def _unified(written: Any, value: Any, *, in_model: bool) -> Any:
     """
     The JSON of `value`, spelled as for all values that are equal to it.
     """
+    if type(written) not in JSON_TYPES:  # left to _tagged
+        return written
     if hasattr(type(value), "model_fields"):
         value, in_model = value.model_dump(round_trip=True, warnings=False), True
     elif dataclasses.is_dataclass(value):

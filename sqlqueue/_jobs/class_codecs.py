@@ -21,7 +21,6 @@ from uuid import UUID
 
 from .annotations import UnsupportedAnnotation, is_row
 from .json_codecs import (
-    ANY_CODEC,
     JSON,
     JSON_TYPES,
     STR_CODEC,
@@ -60,16 +59,11 @@ def _converted(kind: type, write: Callable[[Any], JSON], read: Callable[[Any], A
 
     def decode(value: JSON, levels: int) -> Any:
         if type(value) not in reads:
-            raise WrongType(value, f"not {kind.__name__}")
+            encode(value, levels)  # refuses all but what a type table has restored: the job was pushed by name, or before the annotation
+            return value
         return _guarded(read, value, f"cannot be restored as {kind.__name__}")
 
     return Codec(kind.__name__, encode, decode, frozenset(reads))
-
-
-def _with_time_zone(value: datetime) -> datetime:
-    if value.utcoffset() is None:
-        raise Misfit("is a datetime without a time zone")
-    return value
 
 
 def _finite(value: Decimal) -> Decimal:
@@ -124,9 +118,7 @@ BUILTIN_CODECS: Mapping[Any, Codec] = {
     float: scalar_codec("float", float, int, bool),
     str: STR_CODEC,
     typing.LiteralString: STR_CODEC,
-    datetime: _converted(
-        datetime, lambda value: datetime.isoformat(_with_time_zone(value)), lambda text: _with_time_zone(datetime.fromisoformat(text)), str
-    ),
+    datetime: _converted(datetime, datetime.isoformat, datetime.fromisoformat, str),
     date: _converted(date, _write_date, date.fromisoformat, str),
     time: _converted(time, _write_time, time.fromisoformat, str),
     # In a union, strings belong to another member first.
@@ -146,9 +138,12 @@ def enum_codec(kind: type[Enum]) -> Codec:
     return _converted(kind, lambda member: member._value_, kind, *kinds)
 
 
-def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str]) -> Codec:
+def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str], untyped: Codec) -> Codec:
     """
     A dataclass, which is restored through its constructor, or a TypedDict.
+
+    Args:
+        untyped: the codec of entries that a TypedDict does not declare.
     """
 
     def convert(way: str, value: Any, levels: int) -> dict[str, Any]:
@@ -160,7 +155,7 @@ def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str]) -> 
         converted = {}
         for name, item in values.items():
             try:
-                converted[name if name in fields else STR_CODEC.encode(name, levels)] = getattr(fields.get(name, ANY_CODEC), way)(
+                converted[name if name in fields else STR_CODEC.encode(name, levels)] = getattr(fields.get(name, untyped), way)(
                     item, levels - 1
                 )
             except Misfit as misfit:
@@ -181,9 +176,12 @@ def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str]) -> 
     return Codec(kind.__name__, write, restore, frozenset((dict,)))
 
 
-def pydantic_codec(annotation: Any) -> Codec:
+def pydantic_codec(annotation: Any, untyped: Codec) -> Codec:
     """
     Let pydantic convert the values. A value that would come back changed from JSON is refused.
+
+    Args:
+        untyped: the codec for a container whose annotation leaves the types of its items open, such as a bare `tuple`.
     """
     name = annotation.__name__ if isinstance(annotation, type) else str(annotation)
     try:
@@ -203,6 +201,20 @@ def pydantic_codec(annotation: Any) -> Codec:
     def encode(value: Any, levels: int) -> Any:
         if isinstance(annotation, type):
             _require_instance(value, annotation)
+        try:
+            return dump(value, levels)
+        except Misfit:
+            with suppress(Misfit):
+                encoded = untyped.encode(value, levels)
+                if comes_back(value, value, levels):  # a type table restores the value itself
+                    return encoded
+            raise
+
+    def comes_back(value: Any, stored: Any, levels: int) -> bool:
+        restored = decode(stored, levels)
+        return bool(_guarded(lambda value: _is_same(value, restored), value, "cannot be compared"))
+
+    def dump(value: Any, levels: int) -> Any:
         # pydantic's warnings quote the value.
         dumped = _guarded(
             lambda value: adapter.dump_python(value, mode="json", round_trip=True, by_alias=not reads_names, warnings=False),
@@ -211,14 +223,19 @@ def pydantic_codec(annotation: Any) -> Codec:
         )
         written = any_json(dumped, levels)
         # A SecretStr is written as asterisks, an excluded field not at all, NaN as null.
-        restored = decode(written, levels)
-        if not _guarded(lambda value: _is_same(value, restored), value, "cannot be compared"):
+        if not comes_back(value, written, levels):
             raise Misfit(f"is a {name} that would come back changed from JSON")
         return written
 
-    def decode(value: JSON, levels: int) -> Any:
+    def validate(value: Any) -> Any:
+        text = None
+        with suppress(TypeError):  # a type table has restored a part of it
+            text = json.dumps(value) if type(value) in JSON_TYPES else None
         # From text: there a strict model takes a UUID or datetime, too.
-        return _guarded(lambda value: adapter.validate_json(json.dumps(value), **names), value, f"cannot be restored as {name}")
+        return adapter.validate_python(value, **names) if text is None else adapter.validate_json(text, **names)
+
+    def decode(value: JSON, levels: int) -> Any:
+        return _guarded(validate, value, f"cannot be restored as {name}")
 
     reads = frozenset((dict,)) if hasattr(annotation, "model_fields") else JSON_TYPES - {type(None)}
     return Codec(name, encode, decode, reads)

@@ -16,13 +16,21 @@ from typing import Annotated, Any, ForwardRef, Literal, NewType, Optional, TypeV
 
 from .annotations import UnsupportedAnnotation, alias_value, is_alias, is_typed_dict, parts_of
 from .class_codecs import BUILTIN_CODECS, enum_codec, pydantic_codec, record_codec
-from .json_codecs import ANY_CODEC, JSON, JSON_TYPES, STR_CODEC, Codec, dict_codec, scalar_codec, sequence_codec, union_codec
+from .json_codecs import JSON, JSON_TYPES, STR_CODEC, Codec, dict_codec, scalar_codec, sequence_codec, union_codec
+from .untyped import UNTYPED_CODEC, UNTYPED_KEY_CODEC
 
-__all__ = ["codec_for"]
+__all__ = ["LISTS", "MAPPINGS", "codec_for", "is_untyped"]
 
 
-_LISTS = (list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable)
-_MAPPINGS = (dict, abc.Mapping, abc.MutableMapping)
+LISTS = (list, abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable)
+MAPPINGS = (dict, abc.Mapping, abc.MutableMapping)
+
+
+def is_untyped(annotation: Any) -> bool:
+    # A ForwardRef is left where an alias refers to itself: `Tree = "int | list[Tree]"`
+    return (
+        annotation is inspect.Parameter.empty or annotation is Any or annotation is object or isinstance(annotation, TypeVar | ForwardRef)
+    )
 
 
 def codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
@@ -30,8 +38,8 @@ def codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
     Args:
         known: the codecs of classes and aliases that are being read. One may refer to itself.
     """
-    if annotation is inspect.Parameter.empty or annotation is Any or annotation is object or isinstance(annotation, TypeVar | ForwardRef):
-        return ANY_CODEC  # a ForwardRef is left where an alias refers to itself: `Tree = "int | list[Tree]"`
+    if is_untyped(annotation):
+        return UNTYPED_CODEC
     is_class = isinstance(annotation, type)
     for kind, codec in BUILTIN_CODECS.items():
         # While freezegun holds the clock, `datetime` is a class of its own, to which all datetimes belong.
@@ -91,15 +99,15 @@ def _read_form(annotation: Any, of: Callable[[Any], Codec]) -> Codec:  # noqa: P
         return scalar_codec(f"Literal[{', '.join(map(repr, parts))}]", *kinds, values=list(zip(kinds, parts, strict=True)))
     if origin in (Union, types.UnionType):
         return _read_union(annotation, [of(part) for part in parts])
-    if origin in (*_LISTS, *_MAPPINGS) and not parts:  # typing.List
+    if origin in (*LISTS, *MAPPINGS) and not parts:  # typing.List
         return of(origin)
-    if origin in _LISTS:
+    if origin in LISTS:
         return sequence_codec(origin, of(parts[0]))
-    if origin in _MAPPINGS:
-        key = STR_CODEC if isinstance(parts[0], TypeVar) or parts[0] is Any else of(parts[0])
+    if origin in MAPPINGS:
+        key = UNTYPED_KEY_CODEC if isinstance(parts[0], TypeVar) or parts[0] is Any else of(parts[0])
         if key.reads == {str}:
             return dict_codec(origin.__name__, key, of(parts[1]))
-    return pydantic_codec(annotation)
+    return pydantic_codec(annotation, UNTYPED_CODEC)
 
 
 def _read_union(annotation: Any, members: list[Codec]) -> Codec:
@@ -108,23 +116,23 @@ def _read_union(annotation: Any, members: list[Codec]) -> Codec:
         if not member.restores or not shared:
             continue
         if shared <= {dict, list}:  # pydantic looks inside
-            return pydantic_codec(annotation)
+            return pydantic_codec(annotation, UNTYPED_CODEC)
         raise UnsupportedAnnotation("the types of this union look the same in JSON, and could not be told apart")
     return union_codec(members)
 
 
 def _read_class(kind: Any, of: Callable[[Any], Codec]) -> Codec:
-    if kind in _LISTS:
-        return sequence_codec(kind, ANY_CODEC)
-    if kind in _MAPPINGS:
-        return dict_codec(kind.__name__, STR_CODEC, ANY_CODEC)
+    if kind in LISTS:
+        return sequence_codec(kind, UNTYPED_CODEC)
+    if kind in MAPPINGS:
+        return dict_codec(kind.__name__, UNTYPED_KEY_CODEC, UNTYPED_CODEC)
     if kind is getattr(sys.modules.get("pydantic.networks"), "EmailStr", None):  # its values are of type str, to type checkers as well
         return STR_CODEC
     if issubclass(kind, Enum):
         return enum_codec(kind)
     is_dataclass = dataclasses.is_dataclass(kind)
     if not is_dataclass and not is_typed_dict(kind):
-        return pydantic_codec(kind)
+        return pydantic_codec(kind, UNTYPED_CODEC)
     hints = typing.get_type_hints(kind, include_extras=True)
     if is_dataclass:
         parameters = inspect.signature(kind).parameters
@@ -142,4 +150,4 @@ def _read_class(kind: Any, of: Callable[[Any], Codec]) -> Codec:
             codecs[name] = of(hint)
         except UnsupportedAnnotation as unsupported:
             raise UnsupportedAnnotation(f"field {name!r} of {kind.__name__}: {unsupported}") from None
-    return record_codec(kind, codecs, required)
+    return record_codec(kind, codecs, required, UNTYPED_CODEC)

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import json
 import math
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -19,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 from ..errors import ArgumentError
 from .logs import log
 from .outcomes import Discard, Fail, Outcome, Release
-from .serialization import check_json, to_json
+from .serialization import Serializer, read_value, write_value
 
 if TYPE_CHECKING:
     from .delivery import Delivery
@@ -337,7 +336,7 @@ class JobContext:
         The value of the last `checkpoint`, of this run or an earlier one. None if there was none. Reading it sends no query.
         """
         stored = self._cursor if self._job is None else self._job.cursor
-        return None if stored is None else json.loads(stored)
+        return None if stored is None else read_value(stored, "cursor")
 
     def checkpoint(self, cursor: Any) -> None:
         """
@@ -348,10 +347,10 @@ class JobContext:
         has lost its lease ends here too. In an async handler await `checkpoint_async`.
 
         Args:
-            cursor: a JSON value of at most 16 KiB.
+            cursor: any value that an argument without annotation can be, of at most 16 KiB as JSON.
 
         Raises:
-            ArgumentError: the cursor is not JSON, or too large.
+            ArgumentError: the cursor cannot be stored, or is too large.
             UnusableDatabase: the tables are older than version 2.
 
         Example:
@@ -436,8 +435,7 @@ def _amount(value: Any) -> float | None:
 
 
 def _encode_cursor(cursor: Any) -> str:
-    check_json(cursor, "cursor")
-    if len(text := to_json(cursor)) > MAX_CURSOR_BYTES:
+    if len(text := write_value(Serializer("cursor", Any).encode(cursor))) > MAX_CURSOR_BYTES:
         raise ArgumentError(f"cursor has {len(text)} bytes as JSON, and may have at most {MAX_CURSOR_BYTES}")
     return text
 

@@ -24,8 +24,10 @@ __all__ = [
     "Misfit",
     "WrongType",
     "any_json",
+    "as_base",
     "checked_container",
     "dict_codec",
+    "list_codec",
     "scalar_codec",
     "sequence_codec",
     "type_name",
@@ -141,7 +143,7 @@ def checked_container(kind: type, name: str, value: Any, levels: int) -> Any:
     return plain
 
 
-def _list(name: str, part: Codec) -> Codec:
+def list_codec(name: str, part: Codec) -> Codec:
     def convert(convert_item: Convert, value: Any, levels: int) -> list[Any]:
         items = checked_container(list, name, value, levels)
         converted: list[Any] = []
@@ -160,7 +162,7 @@ def sequence_codec(kind: type, part: Codec) -> Codec:
     """
     A list, or a str or dict where the annotation allows one: both are an `Iterable[str]`.
     """
-    codec = _list(kind.__name__, part)
+    codec = list_codec(kind.__name__, part)
     others = [other for other in (str, dict) if issubclass(other, kind) and str in part.reads and not part.restores]
 
     def convert(convert_list: Convert, value: Any, levels: int) -> Any:
@@ -204,7 +206,7 @@ def any_json(value: Any, levels: int) -> Any:
 
 ANY_CODEC = Codec("JSON", any_json, lambda value, levels: value, JSON_TYPES, restores=False)
 STR_CODEC = scalar_codec("str", str)
-LIST_CODEC = _list("list", ANY_CODEC)
+LIST_CODEC = list_codec("list", ANY_CODEC)
 DICT_CODEC = dict_codec("dict", STR_CODEC, ANY_CODEC)
 
 
@@ -238,6 +240,6 @@ def union_codec(members: list[Codec]) -> Codec:
         raise nearest or WrongType(value, f"not {name}")
 
     def decode(value: Any, levels: int) -> Any:
-        return convert(readers[type(value)], value, levels)
+        return convert(readers.get(type(value), everyone), value, levels)
 
     return Codec(name, partial(convert, writers), decode, reads, any(member.restores for member in members))

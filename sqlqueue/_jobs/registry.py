@@ -20,7 +20,7 @@ from .context import Layer
 from .job import Job
 from .middleware import is_async_layer
 from .options import DEFAULT_BACKOFF, JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
-from .serialization import Serializer
+from .serialization import Serializer, from_json, to_json
 
 __all__ = ["Registry", "check_event"]
 
@@ -169,7 +169,7 @@ class Registry:
         try:
             return self.find(name).signature.key_of(payload)
         except (UnknownJob, RegistrationError):
-            return arguments_key(payload, {}, {})
+            return arguments_key(payload, lambda name: None, {})
 
     def knows(self, name: str) -> bool:
         """
@@ -377,7 +377,7 @@ class Registry:
             parameter, annotation = job.signature.sole_parameter()
             payload = {parameter: encoded}
             if annotation is not kind:  # a subscriber by name has a class of its own, which may have other fields
-                job.signature.decode(payload)
+                job.signature.decode(from_json(to_json(payload)))
             yield job, payload
 
 

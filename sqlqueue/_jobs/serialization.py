@@ -3,12 +3,17 @@ Values as JSON: what can be an argument, how it is written, and how a handler ge
 
 Each annotation has a codec. The codec of a list, dict, union or dataclass is made of those of its parts. pydantic, if it is installed,
 does what is not written here.
+
+A payload is a JSON object of arguments by name. What else a worker needs to read them stands under the key `RESERVED`, in entries by
+subject. So far there is one, "types". A worker refuses a payload with an entry that it does not know, and releases up to 0.3 refuse the key
+as an unknown parameter. Either way the job is retried, and never runs with wrong values.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, NoReturn
 
 from ..errors import ArgumentError
@@ -22,10 +27,26 @@ from .json_codecs import (
     JSON,
     MAX_LEVELS,
     Misfit,
-    any_json,
+    type_name,
 )
+from .untyped import UNTYPED_CODEC, restore, split
 
-__all__ = ["Sensitive", "Serializer", "check_json", "from_json", "to_json"]
+__all__ = [
+    "RESERVED",
+    "Sensitive",
+    "Serializer",
+    "encode_untyped",
+    "from_json",
+    "read_value",
+    "shown_name",
+    "to_json",
+    "with_types",
+    "without_reserved",
+    "write_value",
+]
+
+RESERVED = "$sqlqueue"
+TYPED_PREFIX = "typed:"
 
 
 class Sensitive:
@@ -44,7 +65,7 @@ class Serializer:
     Turns the values of one parameter, or one kind of event, into JSON and back.
     """
 
-    __slots__ = ("_codec", "_place", "is_sensitive")
+    __slots__ = ("_codec", "_place", "annotation", "is_sensitive")
 
     def __init__(self, place: str, annotation: Any) -> None:
         """
@@ -56,6 +77,7 @@ class Serializer:
             NameError: the annotation uses a name that is not defined yet.
         """
         self._place = place
+        self.annotation = annotation
         self.is_sensitive: bool = False
         for part in parts_of(annotation, []):
             if is_row(part):
@@ -72,6 +94,8 @@ class Serializer:
 
     def encode(self, value: Any) -> Any:
         """
+        The value for `to_json` or `write_value`. It is plain JSON unless it has parts that need a type table.
+
         Raises:
             ArgumentError: JSON cannot carry the value, or it is of another type.
         """
@@ -105,9 +129,14 @@ _DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
 
 def to_json(payload: Mapping[str, JSON]) -> str:
     """
-    Write a payload as text: compact, and in ASCII.
+    Write a payload as text: compact, and in ASCII. If some arguments need a type table, it is added.
     """
-    return _ENCODER.encode(payload)
+    try:
+        return _ENCODER.encode(payload)
+    except TypeError:
+        values, types = split(dict(payload))
+    assert isinstance(values, dict)
+    return _ENCODER.encode(values | {RESERVED: {"types": types}})
 
 
 def from_json(text: object) -> dict[str, JSON]:
@@ -129,12 +158,82 @@ def from_json(text: object) -> dict[str, JSON]:
     return payload
 
 
-def check_json(value: object, place: str) -> None:
+def encode_untyped(arguments: Mapping[str, Any]) -> dict[str, Any]:
     """
+    Arguments for `to_json`, where the job's function is unknown.
+
     Raises:
-        ArgumentError: the value is no plain JSON. The message names the place.
+        ArgumentError: a name or value cannot be stored.
+    """
+    encoded = {}
+    for name, value in arguments.items():
+        if type(name) is not str or name == RESERVED:
+            raise ArgumentError(f"payload must have strings as keys, other than {RESERVED!r}")
+        try:
+            encoded[name] = UNTYPED_CODEC.encode(value, MAX_LEVELS)
+        except Misfit as misfit:
+            raise ArgumentError(f"{name}{misfit.place} {misfit}") from None
+    return encoded
+
+
+def without_reserved(payload: Mapping[str, JSON]) -> dict[str, JSON]:
+    """
+    Only the arguments of a payload, as plain JSON.
+    """
+    return {name: value for name, value in payload.items() if name != RESERVED}
+
+
+def with_types(payload: Mapping[str, JSON], place: str) -> dict[str, Any]:
+    """
+    The arguments of a payload, with the types that its table gives them. Annotations are not applied yet.
+
+    Raises:
+        ArgumentError: what stands under the reserved key is damaged, or from a newer version.
+    """
+    arguments, entries = without_reserved(payload), payload.get(RESERVED, {})
+    if isinstance(entries, dict) and (unknown := entries.keys() - {"types"}):
+        raise ArgumentError(f"{place}: the payload has the entry {shown_name(min(unknown))}, which needs a newer version of sqlqueue")
+    types = entries.get("types", {}) if isinstance(entries, dict) else None
+    if not isinstance(types, dict) or not types.keys() <= arguments.keys():
+        raise ArgumentError(f"{place}: the stored types are damaged")
+    for name, table in types.items():
+        try:
+            arguments[name] = restore(arguments[name], table)
+        except Misfit as misfit:
+            raise ArgumentError(f"{place}: {shown_name(name)} {misfit}") from None
+    return arguments
+
+
+def write_value(encoded: Any) -> str:
+    """
+    A cursor or result as text. Any JSON could be a plain value, so one with a type table is marked by a prefix. That also makes releases
+    up to 0.3 fail on it, where they would otherwise go on with wrong types.
     """
     try:
-        any_json(value, MAX_LEVELS)
-    except Misfit as misfit:
-        raise ArgumentError(f"{place}{misfit.place} {misfit}") from None
+        return _ENCODER.encode(encoded)
+    except TypeError:
+        return TYPED_PREFIX + to_json({"value": encoded})
+
+
+def read_value(text: str, place: str, *, as_json: bool = False) -> Any:
+    """
+    Read what `write_value` wrote.
+
+    Args:
+        as_json: ignore its type table.
+
+    Raises:
+        ArgumentError: it is damaged.
+    """
+    if text.startswith(TYPED_PREFIX):
+        payload = from_json(text.removeprefix(TYPED_PREFIX))
+        if "value" in payload:
+            return (payload if as_json else with_types(payload, place))["value"]
+    with suppress(ValueError, RecursionError):  # not chained: a JSONDecodeError holds the whole text
+        return json.loads(text)
+    raise ArgumentError(f"{place} is not JSON")
+
+
+def shown_name(name: object) -> str:
+    # Names come from payloads and from **kwargs of strangers: short, and safe on a terminal.
+    return ascii(name[:80]) if isinstance(name, str) else f"of type {type_name(name)}"

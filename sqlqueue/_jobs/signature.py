@@ -10,20 +10,54 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from inspect import Parameter
 from threading import RLock
-from types import UnionType
-from typing import Any, Optional, Union, get_args, get_origin
+from types import GenericAlias, UnionType
+from typing import Annotated, Any, Optional, ParamSpecArgs, ParamSpecKwargs, TypeVar, Union, get_args, get_origin
 
 from ..errors import ArgumentError, RegistrationError
+from .annotation_fit import fits
 from .annotations import UnsupportedAnnotation, evaluate, unwrap
 from .argument_keys import arguments_key
 from .json_codecs import JSON, type_name
-from .serialization import Serializer
+from .serialization import RESERVED, Serializer, shown_name, with_types
 
-__all__ = ["Signature", "signature_of"]
+__all__ = ["Signature", "signature_of", "supplies"]
 
+F = TypeVar("F", bound=Callable[..., Any])
+REST = "*args"
+"""The key in a payload of what `*args` takes, whatever the function calls it. What `**kwargs` takes stands beside the other arguments."""
+SUPPLIED = "_sqlqueue_supplied"
+VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 BY_POSITION = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 ASYNC_SESSIONS = {"AsyncSession": "sqlalchemy.ext.asyncio", "AsyncConnection": "sqlalchemy.ext.asyncio"}
 SESSIONS = {"Session": "sqlalchemy.orm", "Connection": "sqlalchemy.engine", **ASYNC_SESSIONS}
+
+
+def supplies(*names: str) -> Callable[[F], F]:
+    """
+    Declare that a decorator passes these arguments to the function itself. They are then no arguments of a push, and are not stored.
+
+    Put it on the decorator's wrapper, or between `@queue.job` and the decorator.
+
+    Example:
+        ```python
+        @queue.job
+        @supplies("request")
+        @with_request
+        def send_welcome(request, user_id): ...
+
+        send_welcome.push(session, 7)
+        ```
+    """
+    if not names or not all(isinstance(name, str) for name in names):
+        raise RegistrationError('supplies takes the names of parameters, as in @supplies("request")')
+
+    def mark(function: F) -> F:
+        if isinstance(getattr(function, "signature", None), Signature):
+            raise RegistrationError("@supplies has to stand below @queue.job")
+        setattr(function, SUPPLIED, {*_supplied(function), *names})
+        return function
+
+    return mark
 
 
 class Signature:
@@ -43,6 +77,9 @@ class Signature:
         self._name: str = getattr(function, "__qualname__", type_name(function))
         self._lock = RLock()
         self._serializers: dict[str, Serializer] = {}
+        """By their key in a payload."""
+        self._keywords: Serializer | None = None
+        """That of `**kwargs`."""
         self._result: Serializer | None = None
         self._check_function()
         self.is_resolved: bool = False
@@ -51,14 +88,6 @@ class Signature:
 
     def __repr__(self) -> str:
         return f"<Signature of {self._name}>"
-
-    @property
-    def names(self) -> frozenset[str]:
-        """
-        All arguments.
-        """
-        self.resolve()
-        return frozenset(self._serializers)
 
     @property
     def required(self) -> frozenset[str]:
@@ -74,6 +103,14 @@ class Signature:
         """
         self.resolve()
         return self._sensitive
+
+    def may_show(self, name: str) -> bool:
+        """
+        Whether people may see this entry of a payload. One that the function does not take any more may have been sensitive.
+        """
+        self.resolve()
+        serializer = self._serializer_of(name)
+        return serializer is not None and not serializer.is_sensitive
 
     def resolve(self) -> None:
         """
@@ -109,19 +146,25 @@ class Signature:
         """
         if not self.is_resolved:
             self.resolve()
-        if len(args) > len(self._positional):
-            raise ArgumentError(f"{self._name}() takes {len(self._positional)} positional arguments, {len(args)} were given")
         given = dict(zip(self._positional, args, strict=False))
+        if len(args) > len(self._positional):
+            if REST not in self._serializers:
+                raise ArgumentError(f"{self._name}() takes {len(self._positional)} positional arguments, {len(args)} were given")
+            given[REST] = list(args[len(self._positional) :])
         for name in kwargs:
             if name in given:
-                raise ArgumentError(f"{self._name}() was given the argument {_shown(name)} twice")
+                raise ArgumentError(f"{self._name}() was given the argument {shown_name(name)} twice")
+            if name == REST:
+                raise ArgumentError(f"{self._name}() has no parameter {REST!r}")
         given.update(kwargs)
-        self._check_names(given)
-        return {name: self._serializers[name].encode(value) for name, value in given.items()}
+        serializers = self._serializers
+        if given.keys() != serializers.keys():
+            serializers = self._serializers_for(given)
+        return {name: serializers[name].encode(value) for name, value in given.items()}
 
     def decode(self, payload: Mapping[str, JSON]) -> dict[str, Any]:
         """
-        The arguments for a call, by name.
+        The values of the parameters, by name: a tuple for `*args`, and a dict for `**kwargs`.
 
         Raises:
             ArgumentError: the payload does not fit the function.
@@ -130,8 +173,45 @@ class Signature:
             self.resolve()
         serializers = self._serializers
         if payload.keys() != serializers.keys():
-            self._check_names(payload)
-        return {name: serializers[name].decode(value) for name, value in payload.items()}
+            if RESERVED in payload:
+                payload = with_types(payload, f"{self._name}()")
+            serializers = self._serializers_for(payload)
+        values = {name: serializers[name].decode(value) for name, value in payload.items()}
+        return self._gathered(values) if self._variadic else values
+
+    def bind(self, function: Callable[..., Any], arguments: dict[str, Any], *first: Any) -> Callable[..., Any]:
+        """
+        The function with the result of `decode`. What the returned callable is given, the session, follows `first`, the context.
+        """
+        if not self._needs_positions:
+            return functools.partial(function, *first, **arguments)
+        named = self.complete(arguments)
+        args = [named.pop(name) for name in self._positional]
+        args += named.pop(self._variadic.get(Parameter.VAR_POSITIONAL, ""), ())
+        extra = named.pop(self._variadic.get(Parameter.VAR_KEYWORD, ""), {})
+        return lambda *session: function(*first, *session, *args, **named, **extra)
+
+    def check_takes_arguments_of(self, source: Signature) -> None:
+        """
+        Check that every payload of `source` gives this function the same values, and that sensitive ones stay so. Resolves both.
+
+        Raises:
+            RegistrationError: it does not. The message names the parameter.
+        """
+        self.resolve()
+        source.resolve()
+        if missing := self._required - source._required:
+            raise RegistrationError(f"{self._name}: parameter {min(missing)!r} needs a default, as a job of {source._name} may lack it")
+        pairs = [(name, source._serializer_of(name), self._serializer_of(name)) for name in source._serializers | self._serializers]
+        for name, theirs, ours in (*pairs, ("**kwargs", source._keywords, self._keywords)):
+            if theirs is None:
+                continue
+            if ours is None:
+                raise RegistrationError(f"{self._name}: it has to take {name!r}, as {source._name} does")
+            if theirs.is_sensitive and not ours.is_sensitive:
+                raise RegistrationError(f"{self._name}: parameter {name!r} has to be Sensitive, as it is in {source._name}")
+            if not fits(theirs.annotation, ours.annotation):
+                raise RegistrationError(f"{self._name}: parameter {name!r} has to be annotated as it is in {source._name}")
 
     def result_serializer(self) -> Serializer:
         """
@@ -157,24 +237,39 @@ class Signature:
         The key of `unique=True` for these arguments.
         """
         self.resolve()
-        return arguments_key(payload, self._serializers, self._defaults)
+        return arguments_key(payload, self._serializer_of, self._defaults)
 
     def complete(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """
         The arguments with the defaults of those that were left out, in the order of the parameters.
         """
         known = {**self._defaults, **arguments}
-        return {name: known[name] for name in self._serializers if name in known}
+        return {name: known[name] for name in self._names if name in known}
 
-    def _check_names(self, given: Mapping[str, Any]) -> None:
-        if given.keys() == self._serializers.keys():  # mostly
-            return
-        if not given.keys() <= self._serializers.keys():
-            unknown = next(name for name in given if name not in self._serializers)
-            raise ArgumentError(f"{self._name}() has no parameter {_shown(unknown)}")
+    def _serializer_of(self, name: str) -> Serializer | None:
+        return self._serializers.get(name) or (None if name in self._taken else self._keywords)
+
+    def _serializers_for(self, given: Mapping[str, Any]) -> dict[str, Serializer]:
+        """
+        Raises:
+            ArgumentError: an argument is unknown or missing.
+        """
+        serializers = self._serializers
+        if not given.keys() <= serializers.keys():
+            serializers = {}
+            for name in given:
+                if (serializer := self._serializer_of(name)) is None:
+                    raise ArgumentError(f"{self._name}() has no parameter {shown_name(name)}")
+                serializers[name] = serializer
         if not self._required <= given.keys():
             missing = next(name for name in self._serializers if name in self._required and name not in given)
-            raise ArgumentError(f"{self._name}() misses the argument {_shown(missing)}")
+            raise ArgumentError(f"{self._name}() misses the argument {shown_name(missing)}")
+        return serializers
+
+    def _gathered(self, values: dict[str, Any]) -> dict[str, Any]:
+        rest = tuple(values.pop(REST, ()))
+        extra = {name: values.pop(name) for name in list(values) if name not in self._serializers}
+        return values | {name: rest if kind is Parameter.VAR_POSITIONAL else extra for kind, name in self._variadic.items()}
 
     def _check_function(self) -> None:
         if isinstance(made := _innermost(self._function), type):
@@ -194,6 +289,7 @@ class Signature:
             is_final: raise if a name in an annotation is not defined. Otherwise the parameters are read again later.
         """
         arguments = self._read_parameters()
+        by_name = {one.name for one in arguments if one.kind is Parameter.POSITIONAL_OR_KEYWORD}
         self.takes_context, self.session_type, is_certain = False, None, True
         if arguments and arguments[0].kind in BY_POSITION and self._class_of(arguments[0])[0] is self._context_type:
             self.takes_context = True
@@ -212,12 +308,22 @@ class Signature:
                 ("an async def", "an AsyncSession or AsyncConnection") if self.is_async else ("a plain", "a Session or Connection")
             )
             raise RegistrationError(f"{self._name}: {kind} handler takes {wanted}, not {self.session_type.__name__}")
-        self._serializers = {name: serializer for name, serializer in serializers.items() if serializer is not None}
-        self._positional = tuple(one.name for one in arguments if one.kind is not Parameter.KEYWORD_ONLY)
-        self._required = frozenset(one.name for one in arguments if one.default is Parameter.empty)
-        self._defaults = {one.name: one.default for one in arguments if one.default is not Parameter.empty}
-        self._sensitive = frozenset(name for name, serializer in self._serializers.items() if serializer.is_sensitive)
+        self._store(arguments, {name: serializer for name, serializer in serializers.items() if serializer is not None})
+        # What **kwargs cannot take. The context and the session are among them.
+        self._taken = frozenset((RESERVED, REST, *by_name, *_supplied(self._function)))
         self.is_resolved = True
+
+    def _store(self, arguments: list[Parameter], serializers: dict[str, Serializer]) -> None:
+        named = [one for one in arguments if one.kind not in VARIADIC]
+        self._names = tuple(serializers)
+        self._sensitive = frozenset(name for name, serializer in serializers.items() if serializer.is_sensitive)
+        self._variadic: dict[object, str] = {one.kind: one.name for one in arguments if one.kind in VARIADIC}
+        self._keywords = serializers.pop(self._variadic.get(Parameter.VAR_KEYWORD, ""), None)
+        self._serializers = {REST if name in self._variadic.values() else name: serializer for name, serializer in serializers.items()}
+        self._positional = tuple(one.name for one in named if one.kind in BY_POSITION)
+        self._needs_positions = any(one.kind in (Parameter.POSITIONAL_ONLY, *VARIADIC) for one in arguments)
+        self._required = frozenset(one.name for one in named if one.default is Parameter.empty)
+        self._defaults = {one.name: one.default for one in named if one.default is not Parameter.empty}
 
     def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:
         """
@@ -233,7 +339,11 @@ class Signature:
             signature = signature_of(self._function)
         except (TypeError, ValueError) as error:
             raise RegistrationError(f"{self._name}: its signature cannot be read") from error
-        return list(signature.parameters.values())
+        supplied = _supplied(self._function)
+        takes_any = any(one.kind is Parameter.VAR_KEYWORD for one in signature.parameters.values())
+        if (unknown := supplied - signature.parameters.keys()) and not takes_any:
+            raise RegistrationError(f"{self._name}: @supplies names {shown_name(min(unknown))}, which is none of its parameters")
+        return [one for one in signature.parameters.values() if one.name not in supplied]
 
     def _class_of(self, parameter: Parameter) -> tuple[Any, bool]:
         """
@@ -249,10 +359,6 @@ class Signature:
             return (self._context_type if name == self._context_type.__name__ else _session_class(name)), False
 
     def _serializer(self, parameter: Parameter, *, is_final: bool) -> Serializer | None:
-        if parameter.kind in (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD):
-            raise RegistrationError(f"{self._name}: a job cannot take {parameter.name!r} as *args or **kwargs")
-        if parameter.kind is Parameter.POSITIONAL_ONLY:
-            raise RegistrationError(f"{self._name}: parameter {parameter.name!r} is positional-only; arguments travel by name")
         place = f"{self._name}: parameter {parameter.name!r}"
         try:
             annotation = self._annotation_of(parameter)
@@ -262,6 +368,10 @@ class Signature:
                 raise UnsupportedAnnotation("a session or Connection must be the first parameter, or follow the context, taken by position")
             if parameter.default is None:  # `note: str = None`, as people write it
                 annotation = Optional[annotation]  # noqa: UP045  # not all have an |
+            if _describes_all(annotation):
+                annotation = Annotated[Any, annotation]  # it may hold the mark Sensitive
+            if parameter.kind is Parameter.VAR_POSITIONAL:
+                annotation = GenericAlias(list, annotation)
             return Serializer(f"{self._name}(): {parameter.name}", annotation)
         except UnsupportedAnnotation as unsupported:
             raise RegistrationError(f"{place}: {unsupported}") from None
@@ -304,12 +414,20 @@ def signature_of(function: Callable[..., Any]) -> inspect.Signature:
     return inspect.signature(function)
 
 
+def _describes_all(annotation: Any) -> bool:
+    """
+    Whether the annotation of `*args` or `**kwargs` is not that of each value: `P.args` or `Unpack[…]`.
+    """
+    return isinstance(annotation, ParamSpecArgs | ParamSpecKwargs) or getattr(get_origin(annotation), "_name", None) == "Unpack"
+
+
+def _supplied(function: Any) -> set[str]:
+    # functools.wraps copies the attribute to the wrappers around it.
+    inner = _supplied(function.func) if isinstance(function, functools.partial) else set()
+    return inner.union(getattr(function, "__dict__", {}).get(SUPPLIED, ()))
+
+
 def _innermost(function: Any) -> Any:
     while isinstance(function, functools.partial):
         function = function.func
     return inspect.unwrap(function)
-
-
-def _shown(name: object) -> str:
-    # Names come from payloads and from **kwargs of strangers: short, and safe on a terminal.
-    return ascii(name[:80]) if isinstance(name, str) else f"of type {type_name(name)}"

@@ -28,7 +28,7 @@ from .._jobs.headers import Headers
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name
 from .._jobs.registry import Registry
-from .._jobs.serialization import check_json, to_json
+from .._jobs.serialization import encode_untyped, to_json
 from .._jobs.session_types import AnySession
 from .._jobs.stored_keys import former_once_key, stored_once_key
 from .._jobs.workflows import Workflow, jobs_in, replace_jobs, starting
@@ -138,12 +138,7 @@ class Pusher:
         check_job_name(name)
         if not isinstance(payload, Mapping):
             raise ArgumentError(f"payload must be a dict of argument names and JSON values, got {type(payload).__name__}")
-        arguments = dict(payload)
-        for parameter, value in arguments.items():
-            if type(parameter) is not str:
-                raise ArgumentError("payload must have strings as keys")
-            check_json(value, parameter)
-        return BoundJob(name, to_json(arguments), self.registry.push_options(name, PushOptions.of(options)), self)
+        return BoundJob(name, to_json(encode_untyped(payload)), self.registry.push_options(name, PushOptions.of(options)), self)
 
     def bind_event(self, event: object, required: bool) -> list[BoundJob]:
         """

@@ -15,7 +15,7 @@ import click
 
 from .._admin.failed_jobs import FailedJobs
 from .._jobs.failure import Reason
-from .._jobs.serialization import from_json
+from .._jobs.serialization import from_json, without_reserved
 from ..errors import ArgumentError
 from ._types import TIMESTAMP, choice
 from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, with_options
@@ -211,6 +211,6 @@ def _describe_arguments(payload: str) -> str:
     """
     size = plural(len(payload.encode("utf-8", "surrogatepass")), "byte")
     try:
-        return f"{', '.join(from_json(payload)) or 'none'} ({size}, shown with --arguments)"
+        return f"{', '.join(without_reserved(from_json(payload))) or 'none'} ({size}, shown with --arguments)"
     except ArgumentError:
         return f"{size} that are not a JSON object"

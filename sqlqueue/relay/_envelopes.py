@@ -9,6 +9,7 @@ import dataclasses
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime
 from enum import Enum
 from functools import lru_cache
 from typing import Any
@@ -90,6 +91,8 @@ def _encode(value: Any, levels: int) -> Any:
         return _DICT.encode(value, levels)
     if isinstance(value, list | tuple):
         return _LIST.encode(list(value), levels)
+    if isinstance(value, datetime) and value.utcoffset() is None:  # another program could only guess
+        raise Misfit("is a datetime without a time zone")
     kind: Any = type(value)
     if is_event_class(kind) and not is_row(kind):
         return _encode(_fields_of(value), levels)

@@ -4,7 +4,6 @@ Records for tests: a job that was pushed, and a job that has run.
 
 from __future__ import annotations
 
-import json
 import reprlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,6 +15,7 @@ from .._jobs.failure import Reason
 from .._jobs.options import Key
 from .._jobs.outcomes import Status
 from .._jobs.registry import Registry
+from .._jobs.serialization import read_value, without_reserved
 from ..errors import SqlQueueError
 
 __all__ = ["Arguments", "JobRun", "PushedJob", "Recorded", "arguments_of", "result_of"]
@@ -77,7 +77,7 @@ def arguments_of(registry: Registry, name: str, payload: Mapping[str, Any], opti
         signature = registry.find(name).signature
         return Arguments(signature.complete(signature.decode(payload)), signature.sensitive, options)
     except SqlQueueError:
-        return Arguments(payload, payload, options)
+        return Arguments(without_reserved(payload), payload, options)
 
 
 def result_of(registry: Registry, delivery: Delivery, status: str) -> Any:
@@ -86,7 +86,7 @@ def result_of(registry: Registry, delivery: Delivery, status: str) -> Any:
     """
     if status != Status.DONE or delivery.result is None:
         return None
-    return registry.find(delivery.name).signature.result_serializer().decode(json.loads(delivery.result))
+    return registry.find(delivery.name).signature.result_serializer().decode(read_value(delivery.result, "result"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -292,7 +292,9 @@ def context_with(**options: Any) -> JobContext:
     return JobContext(id=1, name="long", queue="default", attempt=1, max_attempts=1, **options)
 
 
-@pytest.mark.parametrize("cursor", [{"s3cret"}, float("nan"), {1: "s3cret"}, "s3cret" * 3000], ids=["set", "nan", "key", "size"])
+@pytest.mark.parametrize(
+    "cursor", [bytearray(b"s3cret"), float("nan"), {1j: "s3cret"}, "s3cret" * 3000], ids=["type", "nan", "key", "size"]
+)
 def test_a_cursor_is_small_json(cursor: object) -> None:
     with pytest.raises(ArgumentError, match=r"^cursor") as caught:
         context_with().checkpoint(cursor)

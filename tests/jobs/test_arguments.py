@@ -30,7 +30,7 @@ from hypothesis import strategies as st
 
 from sqlqueue import Sensitive
 from sqlqueue.errors import ArgumentError, RegistrationError
-from tests.support.internals import JSON, Signature, check_json, from_json, to_json
+from tests.support.internals import JSON, Signature, encode_untyped, from_json, to_json
 
 SECRET = "hunter2"
 JOB = "taking.<locals>.job"
@@ -392,23 +392,11 @@ class AsyncCallable:
     async def __call__(self, x: int) -> None: ...
 
 
-def with_args(*args: int) -> None: ...
-
-
-def with_kwargs(**kwargs: int) -> None: ...
-
-
-def positional_only(x: int, /) -> None: ...
-
-
 @pytest.mark.parametrize(
     ("function", "message"),
     [
         (generator, "generator: a generator function cannot be a job"),
         (async_generator, "a generator function cannot be a job"),
-        (with_args, "'args'"),
-        (with_kwargs, "'kwargs'"),
-        (positional_only, "parameter 'x' is positional-only"),
         (max, "signature cannot be read"),
     ],
 )
@@ -653,7 +641,7 @@ json_values = st.recursive(
 @settings(max_examples=30, deadline=None, database=None)
 @given(json_values)
 def test_json_comes_back_equal_and_of_the_same_types(value: Any) -> None:
-    check_json(value, "x")
+    encode_untyped({"x": value})
     text = to_json({"x": value})
     assert text.isascii()
     assert repr(from_json(text)["x"]) == repr(value)
@@ -684,13 +672,11 @@ FOREIGN = "which JSON cannot carry: annotate the parameter with its type, or pas
 @pytest.mark.parametrize(
     ("value", "message"),
     [
-        ((SECRET,), f"x is of type tuple, {FOREIGN}"),
-        ({SECRET}, f"x is of type set, {FOREIGN}"),
-        (SECRET.encode(), f"x is of type bytes, {FOREIGN}"),
-        ([0, 1, 2, {SECRET: (SECRET,)}], f"x[3].{{0}} is of type tuple, {FOREIGN}"),
-        ({"a": 1, SECRET: [UNIQUE]}, f"x.{{1}}[0] is of type UUID, {FOREIGN}"),
-        ({"a": {1: SECRET}}, "x.{0}.{0} has a key that is of type int, not str"),
-        ({1: "a", "1": "b"}, "x.{0} has a key that is of type int, not str"),
+        (bytearray(SECRET.encode()), f"x is of type bytearray, {FOREIGN}"),
+        ([0, 1, 2, {SECRET: (1j,)}], f"x[3].{{0}}[0] is of type complex, {FOREIGN}"),
+        ({"a": {1j: SECRET}}, f"x.{{0}}.{{0}} has a key that is of type complex, {FOREIGN}"),
+        ({type("Frozen", (dict,), {"__hash__": lambda self: 1})()}, "x would not be hashable when it comes back from JSON"),
+        ((Decimal("NaN"),), "x[0] is not a finite number"),
         ({f"{SECRET}\ud800": 1}, "x.{0} has a key that has a lone surrogate, which is not valid Unicode"),
         ([f"{SECRET}\udfff"], "x[0] has a lone surrogate, which is not valid Unicode"),
         ("\ud83d\ude00", "x has a lone surrogate, which is not valid Unicode"),
@@ -702,17 +688,17 @@ FOREIGN = "which JSON cannot carry: annotate the parameter with its type, or pas
     ids=lambda value: type(value).__name__,
 )
 def test_what_json_cannot_carry_is_refused_with_its_place(value: Any, message: str) -> None:
-    assert refusal(lambda: check_json(value, "x")) == message
+    assert refusal(lambda: encode_untyped({"x": value})) == message
     assert refusal(lambda: stored(Any, value)).startswith(f"{JOB}(): x")
 
 
 @pytest.mark.parametrize("value", [nested(33), circular()], ids=["deep", "circular"])
 def test_nesting_ends_at_32_levels(value: Any) -> None:
-    assert "is nested more than 32 levels deep, or contains itself" in refusal(lambda: check_json(value, "x"))
+    assert "is nested more than 32 levels deep, or contains itself" in refusal(lambda: encode_untyped({"x": value}))
     assert "is nested more than 32 levels deep, or contains itself" in refusal(lambda: stored(list, value))
 
 
-@pytest.mark.parametrize("value", [Right.READ, UNIQUE, Decimal(1), date(2024, 1, 1), timedelta(1), Money(Decimal(1)), (1,)], ids=repr)
+@pytest.mark.parametrize("value", [Right.READ, Money(Decimal(1))], ids=repr)
 def test_a_value_that_is_no_json_for_a_parameter_without_a_type_asks_for_the_annotation(value: Any) -> None:
     for annotation, wrapped in ((Any, value), (list, [value])):
         assert "annotate the parameter with its type" in refusal(lambda annotation=annotation, wrapped=wrapped: stored(annotation, wrapped))  # type: ignore[misc]
@@ -930,7 +916,6 @@ def test_an_alias_of_another_program_is_understood() -> None:
         (uuid.UUID | None, 5, "x is of type int, not UUID | None"),
         (Color, "red", "x is of type str, not Color"),
         (Color, Level.LOW, "x is of type Level, not Color"),
-        (datetime, datetime(2024, 1, 1), "x is a datetime without a time zone"),
         (datetime, date(2024, 1, 1), "x is of type date, not datetime"),
         (datetime, datetime(2024, 1, 1, tzinfo=BrokenZone()), "x cannot be written as datetime (RuntimeError)"),
         (date, datetime(2024, 1, 1, tzinfo=UTC), "x is of type datetime, not date"),
@@ -979,7 +964,6 @@ def test_payloads_of_other_programs_are_understood(annotation: Any, payload: Any
         (Right, 64, "x cannot be restored as Right (ValueError)"),
         (Color, None, "x is of type NoneType, not Color"),
         (datetime, SECRET, "x cannot be restored as datetime (ValueError)"),
-        (datetime, "2024-01-01T00:00:00", "x is a datetime without a time zone"),
         (datetime, 5, "x is of type int, not datetime"),
         (date, "2024-01-01T00:00:00+00:00", "x cannot be restored as date (ValueError)"),
         (timedelta, SECRET, "x is of type str, not timedelta"),
@@ -1029,8 +1013,8 @@ def test_other_parameters_are_not_sensitive() -> None:
 
 
 def test_a_sensitive_parameter_is_named_without_the_place() -> None:
-    message = refusal(lambda: stored(Annotated[list[Any], Sensitive], [1, {"a": (SECRET,)}]))
-    assert message == f"{JOB}(): x is of type tuple, {FOREIGN}"
+    message = refusal(lambda: stored(Annotated[list[Any], Sensitive], [1, {"a": 1j}]))
+    assert message == f"{JOB}(): x is of type complex, {FOREIGN}"
     message = refusal(lambda: stored(Credentials, Credentials("me", (SECRET,))))  # type: ignore[arg-type]
     assert message == f"{JOB}(): x is of type tuple, not str"
 
@@ -1050,7 +1034,7 @@ def test_a_type_that_hides_its_name_is_named_all_the_same() -> None:
         def __name__(cls) -> str:  # type: ignore[override]
             raise RuntimeError
 
-    assert "is of type Odd" in refusal(lambda: check_json(Meta("Odd", (), {})(), "x"))
+    assert "is of type Odd" in refusal(lambda: encode_untyped({"x": Meta("Odd", (), {})()}))
 
 
 def test_neither_pydantic_nor_sqlalchemy_is_imported() -> None:

@@ -128,7 +128,7 @@ def test_one_function_may_be_two_jobs(plain: Queue) -> None:
 
 def test_a_refused_function_is_not_registered(plain: Queue) -> None:
     with pytest.raises(RegistrationError):
-        plain.job(name="a")(lambda *args: None)
+        plain.job(name="a")(lambda: (yield))
     with pytest.raises(UnknownJob, match="no job named a"):
         registry_of(plain).find("a")
 
@@ -137,21 +137,13 @@ def test_a_refused_function_is_not_registered(plain: Queue) -> None:
 
 
 def test_a_signature_that_cannot_travel_is_refused_at_registration(plain: Queue) -> None:
-    async def coroutine(*numbers: int) -> None: ...
-
     def generator() -> Any:
         yield
-
-    def positional(number: int, /) -> None: ...
 
     def late_context(number: int, context: JobContext) -> None: ...
 
     wrong: list[tuple[Any, str]] = [
-        (lambda *numbers: None, "numbers"),
-        (lambda **numbers: None, "numbers"),
-        (positional, "number"),
         (late_context, "context"),
-        (coroutine, "numbers"),
         (generator, "generator"),
     ]
     for function, word in wrong:

@@ -372,14 +372,11 @@ BAD_ARGUMENTS: list[Any] = [
     Plain(),
     math.nan,
     [1, [math.inf]],
-    SECRET.encode(),
-    {SECRET},
-    (SECRET,),
-    {1: SECRET, "1": SECRET},
+    (SECRET, Plain()),
+    {Plain(): SECRET},
     SECRET + "\ud800",
     {SECRET + "\ud800": 1},
     Colour.RED,  # restored from an annotation only, and there is none
-    datetime.now(UTC),
 ]
 
 

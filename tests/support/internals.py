@@ -72,7 +72,7 @@ from sqlqueue._jobs.json_codecs import JSON
 from sqlqueue._jobs.options import DEFAULT_ATTEMPTS, PushOptions
 from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status
 from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.serialization import check_json, from_json, to_json
+from sqlqueue._jobs.serialization import encode_untyped, from_json, to_json
 from sqlqueue._jobs.signature import Signature
 from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
@@ -166,7 +166,6 @@ __all__ = [
     "backoff_of",
     "before",
     "build_tables",
-    "check_json",
     "claim_as_worker",
     "claiming",
     "clean_text",
@@ -183,6 +182,7 @@ __all__ = [
     "database_label",
     "database_of",
     "delay_after",
+    "encode_untyped",
     "failed_jobs",
     "failing",
     "find_limits",
