@@ -4,6 +4,7 @@ How the queue's own engines connect: to the same place as the application's engi
 
 from __future__ import annotations
 
+import ssl
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -20,7 +21,7 @@ from .._jobs.logs import log
 from ..errors import NotConfigured
 from .base import Connect, Database, Untranslatable
 
-__all__ = ["SLOW_CONNECT", "connect_like", "connect_through", "connect_to_url"]
+__all__ = ["SLOW_CONNECT", "check_copying", "connect_like", "connect_through", "connect_to_url"]
 
 SLOW_CONNECT = 1.9  # seconds; just below libpq's shortest timeout
 DIALECT_ARGUMENTS = ("context", "client_flag")
@@ -65,17 +66,39 @@ def connect_like(engine: Engine, database: Database, source: Engine) -> None:
             with database.translated(source.driver, _arguments_of(source)) as theirs:
                 return _open(database, dialect.connect, (), theirs | ours)
         except Untranslatable as reason:
-            url = engine.url.set(query={}).render_as_string(hide_password=True)
-            raise NotConfigured(
-                f"the queue opens its own connections with {database.package}, and cannot copy those of your {source.driver} engine: "
-                f"{reason}. Give the queue a {database.package} engine or a URL such as {url}?{database.tls_example}, "
-                "and keep your engine for handlers with session_factory="
-            ) from None
+            raise _cannot_copy(engine, database, source, reason) from None
         except dialect.loaded_dbapi.Error:
             raise
         except Exception as error:
             # As a connection error, so that a worker outlasts an outage of the service that issues passwords.
             raise dialect.loaded_dbapi.OperationalError(f"connection failed: {type(error).__name__}: {error}") from error
+
+
+def check_copying(engine: Engine, database: Database, source: Engine) -> None:
+    """
+    Find out what `connect_like` would refuse of an async engine, as far as that needs no connection.
+
+    Raises:
+        NotConfigured: the queue cannot connect as that engine does.
+    """
+    try:
+        # The certificates that an SSLContext trusts may only show in a handshake.
+        given = {name: value for name, value in _arguments_of(source).items() if not isinstance(value, ssl.SSLContext)}
+        with database.translated(source.driver, given):
+            pass
+    except Untranslatable as reason:
+        raise _cannot_copy(engine, database, source, reason) from None
+    except Exception:  # of the service that issues passwords, whose outage a worker outlasts
+        return
+
+
+def _cannot_copy(engine: Engine, database: Database, source: Engine, reason: Untranslatable) -> NotConfigured:
+    url = engine.url.set(query={}).render_as_string(hide_password=True)
+    return NotConfigured(
+        f"the queue opens its own connections with {database.package}, and cannot copy those of your {source.driver} engine: "
+        f"{reason}. Give the queue a {database.package} engine or a URL such as {url}?{database.tls_example}, "
+        "and keep your engine for handlers with session_factory="
+    )
 
 
 def _open(database: Database, connect: Connect, args: Sequence[Any], arguments: dict[str, Any]) -> Any:

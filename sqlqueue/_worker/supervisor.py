@@ -13,9 +13,14 @@ import signal
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import Future
 from functools import partial
 from queue import Empty
 
+from sqlalchemy import Engine
+
+from .._database import database_of
+from .._database.connecting import check_copying
 from .._execution.event_loop import HandlerLoop
 from .._execution.timeouts import Timeouts
 from .._jobs.context import RunningJob
@@ -81,6 +86,10 @@ class Supervisor:
         """The thread of `run`."""
         self.signals: stdlib_queue.SimpleQueue[int | None] = stdlib_queue.SimpleQueue()
         """Numbers of signals, for the thread of `run`. None only wakes it."""
+        self.checked: Future[None] = Future()
+        """Done when the configuration has been checked, which needs no database."""
+        self.checked.set_running_or_notify_cancel()  # so that whoever waits for it cannot cancel it
+        self._database = database
         self.has_started = False
         """The database and its tables have been found."""
         self.reason: str | None = None
@@ -161,6 +170,9 @@ class Supervisor:
         if self._children.is_needed():
             self._children.check()
             self._maintenance.steer_faster()
+        if self.host_loop is not None:
+            self._check_connecting()
+        self.checked.set_result(None)
         with in_main_thread(self.signals):
             self._watchdog = Watchdog(self._settings.lease if self._settings.exit_on_stuck else None)
             self._watchdog.reset()  # before the first job can start
@@ -207,6 +219,11 @@ class Supervisor:
         Stop waiting for running jobs, as after a second signal.
         """
         self._aborted_because = why
+
+    def _check_connecting(self) -> None:
+        engine, source = self._database.engine, self._database.source  # which raises without a database or its driver
+        if isinstance(source, Engine) and source.dialect.is_async and (kind := database_of(engine.dialect)).locks_rows:
+            check_copying(engine, kind, source)
 
     def _look_at_controls(self) -> None:
         """

@@ -190,9 +190,9 @@ class Worker:
         """
         self._start(None)
 
-    def _start(self, host: asyncio.Task[None] | None) -> None:
+    def _start(self, host: asyncio.Task[None] | None) -> Supervisor | None:
         if QueueLoader.is_loading:  # the application starts a worker on import, and this is a child of that worker
-            return
+            return None
         self._stopped_early = False
         supervisor = self._begin(math.inf, host)
 
@@ -200,9 +200,13 @@ class Worker:
             try:
                 self._run(supervisor, supervisor.run)
             except BaseException as error:
-                log.error("the worker has stopped: %s", error)
+                if host is None or supervisor.checked.done():
+                    log.error("the worker has stopped: %s", error)
+                else:
+                    supervisor.checked.set_exception(error)
 
         threading.Thread(target=run, name="sqlqueue-worker", daemon=True).start()
+        return supervisor
 
     def stop(self, timeout: float | None = None) -> None:
         """
@@ -221,7 +225,15 @@ class Worker:
             supervisor.finished.wait(timeout)
 
     async def __aenter__(self) -> Worker:
-        self._start(asyncio.current_task())
+        """
+        Start as `start()` does, but raise if the configuration is wrong. It does not wait for the database.
+        """
+        if (supervisor := self._start(asyncio.current_task())) is not None:
+            try:
+                await asyncio.wrap_future(supervisor.checked)
+            except asyncio.CancelledError:
+                await self.__aexit__()
+                raise
         return self
 
     async def __aexit__(self, *error: object) -> None:
