@@ -18,6 +18,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from .._database import database_of, failover_during, is_temporary
+from .._database.orphans import mark, unmark
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.sessions import producer_connection
@@ -64,8 +65,9 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
     delivery = running.delivery
-    opened, connection, is_locked = _begin(database, delivery, kind)
-    transaction = _Transaction(database.tables, delivery, opened.sync, connection, is_locked=is_locked)
+    is_in_child = running.on_change is not None
+    opened, connection, is_locked = _begin(database, delivery, kind, is_marked=is_in_child)
+    transaction = _Transaction(database.tables, delivery, opened.sync, connection, is_locked=is_locked, is_marked=is_in_child)
     running.has_lock, opened.commit_page = transaction.has_lock, transaction.commit_page
     try:
         if running.lost and not is_locked:
@@ -100,12 +102,20 @@ class _Transaction:
     """
 
     def __init__(
-        self, tables: Tables, delivery: Delivery, session: Session | sa.Connection, connection: sa.Connection, *, is_locked: bool
+        self,
+        tables: Tables,
+        delivery: Delivery,
+        session: Session | sa.Connection,
+        connection: sa.Connection,
+        *,
+        is_locked: bool,
+        is_marked: bool,
     ) -> None:
         self._tables = tables
         self._delivery = delivery
         self._session = session
         self._is_locked = is_locked
+        self._is_marked = is_marked
         self._is_between_pages = False
         self._yield_at = time.monotonic() + YIELD_EVERY
         self._adopt(connection)
@@ -140,6 +150,8 @@ class _Transaction:
         connection = self.flush()
         with database_of(connection.dialect).avoiding_scans(connection):
             operation(connection, self._tables)
+        if self._is_marked:
+            unmark(connection)  # the next page may get another connection
         self._is_between_pages = True  # the checkpoint has extended the lease
         try:
             self.commit()
@@ -163,6 +175,8 @@ class _Transaction:
         try:
             self._adopt(connection := _connection_of(self._session, self._tables))
             database_of(connection.dialect).guard(connection)
+            if self._is_marked:
+                mark(connection, (self._delivery.id, self._delivery.token))
             if self._is_locked and not lock_delivery(connection, self._tables, self._delivery.id, self._delivery.token):
                 raise StaleDelivery("continue", self._delivery.id)
         except Exception as error:
@@ -217,7 +231,9 @@ def was_committed(database: QueueDatabase, running: RunningJob) -> bool:
     return False
 
 
-def _begin(database: QueueDatabase, delivery: Delivery, kind: SessionType) -> tuple[HandlerSession, sa.Connection, bool]:
+def _begin(
+    database: QueueDatabase, delivery: Delivery, kind: SessionType, *, is_marked: bool
+) -> tuple[HandlerSession, sa.Connection, bool]:
     """
     Open a session or Connection in a transaction. Returns it, the connection it uses, and whether the job's row is locked.
 
@@ -229,6 +245,8 @@ def _begin(database: QueueDatabase, delivery: Delivery, kind: SessionType) -> tu
         opened = open_within_share(database, kind)
         connection = _connection_of(opened.sync, database.tables)
         database_of(connection.dialect).guard(connection)
+        if is_marked:
+            mark(connection, (delivery.id, delivery.token))
         has_missed_lock = delivery.last_error is not None and any(sign in delivery.last_error for sign in MISSED_A_LOCK)
         is_locked = has_missed_lock or needs_lock(connection)
         if is_locked and not lock_delivery(connection, database.tables, delivery.id, delivery.token):

@@ -11,6 +11,8 @@ import time
 from collections.abc import Callable
 from functools import cache, partial
 
+from ..._database import database_of, first_line
+from ..._database.orphans import end_marked
 from ..._execution.runner import Application
 from ..._jobs.context import RunningJob
 from ..._jobs.event_bus import Listeners
@@ -94,6 +96,8 @@ class ChildPool:
             return RETURNED
         run = IsolatedRun(self._app, child, held)
         outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds) if held.may_start else RETURNED
+        if child.is_killed:
+            self._end_transaction(held)
         with self._guard:
             del self._busy[held]
             if not (child.is_killed or run.is_too_large or self._is_closed):
@@ -108,9 +112,24 @@ class ChildPool:
         with self._guard:
             self._is_closed = True
             idle, self._idle = self._idle, []
+            busy = list(self._busy)
             for child in self._busy.values():
                 child.kill()
         _dismiss(idle)
+        until = time.monotonic() + EXIT_SECONDS
+        while any(held in self._busy for held in busy) and time.monotonic() < until:  # their slots end their transactions
+            time.sleep(0.01)
+
+    def _end_transaction(self, held: RunningJob) -> None:
+        database = self._app.database
+        try:
+            # A COMMIT is left to finish. Behind a pooler its session is about to be another client's.
+            is_open = self._registry.find(held.delivery.name).signature.session_type is not None and not held.is_committing
+            if is_open and database_of(database.engine.dialect).locks_rows:
+                database.read(partial(end_marked, lease=held.lease))
+        except Exception as error:
+            problem = "a statement of its killed process may still be running"
+            log.warning("job %d (%s): %s: %s", *held.label, problem, first_line(error), job=held.delivery)
 
     def _kill(self, lease: tuple[int, str]) -> None:
         with self._guard:  # or the child could have another job by the time of the kill

@@ -1,0 +1,62 @@
+"""
+Ends the transaction of a process that was killed. A server only notices that its client is gone when the running statement has ended.
+
+The process marks its transaction on the server. Only a session that still has that mark is ended, never one that is known by its number:
+a pooler may have given that to another client.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+import sqlalchemy as sa
+
+from . import database_of
+
+__all__ = ["end_marked", "mark", "unmark"]
+
+MARKED = "sqlqueue_marked"
+NOT_SUPPORTED, UNKNOWN_THREAD = 1235, 1094  # the first: GET_LOCK, by some versions of Galera
+
+
+def mark(connection: sa.Connection, lease: tuple[int, str]) -> None:
+    """
+    Mark the transaction as that of a job's run. It takes no snapshot, so the handler can still choose its isolation level.
+    """
+    if connection.dialect.name == "postgresql":
+        with database_of(connection.dialect).writing(connection):
+            connection.exec_driver_sql(f"SET LOCAL application_name = '{_name(lease)}'")
+    elif connection.dialect.name != "sqlite":
+        unmark(connection)
+        if _unless(NOT_SUPPORTED, connection, f"DO GET_LOCK('{_name(lease)}', 0)"):
+            connection.info[MARKED] = _name(lease)
+
+
+def unmark(connection: sa.Connection) -> None:
+    """
+    On MySQL the mark is a lock of the session, which outlasts the transaction.
+    """
+    if (name := connection.info.pop(MARKED, None)) is not None:
+        connection.exec_driver_sql(f"DO RELEASE_LOCK('{name}')")
+
+
+def end_marked(connection: sa.Connection, lease: tuple[int, str]) -> None:
+    if connection.dialect.name == "postgresql":
+        connection.exec_driver_sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '{_name(lease)}'")
+    elif connection.dialect.name != "sqlite" and (thread := connection.scalar(sa.select(sa.func.is_used_lock(_name(lease))))):
+        _unless(UNKNOWN_THREAD, connection, f"KILL {thread:d}")
+
+
+def _name(lease: tuple[int, str]) -> str:
+    id, token = lease
+    return f"sqlqueue job {id:d} {hashlib.sha256(token.encode()).hexdigest()[:16]}"
+
+
+def _unless(code: int, connection: sa.Connection, statement: str) -> bool:
+    try:
+        connection.exec_driver_sql(statement)
+    except sa.exc.DBAPIError as error:
+        if error.orig is None or error.orig.args[:1] != (code,):
+            raise
+        return False
+    return True
