@@ -12,7 +12,17 @@ from datetime import datetime
 from .._jobs.json_codecs import JSON
 from .records import JobRecord
 
-__all__ = ["Step", "format_arguments", "format_duration", "format_share", "timeline", "timestamp_of"]
+__all__ = [
+    "Step",
+    "format_age",
+    "format_arguments",
+    "format_duration",
+    "format_relative",
+    "format_share",
+    "run_seconds",
+    "timeline",
+    "timestamp_of",
+]
 
 MAX_ARGUMENTS_LENGTH = 200
 
@@ -50,7 +60,7 @@ def timeline(job: JobRecord) -> Iterator[Step]:
     if isinstance(job.attempts, int):  # damaged rows hold anything
         yield from _unrecorded(previous + 1, job.attempts - 1)
     if job.state == "running":
-        yield Step(None, f"attempt {job.attempts} is running", job.state, job.worker)
+        yield Step(job.started_at, f"attempt {job.attempts} is running", job.state, job.worker)
     elif job.state == "failed":
         is_told = is_last_recorded and job.errors[-1].error == job.last_error
         yield Step(job.finished_at, f"failed for good ({job.reason})", job.state, error=None if is_told else job.last_error)
@@ -66,9 +76,39 @@ def _unrecorded(first: int, last: int) -> Iterator[Step]:
 
 def timestamp_of(job: JobRecord) -> datetime:
     """
-    The one time that lists show: when a job ended, or else when it is or was due.
+    The one time that lists show: when a job ended or started, or else when it is or was due.
     """
-    return job.finished_at or (job.available_at if job.state != "running" else None) or job.due_at
+    return job.finished_at or (job.available_at if job.state != "running" else job.started_at) or job.due_at
+
+
+def format_relative(job: JobRecord, moment: datetime) -> str:
+    """
+    That time as seen from now: 5 min ago, in 2 h, started 40 s ago.
+    """
+    at: object = timestamp_of(job)
+    if not isinstance(at, datetime):  # damaged rows hold anything
+        return "-"
+    seconds = (moment - at).total_seconds()
+    age = format_age(abs(seconds))
+    verb = "" if job.state != "running" else "due " if job.started_at is None else "started "
+    return f"{verb}{age} ago" if seconds >= 0 or job.finished_at or verb else f"in {age}"
+
+
+def format_age(seconds: float) -> str:
+    """
+    Write a duration with its largest unit: 5 s, 12 min, 3 h, 4 d.
+    """
+    for size, unit in ((86_400, "d"), (3600, "h"), (60, "min")):
+        if seconds >= 2 * size:
+            return f"{seconds // size:.0f} {unit}"
+    return f"{max(seconds, 0.0):.0f} s"
+
+
+def run_seconds(job: JobRecord, moment: datetime) -> float | None:
+    """
+    How long its last attempt took, or has taken so far.
+    """
+    return None if job.started_at is None else max(((job.finished_at or moment) - job.started_at).total_seconds(), 0.0)
 
 
 def format_arguments(arguments: Mapping[str, JSON] | None) -> str:

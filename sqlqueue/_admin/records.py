@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
 
 import sqlalchemy as sa
@@ -25,7 +25,7 @@ from .._workflows.nesting import RETRIED
 from ..errors import ArgumentError, SqlQueueError
 from .states import FINISHED, is_kept, state_of
 
-__all__ = ["JobRecord", "job_tables", "read_job", "record_of", "select_records", "visible_arguments"]
+__all__ = ["JobRecord", "job_tables", "read_job", "record_of", "select_records", "start_of", "visible_arguments"]
 
 WAIT_MARKS = ("limit:", "overlap:", "wait:")
 """While a job waits, `reserved_by` may say what for instead of naming a worker."""
@@ -53,7 +53,7 @@ class JobRecord:
     available_at: datetime | None
     """When it can next be claimed. None if it is blocked or has ended."""
     started_at: datetime | None
-    """When the last attempt of a finished job began."""
+    """When the last attempt of a finished job began, or that of a job that has been running for some seconds."""
     finished_at: datetime | None
     """When it finished or failed."""
     expires_at: datetime | None
@@ -75,7 +75,7 @@ class JobRecord:
     why_waiting: tuple[str, ...] = ()
     """Everything that keeps it from running, in words for people. Only `Queue.lookup` fills this in."""
     blocked_by: int | None = None
-    """The job that has the turn of its `ordered_by` key. Only `Queue.lookup` fills this in."""
+    """The job that has the turn of its `ordered_by` key, or a slot of its limit. Only `Queue.lookup` fills this in."""
 
     @property
     def seconds(self) -> float | None:
@@ -129,7 +129,7 @@ def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
     same: dict[str, Any] = {
         name: row.get(name)
         for name in (
-            *("id", "state", "priority", "attempts", "max_attempts", "created_at", "due_at", "started_at", "expires_at", "deadline"),
+            *("id", "state", "priority", "attempts", "max_attempts", "created_at", "due_at", "expires_at", "deadline"),
             *("ordered_by", "reason"),
         )
     }
@@ -144,6 +144,7 @@ def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
         queue=str(row["queue"]),
         arguments=visible_arguments(row, registry),
         available_at=None if available_at is None or available_at > FAR else available_at,
+        started_at=start_of(row),
         finished_at=row.get("finished_at") or row.get("failed_at"),
         batch=row["batch_id"],
         worker=worker,
@@ -176,9 +177,23 @@ def _headers(text: str | None) -> dict[str, str]:
     return {}
 
 
+def start_of(row: sa.RowMapping) -> datetime | None:
+    """
+    When the last run began. That of a running job is stored with its progress, when its lease is renewed.
+    """
+    if row["state"] != "running":
+        return row.get("started_at")
+    with suppress(ArgumentError, LookupError, TypeError, ValueError):
+        note: Any = from_json(row["progress"])
+        token, started = note["run"]
+        return datetime.fromisoformat(started).astimezone(UTC) if str(row["reserved_token"]).startswith(token) else None
+    return None
+
+
 def _progress(text: str | None) -> Progress | None:
     with suppress(ArgumentError, TypeError):
-        return None if text is None else Progress(**from_json(text))  # type: ignore[arg-type]  # as it was written
+        said = {name: value for name, value in from_json(text).items() if name != "run"}
+        return Progress(**said)  # type: ignore[arg-type]  # as it was written
     return None
 
 

@@ -4,6 +4,7 @@ Finding and counting jobs in all three tables. Answers are exact, and long lists
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -16,17 +17,18 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._consumer.leases import find_lanes, in_lane
-from .._database import by_primary_key, by_ready_index
+from .._database import by_primary_key, by_ready_index, now
 from .._database.schema import Query, Tables
 from .._database.transactions import Run
 from .._database.versions import require_v2
 from .._jobs.failure import Reason
+from .._jobs.json_codecs import JSON
 from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name
 from .._jobs.registry import Registry
 from .._jobs.serialization import from_json, without_reserved
 from .._jobs.stored_keys import stored_key
 from ..errors import ArgumentError, OptionError
-from .records import JobRecord, job_tables, record_of, select_records, visible_arguments
+from .records import JobRecord, job_tables, record_of, select_records, start_of, visible_arguments
 from .search_terms import Term, check_search_text, name_contains
 from .states import FINISHED, QUEUED_FILTERS, check_state, in_state, is_kept, state_of
 
@@ -159,6 +161,34 @@ class Search:
         by_id = {row["id"]: row for row in (*rows, *islice(self._scan(query, table, wanted, limit, ascending=False), limit))}
         return [by_id[id] for id in sorted(by_id, reverse=True)[:limit]]
 
+    def longest_rows(self, wanted: JobFilter, limit: int) -> list[sa.RowMapping]:
+        """
+        The running and kept matches whose runs are longest. It reads all of them.
+        """
+        moment = self.read(lambda connection: connection.execute(sa.select(now())).scalar_one())
+
+        def runs() -> Iterator[sa.RowMapping]:
+            for table in self.sources(wanted):
+                is_running = table is self.tables.jobs and wanted.state in ("all", "queued", "running", "reserved")
+                if is_running or table is self.tables.finished:
+                    query = self.read(partial(select_records, tables=self.tables, table=table))
+                    narrowed = replace(wanted, state="running") if is_running else wanted
+                    yield from (row for row in self._scan(query, table, narrowed, MAX_ROWS_PER_READ, ascending=False) if start_of(row))
+
+        return heapq.nlargest(limit, runs(), key=lambda row: (row.get("finished_at") or moment) - (start_of(row) or moment))
+
+    def what_matched(self, row: sa.RowMapping, terms: Iterable[Term]) -> str:
+        """
+        Why a row was found. It shows no value but those that were searched for.
+        """
+        found = []
+        for term in terms:
+            found += ["id"] * (term.word == str(row["id"])) + ["name"] * bool(term.word and term.word.lower() in str(row["name"]).lower())
+            for name, value in (self._arguments(row) or {}).items():
+                if replace(term, word=None).matches(0, "", {name: value}):
+                    found.append(f"{name}={term.values[0]}" if value in term.values else f"{term.values[0]} in {name}")
+        return ", ".join(found)
+
     def ids(self, table: sa.Table, wanted: JobFilter) -> Iterator[int]:
         """
         The ids of all matches in one table, in ascending order.
@@ -231,11 +261,15 @@ class Search:
                 return None
         return ids
 
-    def _confirms(self, row: sa.RowMapping, terms: Iterable[Term]) -> bool:
+    def _arguments(self, row: sa.RowMapping) -> dict[str, JSON] | None:
         arguments = visible_arguments(row, self.registry)
         if arguments is None and not self.visible_only:
             with suppress(ArgumentError):
                 arguments = without_reserved(from_json(row["payload"]))
+        return arguments
+
+    def _confirms(self, row: sa.RowMapping, terms: Iterable[Term]) -> bool:
+        arguments = self._arguments(row)
         return all(term.matches(row["id"], str(row["name"]), arguments) for term in terms)
 
 

@@ -380,13 +380,17 @@ class Consumer:
         return results
 
     def renew(
-        self, leases: Sequence[tuple[int, str]], seconds: float, progress: Mapping[int, Progress] = NO_PROGRESS
+        self,
+        leases: Sequence[tuple[int, str]],
+        seconds: float,
+        progress: Mapping[int, Progress] = NO_PROGRESS,
+        started: Mapping[int, float] | None = None,
     ) -> tuple[set[int], set[int]]:
         """
-        Extend at most 500 leases, and write how far these jobs are. Returns the ids that were extended, and those whose lease is
+        Extend at most 500 leases, and write their progress and start. Returns the ids that were extended, and those whose lease is
         certainly lost.
         """
-        renewed = self.write(lambda connection: renew(connection, self._tables, leases, seconds, progress=progress))
+        renewed = self.write(lambda connection: renew(connection, self._tables, leases, seconds, progress=progress, started=started))
         rest = [lease for lease in leases if lease[0] not in renewed]
         try:
             lost = self.read(lambda connection: lost_leases(connection, self._tables, rest)) if rest else set()

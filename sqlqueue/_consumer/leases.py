@@ -5,9 +5,10 @@ Leases: find the lanes, lease due jobs, renew leases, give them back.
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -208,7 +209,13 @@ def look_at_leases(connection: sa.Connection, tables: Tables, ids: Iterable[int]
 
 
 def renew(
-    connection: sa.Connection, tables: Tables, leases: Iterable[tuple[int, str]], seconds: float, *, progress: Mapping[int, Progress]
+    connection: sa.Connection,
+    tables: Tables,
+    leases: Iterable[tuple[int, str]],
+    seconds: float,
+    *,
+    progress: Mapping[int, Progress],
+    started: Mapping[int, float] | None = None,
 ) -> set[int]:
     """
     Extend leases (id, token) that are ours, also those that have ended if the job has not been claimed since. Never shortens one. Returns
@@ -216,15 +223,21 @@ def renew(
 
     Args:
         progress: how far some of the jobs are, by their ids.
+        started: when some of the runs began, by the monotonic clock. That is stored with the progress, and replaces it.
     """
-    tokens = dict(leases)
+    tokens, started = dict(leases), started or {}
     database = database_of(connection.dialect)
     ids = [row.id for row in lock_leases(connection, tables, tokens) if row.held and row.reserved_token == tokens[row.id]]
     if ids:
         lengths = {"lease": microseconds(seconds), "reach": microseconds(seconds * (1 + database.lease_grace))}
         connection.execute(_extending(tables, database), lengths | {"ids": ids})
-        if said := [{"row": id, "said": to_json(asdict(progress[id]))} for id in ids if id in progress]:
-            connection.execute(_noting_progress(tables), said)
+        notes = {id: asdict(progress[id]) for id in ids if id in progress}
+        if running := [id for id in ids if id in started]:
+            moment, clock = connection.execute(sa.select(now())).scalar_one(), time.monotonic()
+            for id in running:  # with a part of the token, as the note stays when another claim takes the job from a dead worker
+                notes.setdefault(id, {})["run"] = [tokens[id][:8], (moment - timedelta(seconds=clock - started[id])).isoformat()]
+        if notes:
+            connection.execute(_noting_progress(tables), [{"row": id, "said": to_json(note)} for id, note in notes.items()])
     return set(ids)
 
 

@@ -144,7 +144,7 @@ class _ChunkRun:
         lead.members = ()
         for job in members:
             job.has_lock = job.has_lock if outcome.committed else lambda: False
-            job.delivery.started = lead.delivery.started
+            job.delivery.started, job.delivery.ended = lead.delivery.started, lead.delivery.ended
         return outcome
 
     def _give_up(self, jobs: Sequence[RunningJob], error: Outcome) -> None:

@@ -12,7 +12,7 @@ import contextvars
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import closing
-from dataclasses import replace
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any, Protocol
 
@@ -32,6 +32,7 @@ from .._jobs.logs import log
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
 from .._jobs.registry import Registry
+from .._jobs.serialization import to_json
 from .._jobs.signature import Signature
 from .._lifecycle.in_handler import complete_in_handler
 from ..errors import JobTimeout
@@ -316,7 +317,16 @@ class _Run:
         self._is_committed = True
         return result
 
+    def _note_end(self) -> None:
+        """
+        For the record of a kept job, which is written later.
+        """
+        progress = self._running.progress
+        self._delivery.ended, self._delivery.progress = time.monotonic(), None if progress is None else to_json(asdict(progress))
+
     def _checked(self, result: Any) -> Any:
+        if self._delivery.started is not None:
+            self._note_end()
         if self._running.halted_by is not None:  # the handler has swallowed it
             raise Halted
         raise_outcome(result)
@@ -349,6 +359,8 @@ class _Run:
             is_plain = not (self._timed_out or self._is_committed)  # most are, and to make an outcome takes 1.5 µs
             outcome = DONE if is_plain else Outcome(Status.DONE, timed_out=self._timed_out, committed=self._is_committed)
             return outcome if self._trace is None else self._trace.end(outcome)
+        if self._delivery.started is not None:
+            self._note_end()
         if type(error) is Halted:  # from a checkpoint in middleware
             error = self._running.halted_by or error
         if self._caught is not None:

@@ -11,7 +11,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import Database, after, database_of, joined_by_id, json_rows, microseconds, now
+from .._database import Database, after, database_of, joined_by_id, json_rows, microseconds
 from .._database.schema import Tables, built_once
 from .._database.versions import HOW_TO_MIGRATE, has_v2
 from .._jobs.endings import Ending
@@ -102,7 +102,8 @@ def _portions(group: Sequence[Ending], payloads: dict[int, str]) -> Iterator[lis
         run, payload = one.delivery, payloads.get(one.id)
         started = None if run is None else int(((run.started or run.claimed_at) - clock) * 1e6)
         result, problem = (run.result, run.result_error) if run is not None and one.status is Status.DONE else (None, None)
-        rows.append((one.id, started, one.attempts if type(one.attempts) is int else None, payload, result, problem))
+        ended, progress = (0, None) if run is None else (int(((run.ended or clock) - clock) * 1e6), run.progress)
+        rows.append((one.id, started, ended, one.attempts if type(one.attempts) is int else None, payload, result, problem, progress))
         size += len(payload or "") + len(result or "")
         if size > MAX_STATEMENT_BYTES:
             yield rows
@@ -119,18 +120,18 @@ def _warn_once(tables: Tables) -> None:
 @built_once
 def _recording(tables: Tables, database: Database, plan_comment: str) -> sa.Insert:
     jobs, finished = tables.jobs.c, tables.finished.c
-    texts = dict.fromkeys(("payload", "result", "result_error"), finished.payload.type)
-    listed = json_rows({"id": sa.BigInteger(), "started": sa.BigInteger(), "attempts": sa.Integer(), **texts})
+    texts = dict.fromkeys(("payload", "result", "result_error", "progress"), finished.payload.type)
+    listed = json_rows({"id": sa.BigInteger(), "started": sa.BigInteger(), "ended": sa.BigInteger(), "attempts": sa.Integer(), **texts})
     has_run = listed.c.started.is_not(None)
     values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in jobs if one.name in finished}
-    values |= {name: sa.func.coalesce(listed.c[name], jobs[name]) for name in ("attempts", "payload")}
+    values |= {name: sa.func.coalesce(listed.c[name], jobs[name]) for name in ("attempts", "payload", "progress")}
     values |= {
         "state": sa.bindparam("state", type_=sa.String()),
         "result": listed.c.result,
         "result_error": listed.c.result_error,
         "worker": sa.case((has_run, jobs.reserved_by)),
         "started_at": sa.case((has_run, after(listed.c.started))),
-        "finished_at": now(),
+        "finished_at": after(listed.c.ended),
         "expires_at": after(sa.bindparam("keep")),
     }
     source = sa.select(*(value.label(name) for name, value in values.items())).prefix_with(plan_comment)

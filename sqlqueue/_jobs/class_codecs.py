@@ -36,7 +36,7 @@ from .json_codecs import (
 __all__ = ["BUILTIN_CODECS", "enum_codec", "exact_seconds", "pydantic_codec", "record_codec"]
 
 
-def _guarded(step: Callable[[Any], Any], value: object, failure: str) -> Any:
+def _guarded(step: Callable[[Any], Any], value: object, failure: str, form: str | None = None) -> Any:
     try:
         return step(value)
     except Misfit:
@@ -44,12 +44,21 @@ def _guarded(step: Callable[[Any], Any], value: object, failure: str) -> Any:
     except Exception as error:
         fault = type_name(error)
     # Raised here, outside of the handler: errors of others like to quote the value, and must not be chained.
-    raise Misfit(f"{failure} ({fault})")
+    raise Misfit(f"{failure} ({fault})" + (f": write it as in {form}" if form else ""))
 
 
 def _require_instance(value: object, kind: type) -> None:
     if type(value) is not kind and (is_row(type(value)) or not issubclass(type(value), kind)):
         raise WrongType(value, f"not {kind.__name__}")
+
+
+FORMS: dict[type, str] = {
+    date: '"2026-01-31"',
+    time: '"14:30:00"',
+    datetime: '"2026-01-31T14:30:00+00:00"',
+    timedelta: "90 for seconds",
+    Decimal: '"12.50"',
+}
 
 
 def _converted(kind: type, write: Callable[[Any], JSON], read: Callable[[Any], Any], *reads: type) -> Codec:
@@ -61,7 +70,7 @@ def _converted(kind: type, write: Callable[[Any], JSON], read: Callable[[Any], A
         if type(value) not in reads:
             encode(value, levels)  # refuses all but what a type table has restored: the job was pushed by name, or before the annotation
             return value
-        return _guarded(read, value, f"cannot be restored as {kind.__name__}")
+        return _guarded(read, value, f"cannot be restored as {kind.__name__}", FORMS.get(kind))
 
     return Codec(kind.__name__, encode, decode, frozenset(reads))
 

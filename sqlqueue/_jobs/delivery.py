@@ -84,6 +84,10 @@ class Delivery:
     """If a settlement has leased it: when the first of its predecessors was claimed."""
     started: float | None = field(default=None, repr=False, compare=False)
     """When its run began, if finished jobs are kept."""
+    ended: float | None = field(default=None, repr=False, compare=False)
+    """When its handler ended, if finished jobs are kept."""
+    progress: str | None = field(default=None, repr=False, compare=False)
+    """Its last progress as JSON, likewise."""
     result: str | None = field(default=None, repr=False, compare=False)
     """The handler's return value as JSON, if it is kept."""
     result_error: str | None = field(default=None, repr=False, compare=False)

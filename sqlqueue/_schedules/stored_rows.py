@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import cache
@@ -20,7 +21,7 @@ from .._database.versions import has_v2
 from .._jobs.job import BoundJob
 from .._jobs.messages import BoundMessage
 from .._jobs.options import Key, check_job_name
-from .._jobs.workflows import Workflow, pack, replace_jobs, unpack
+from .._jobs.workflows import Workflow, jobs_in, pack, replace_jobs, unpack
 from .._producer.pusher import Pusher
 from ..errors import ArgumentError, OptionError
 from .declared_rows import read_clock
@@ -39,6 +40,7 @@ __all__ = [
     "list_stored",
     "record_error",
     "run_stored",
+    "scheduled_jobs",
     "store",
 ]
 
@@ -124,6 +126,19 @@ def list_stored(connection: sa.Connection, tables: Tables, narrow: Callable[[Que
     shown = columns["name", "rule", "job", "paused", "next_at", "last_at", "last_job_id", "skipped_at", "skip_reason", "error"]
     rows = connection.execute(narrow(sa.select(*shown, columns.set_at.label("seen_at")))).mappings()
     return [ScheduleInfo(**row, active=True, stored=True, description=in_words(row["rule"])) for row in rows]
+
+
+def scheduled_jobs(connection: sa.Connection, tables: Tables) -> dict[str, str]:
+    """
+    The names of the jobs that stored schedules push, each with one of these schedules.
+    """
+    columns, found = tables.stored_schedules.c, dict[str, str]()
+    query = sa.select(columns.name, columns.payload).order_by(columns.name).execution_options(yield_per=GROUP_SIZE)
+    for name, payload in connection.execute(query) if has_v2(connection, tables) else ():
+        with suppress(ArgumentError):  # a damaged schedule reports itself when it is due
+            for job in jobs_in(unpack(payload)):
+                found.setdefault(job.name, name)
+    return found
 
 
 def clock_and_first_due(connection: sa.Connection, tables: Tables) -> tuple[datetime, datetime | None]:

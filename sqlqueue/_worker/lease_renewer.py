@@ -32,6 +32,7 @@ class LeaseRenewer:
         self._in_flight = in_flight
         self._outages = outages
         self._waiting_lease = min(settings.lease, WAITING_LEASE)
+        self._start_written: set[RunningJob] = set()
 
     def run(self, stop: threading.Event) -> None:
         """
@@ -52,11 +53,8 @@ class LeaseRenewer:
         """
         lease, waiting_lease = self._settings.lease, self._waiting_lease
         held = self._in_flight.all()
-        running = [
-            one
-            for one in held
-            if one.is_running and (one.lease_left < lease * 2 / 3 + waiting_lease / 3 or one.progress is not one.written_progress)
-        ]
+        self._start_written.intersection_update(held)
+        running = [one for one in held if one.is_running and (one.lease_left < lease * 2 / 3 + waiting_lease / 3 or self._has_news(one))]
         expiring = [one for one in held if not one.is_running and one.lease_left < one.lease_seconds * 2 / 3]
         waiting = [one for one in expiring if one.started is None]
         unsettled = [one for one in expiring if one.started is not None]  # they would run twice if their leases ended
@@ -82,6 +80,13 @@ class LeaseRenewer:
             time.sleep(BLOCKED_PAUSE)
         return False
 
+    def _has_news(self, held: RunningJob) -> bool:
+        """
+        Whether operators should see something before the next renewal is due.
+        """
+        is_long = held.started is not None and time.monotonic() - held.started > WAITING_LEASE
+        return held.progress is not held.written_progress or (is_long and held not in self._start_written and not held.has_lock())
+
     def _renew(self, jobs: list[RunningJob], seconds: float) -> bool:
         """
         Renew leases in groups. Returns False if others have locked some of the rows.
@@ -89,14 +94,19 @@ class LeaseRenewer:
         complete = True
         for start in range(0, len(jobs), MAX_IDS_PER_STATEMENT):
             group = {held.delivery.id: held for held in jobs[start : start + MAX_IDS_PER_STATEMENT]}
-            progress = {id: said for id, held in group.items() if (said := held.progress) is not held.written_progress and said is not None}
+            noted = {
+                id: held for id, held in group.items() if held not in self._start_written or held.progress is not held.written_progress
+            }
+            progress = {id: said for id, held in noted.items() if (said := held.progress) is not None}
+            started = {id: held.started for id, held in noted.items() if held.started is not None and held.outcome is None}
             asked = time.monotonic()
             with self._outages.asking():
                 leases = [held.lease for held in group.values()]
-                renewed, lost = self._consumer.renew(leases, seconds, progress)
+                renewed, lost = self._consumer.renew(leases, seconds, progress, started)
             for id in renewed:
                 group[id].confirm(asked, seconds)
                 group[id].written_progress = progress.get(id, group[id].written_progress)
+            self._start_written.update([group[id] for id in renewed if id in started])
             for id in lost:
                 if not group[id].has_lock():  # else its own transaction has deleted the row
                     group[id].mark_lost("another worker holds it, or it is gone")

@@ -21,6 +21,7 @@ from .._database.schema import Tables
 from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._queue import Queue, parts_of
 from .._schedules.declared_rows import find_conflicts
+from .._schedules.stored_rows import scheduled_jobs
 from .app import main, open_queue, setting, takes_database, user_code
 from .output import plural, printable
 
@@ -157,5 +158,12 @@ def _examine_schedules(queue: Queue) -> Iterator[Finding]:
     database, own = parts_of(queue).database, parts_of(queue).schedules.jobs()
     for conflict in database.read(lambda connection: find_conflicts(connection, database.tables, own)).values():
         yield conflict, "unless a deploy is replacing one by the other, give them different names"
+    if setting("app") is not None:
+        for job, name in database.read(lambda connection: scheduled_jobs(connection, database.tables)).items():
+            if not parts_of(queue).registry.knows(job):
+                yield (
+                    f"schedule {name} pushes {job}, and the application has no such job",
+                    "import its module, give the job that has replaced it this name in aliases=, or forget the schedule",
+                )
     for schedule in queue.schedules.list(failing=True, limit=10):
         yield f"schedule {schedule.name} cannot push: {schedule.error}", "fix or forget it; to see all: sqlqueue schedules list --failing"

@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from .._admin.display import format_arguments, format_duration, format_share, timeline, timestamp_of
+from .._admin.display import format_arguments, format_duration, format_relative, format_share, run_seconds, timeline
 from .._admin.job_queries import info_of
 from .._admin.records import JobRecord, record_of
 from .._admin.search import JobFilter
@@ -59,7 +59,7 @@ def push(name: str, arguments: str, **options: Any) -> None:
     try:
         payload = from_json(arguments)
     except ArgumentError:
-        raise WrongUsage("""the arguments must be a JSON object, as in '{"order_id": 7}'""") from None
+        raise WrongUsage(f"""the arguments must be a JSON object, as in '{{"order_id": 7}}'{_syntax_error(arguments)}""") from None
     queue = open_queue()
     with user_code("imports"):
         parts_of(queue).registry.load()
@@ -71,6 +71,16 @@ def push(name: str, arguments: str, **options: Any) -> None:
     given = {option: value for option, value in options.items() if value is not None}
     pushed = parts_of(queue).database.write(lambda connection: queue.push_named(connection, name, payload, **given))
     click.echo(f"pushed {name} as job {pushed.id}" if pushed.created else f"nothing pushed: job {pushed.id} has the same key")
+
+
+def _syntax_error(text: str) -> str:
+    try:
+        json.loads(text)
+    except json.JSONDecodeError as error:  # its message quotes nothing
+        return f": {error.msg.removesuffix(' at')} at line {error.lineno}, column {error.colno}"
+    except (ValueError, RecursionError):
+        pass
+    return ""
 
 
 @main.group()
@@ -90,38 +100,45 @@ def jobs() -> None:
 @click.option("--since", type=TIMESTAMP, help="Only jobs that ended, or else were pushed, since then: 1h (ago), 2026-01-31.")
 @click.option("--before", type=TIMESTAMP, help="Only jobs that did so earlier.")
 @click.option("--before-id", type=JOB_ID, metavar="ID", help="Only lower ids: the next page.")
+@click.option("--sort", type=choice(["newest", "duration"]), default="newest", help="duration lists running and kept jobs, longest first.")
 @click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
 @takes_arguments
 @takes_json
 @takes_database
-def list_jobs(search: Sequence[str], state: str | None, limit: int, with_arguments: bool, as_json: bool, **filters: Any) -> None:
+def list_jobs(
+    search: Sequence[str], state: str | None, *, sort: str, limit: int, with_arguments: bool, as_json: bool, **filters: Any
+) -> None:
     """
     List jobs, the newest first.
 
     SEARCH is an argument as in order_id=4711, a value alone, an id, or a part of a name. With SEARCH or --batch, failed and finished
     jobs are listed too. Otherwise they need --state.
     """
-    state = state or ("all" if search or filters["batch"] else "queued")
+    state = state or ("all" if search or filters["batch"] or sort == "duration" else "queued")
     wanted = JobFilter(state=state, terms=parse_search(" ".join(map(_quoted, search))), **filters)
     parts = parts_of(_open_with_jobs(needs_app=with_arguments))
-    rows = parts.reports.search().newest_rows(wanted, limit + 1)
+    finder = parts.reports.search()
+    rows = finder.longest_rows(wanted, limit + 1) if sort == "duration" else finder.newest_rows(wanted, limit + 1)
     found = [record_of(row, parts.registry) for row in rows[:limit]]
     if as_json:
         states = (info_of(row, job).state if job.state in QUEUED else job.state for row, job in zip(rows, found, strict=False))
         print_json([_as_json(job, state, with_arguments=with_arguments) for job, state in zip(found, states, strict=True)])
         return
-    head = ("id", "queue", "name", "state", "attempts", "due or ended", "arguments" if with_arguments else "")
+    moment = parts.database.now()
+    head = ("id", "queue", "name", "state", "attempts", "ran for", "when", *["matched"] * bool(search), *["arguments"] * with_arguments)
     cells = [
         (
-            *(job.id, job.queue, job.name, job.state, f"{job.attempts} of {job.max_attempts}", format_time(timestamp_of(job))),
-            format_arguments(job.arguments) if with_arguments else "",
+            *(job.id, job.queue, job.name, job.state, f"{job.attempts} of {job.max_attempts}"),
+            *(format_duration(run_seconds(job, moment)), format_relative(job, moment)),
+            *([finder.what_matched(row, wanted.terms)] if search else ()),
+            *([format_arguments(job.arguments)] if with_arguments else ()),
         )
-        for job in found
+        for row, job in zip(rows, found, strict=False)
     ]
     width = terminal_width()
     print_lines(cut(line, width) for line in (table(head, cells, numbers=[0]) if cells else ["no jobs"]))
     if len(rows) > limit:
-        click.echo(f"there are more: add --before-id {found[-1].id}")
+        click.echo("there are more: raise --limit" if sort == "duration" else f"there are more: add --before-id {found[-1].id}")
 
 
 def _quoted(word: str) -> str:
@@ -224,6 +241,8 @@ def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
         "attempts": f"{job.attempts} of {job.max_attempts}",
         "priority": job.priority,
         "pushed at": format_time(job.created_at),
+        "started at": job.started_at and format_time(job.started_at),
+        "ran for": job.started_at and format_duration(run_seconds(job, parts_of(queue).database.now())),
         "lease ends" if job.state == "running" else "due at": job.available_at and format_time(job.available_at),
         "deadline": job.deadline and format_time(job.deadline),
         "kept until": job.expires_at and format_time(job.expires_at),

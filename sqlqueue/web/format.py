@@ -12,21 +12,11 @@ from typing import Any
 
 from markupsafe import Markup
 
-from .._admin.display import format_arguments, format_duration, format_share, timestamp_of
+from .._admin.display import format_age, format_arguments, format_duration, format_relative, format_share, run_seconds, timestamp_of
 from .._database.reporting import OutOfTime
 from ..errors import SqlQueueError
 
-__all__ = ["FILTERS", "age", "describe_error", "plural"]
-
-
-def age(seconds: float) -> str:
-    """
-    Write a duration with its largest unit: 5 s, 12 min, 3 h, 4 d.
-    """
-    for size, unit in ((86_400, "d"), (3600, "h"), (60, "min")):
-        if seconds >= 2 * size:
-            return f"{seconds // size:.0f} {unit}"
-    return f"{max(seconds, 0.0):.0f} s"
+__all__ = ["FILTERS", "describe_error", "plural"]
 
 
 def _moment(value: datetime | None) -> str:
@@ -65,7 +55,9 @@ def _dotted(name: str) -> Markup:
 
 
 FILTERS: Mapping[str, Callable[..., object]] = {
-    "age": age,
+    "age": format_age,
+    "relative": format_relative,
+    "run_seconds": run_seconds,
     "moment": _moment,
     "count": _count,
     "as_json": _as_json,

@@ -18,6 +18,7 @@ from .._admin.states import FINISHED, QUEUED, QUEUED_FILTERS
 from .._database.schema import Tables
 from .._jobs.failure import Reason
 from .._jobs.parsing import parse_timestamp
+from ..errors import OptionError
 from .view import FILTER_FIELDS, PAGE_SIZE, NotFound, Rendering, View
 
 __all__ = ["failed_page", "job_counts", "job_page", "jobs_page", "list_jobs"]
@@ -59,11 +60,16 @@ def list_jobs(view: View, wanted: JobFilter) -> dict[str, Any]:
     tables = view.parts.database.tables
     names = {tables.jobs: "queued jobs", tables.failed: "failed jobs", tables.finished: "finished jobs"}
     wanted = replace(wanted, before_id=view.integer("before_id") or wanted.before_id)
+    if (sort := view.parameters.get("sort", "newest").lower()) not in ("newest", "duration"):
+        raise OptionError("sort must be one of newest, duration")
     rows: list[sa.RowMapping] = []
-    for table in view.parts.reports.search().sources(wanted):
+    if sort == "duration":
+        rows = view.attempt("the longest runs", partial(view.search().longest_rows, wanted, PAGE_SIZE)) or []
+    for table in () if sort == "duration" else view.parts.reports.search().sources(wanted):
         rows = view.attempt(names[table], partial(view.search().merge, rows, table, wanted, PAGE_SIZE + 1)) or rows
     jobs = [record_of(row, view.parts.registry) for row in rows[:PAGE_SIZE]]
-    return {"jobs": jobs, "older": {"before_id": jobs[-1].id} if len(rows) > PAGE_SIZE else None}
+    older = {"before_id": jobs[-1].id} if len(rows) > PAGE_SIZE else None
+    return {"jobs": jobs, "older": older, "sort": sort, "moment": view.parts.database.now()}
 
 
 def failed_page(view: View) -> Rendering:
@@ -93,6 +99,7 @@ def failed_page(view: View) -> Rendering:
         "total": sum(group.count for group in groups) if groups and len(groups) <= MAX_GROUPS else None,
         "jobs": [record_of(row, view.parts.registry) for row in rows[:PAGE_SIZE]],
         "older": last and {"before_id": last["id"], "before_time": last["failed_at"].isoformat()},
+        "moment": view.parts.database.now(),
         "reasons": list(Reason),
         "actions": ["retry", "forget"],
         "state": "failed",
@@ -112,6 +119,7 @@ def job_page(view: View) -> Rendering:
         "title": f"Job {id}",
         "live": job.state in QUEUED,
         "job": job,
+        "moment": view.parts.database.now(),
         "failure": view.queue.failed.get(id) if job.state == "failed" else None,
         "steps": list(timeline(job)),
         "result": result,

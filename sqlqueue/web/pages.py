@@ -9,11 +9,14 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
+import sqlalchemy as sa
+
 from .._admin.batch_queries import list_batches
 from .._admin.failed_queries import count_failed, group_failed
 from .._admin.job_queries import QueueStats, by_state, limited_stats, queue_stats
 from .._admin.search import MAX_ID
 from .._admin.workers import WorkerInfo
+from .._database.schema import Tables
 from .._finished.statistics import done_by_queue, period_of, read_history, read_job_stats
 from ..errors import OptionError
 from .chart import RANGES, Range, build_chart
@@ -57,22 +60,30 @@ def _queues(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[str
     database = view.parts.database
     exact = view.attempt("exact counts", lambda: view.read(queue_stats), cached=True)
     found = database.read(partial(limited_stats, tables=database.tables, limit=FALLBACK_COUNT_LIMIT)) if exact is None else exact
+    counted_ago = view.cache_age
     since = moment.replace(second=0, microsecond=0) - timedelta(minutes=4)
     done = database.read(partial(done_by_queue, tables=database.tables, since=since))
+    failed = view.attempt("the failed jobs of each queue", lambda: view.read(_failed_by_queue), cached=True)
     stats, paused, rows = {str(row.queue): row for row in found}, set(view.queue.paused()), []
-    for name in sorted({*stats, *paused, *done}):
+    for name in sorted({*stats, *paused, *done, *(failed or ())}):
         row = stats.get(name) or QueueStats(name, 0, 0, 0, 0, None)
         rows.append(
             {
                 "name": name,
                 **by_state(row),
-                "age": row.oldest_due and (moment - row.oldest_due).total_seconds() - view.cache_age,
+                "failed": None if failed is None else failed.get(name, 0),
+                "age": row.oldest_due and (moment - row.oldest_due).total_seconds() - counted_ago,
                 "rate": done.get(name, 0) / ((moment - since) / timedelta(minutes=1)),
                 "paused": name in paused,
                 "unserved": row.total and not any(name in (worker.queues or (name,)) for worker in workers),
             }
         )
     return {"queues": rows, "or_more": "+" if exact is None else ""}
+
+
+def _failed_by_queue(connection: sa.Connection, tables: Tables) -> dict[str, int]:
+    queue = tables.failed.c.queue
+    return {str(name): count for name, count in connection.execute(sa.select(queue, sa.func.count()).group_by(queue))}
 
 
 def _range(view: View) -> Range:

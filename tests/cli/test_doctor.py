@@ -184,3 +184,14 @@ def test_a_slow_trial_claim_is_not_taken_for_a_wrong_clock(queue: Queue, databas
     monkeypatch.setattr(doctor, "MOST_SKEW", timedelta(hours=1))
     monkeypatch.setattr(doctor, "find_obstacle", wait_a_day)
     assert "the clock" not in run("doctor", "--url", database.url).output
+
+
+def test_a_stored_schedule_whose_job_is_gone(queue: Queue, database: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "forgetful.py").write_text("from sqlqueue import Queue\nqueue = Queue()\nqueue.job(name='kept')(lambda: None)\n")
+    with queue.begin() as session:
+        for name in ("kept", "lost"):
+            queue.schedules.set(session, f"nightly-{name}", "0 3 * * *", queue.job(name=name)(lambda: None).bind())
+    found = findings(database, "--app", "forgetful:queue")
+    assert "schedule nightly-lost pushes lost, and the application has no such job" in found
+    assert "nightly-kept" not in found
