@@ -10,9 +10,11 @@ from typing import Annotated
 from uuid import uuid4
 
 from fastapi import Depends, FastAPI, Header, HTTPException
+from prometheus_client import REGISTRY
 from pydantic import BaseModel
 
 from sqlqueue import Worker
+from sqlqueue.prometheus import Metrics
 
 from .jobs import charge, queue, remind_to_pay, request_id
 from .models import Base, Order, engine, sessions
@@ -35,6 +37,7 @@ async def remember_request(x_request_id: Annotated[str, Header()] = "") -> None:
 
 
 app = FastAPI(lifespan=lifespan, dependencies=[Depends(remember_request)])
+app.mount("/metrics", Metrics(queue, REGISTRY).asgi_app())  # those of the queue, and the shop's own
 
 
 class NewOrder(BaseModel):

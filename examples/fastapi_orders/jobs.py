@@ -17,6 +17,7 @@ from sqlqueue.events import JobFailed
 from sqlqueue.middleware import ThrottlesExceptions
 
 from .models import Base, Order, Shipment, engine, sessions
+from .monitoring import shipments
 
 log = logging.getLogger("orders")
 request_id = ContextVar("request_id", default="")
@@ -89,7 +90,10 @@ def send_receipt(event: OrderPaid) -> None:
 @queue.subscribe(OrderPaid, name="prepare_shipment")
 async def prepare_shipment(session: AsyncSession, event: OrderPaid) -> None:
     """Transactional, because it takes a session: the shipment and the end of the job are committed together, exactly once."""
+    await book_carrier(event.order_id)
     session.add(Shipment(order_id=event.order_id))
+    log.info("order %d is ready to ship", event.order_id)
+    shipments.inc()
 
 
 # --- around all jobs --------------------------------------------------------------------------------------------------------
@@ -102,7 +106,9 @@ def add_request_id(job_name: str) -> dict[str, str]:
 
 @queue.on(JobFailed)
 def report_failure(event: JobFailed) -> None:
-    log.error("%s %s of request %s has failed: %s", event.name, event.id, event.headers.get("request_id"), event.message)
+    """A listener runs outside of the job, so it names the job itself. Sentry has the error already."""
+    job = {"job_id": event.id, "job_name": event.name}
+    log.warning("%s %s of request %s has failed: %s", event.name, event.id, event.headers.get("request_id"), event.message, extra=job)
 
 
 # --- stand-ins for outside services -----------------------------------------------------------------------------------------
@@ -122,6 +128,10 @@ async def call_provider(token: str, *, reference: str) -> None:
         raise CardDeclined
     if token == "tok_busy":
         raise ProviderBusy
+
+
+async def book_carrier(order_id: int) -> None:
+    await asyncio.sleep(0.05)
 
 
 def send_mail(email: str, text: str) -> None:

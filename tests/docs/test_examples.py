@@ -14,9 +14,11 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from fastapi.testclient import TestClient
+from prometheus_client import REGISTRY
 
 from sqlqueue.testing import Clock
 from tests.cli.test_cli_work import environment, program
@@ -36,6 +38,8 @@ PACKAGES = {"fastapi_orders": "ORDERS_TEST_URL", "flask_signups": "SIGNUPS_TEST_
 def load(fresh_database: Database, driver: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], Any]]:
     """Import an example's application on an empty database, as a program that starts in its folder does."""
     loaded: list[str] = []
+    register = Mock(wraps=REGISTRY.register)
+    monkeypatch.setattr(REGISTRY, "register", register)
 
     def load(package: str) -> Any:
         monkeypatch.setenv("DATABASE_URL", fresh_database.url_with(driver))
@@ -44,6 +48,8 @@ def load(fresh_database: Database, driver: str, monkeypatch: pytest.MonkeyPatch)
         return importlib.import_module(f"{package}.app")
 
     yield load
+    for call in register.call_args_list:  # the next import registers the same metrics
+        REGISTRY.unregister(*call.args)
     for package in loaded:
         sys.modules[f"{package}.jobs"].queue.close()
         for module in [name for name in sys.modules if name.split(".")[0] == package]:
@@ -91,6 +97,7 @@ def test_orders_are_worked_in_the_process_that_takes_them(load: Callable[[str], 
         assert client.get("/orders/77").status_code == 404
         assert client.post("/failed/77/retry").status_code == 404
         eventually(lambda: shipments(fresh_database) == [paid])
+        assert "orders_shipments_total 1.0" in client.get("/metrics/").text
     assert fresh_database.committed("SELECT id, status FROM orders ORDER BY id") == [(paid, "paid"), (declined, "placed")]
 
 
@@ -111,6 +118,7 @@ def test_orders_are_worked_by_a_process_of_its_own(
         assert shipments(fresh_database) == [paid]
         assert f"Order {paid} is paid. (request r-1)" in said  # of the request, through the event, to its subscriber
         assert "tok_1" not in said
+        assert f'"order {paid} is ready to ship", "job_id": ' in said
 
 
 @pytest.mark.drivers(SYNC_DRIVERS)
