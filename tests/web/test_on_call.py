@@ -63,7 +63,8 @@ def ask_in_the_browser(page: Page, queue: Queue, shop: SimpleNamespace) -> None:
     page.get_by_label("Find a job").fill("RECEIPT 4711")
     page.keyboard.press("Enter")
     when = queue.finished.list(arguments={"order_id": 4711})[0].finished_at
-    expect(page.locator("tbody tr")).to_have_text([re.compile(rf"order_id=4711\s+done.*{when:%Y-%m-%d %H:%M:%S}", re.DOTALL)])
+    expect(page.locator("tbody tr")).to_have_text([re.compile(r"order_id=4711\s+done.* ago", re.DOTALL)])
+    expect(page.locator("tbody td").last).to_have_attribute("title", f"{when:%Y-%m-%d %H:%M:%S} UTC")
 
     page.get_by_role("link", name=f"#{shop.mail}").click()  # What did attempts 1 to 3 say?
     expect(page.locator(".timeline pre")).to_have_text([f"OSError: problem {attempt}" for attempt in (1, 2, 3)])
@@ -100,7 +101,7 @@ def ask_on_the_command_line(url: str, shop: SimpleNamespace) -> None:
         return done(*command.split(), "--url", url)
 
     (line,) = ask("jobs list order_id=4711 --since 1h").splitlines()[1:]
-    assert re.fullmatch(rf" *{shop.mail} +default +shop.send_receipt +done +4 of 5 +[-\d]+ [:\d]+Z", line)
+    assert re.fullmatch(rf" *{shop.mail} +default +shop.send_receipt +done +4 of 5 +\S+ m?s +\d+ \w+ ago +order_id=4711", line)
     assert re.search(
         r'(?s)result +"accepted".*problem 1.*problem 2.*attempt 3 failed on .*problem 3.*4 done in', ask(f"jobs show {shop.mail}")
     )
