@@ -1,0 +1,33 @@
+"""
+What the package needs of SQLAlchemy's internals, where no other test shows it at once. See docs/background/architecture.md.
+"""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.internals import consumer_of
+
+WITHOUT_THE_OLD_NAME = """
+from sqlalchemy import util
+import sqlalchemy.ext.asyncio
+
+if hasattr(util.concurrency, "await_"):
+    del util.concurrency.await_only
+    vars(util).pop("await_only", None)
+
+import sqlqueue.testing
+from sqlqueue import Worker
+"""
+
+
+@pytest.mark.databases("postgresql")
+def test_a_copy_of_the_applications_pool_connects_with_a_timeout(queue, engine):
+    for one, has_timeout in ((consumer_of(queue).engine, True), (engine, False)):
+        with one.connect() as connection:
+            assert ("connect_timeout" in connection.connection.driver_connection.info.get_parameters()) is has_timeout
+
+
+def test_the_deprecated_await_only_is_not_needed():
+    subprocess.run([sys.executable, "-c", WITHOUT_THE_OLD_NAME], check=True)
