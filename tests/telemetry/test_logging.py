@@ -89,10 +89,11 @@ def test_the_text_log_names_the_job_of_a_line(host: Host) -> None:
 @pytest.mark.parametrize(("options", "setup"), [("", ""), ("--isolated", ""), ("--processes 1", ""), ("", "logging.basicConfig(level=20)")])
 def test_every_line_is_json_and_names_its_job(host: Host, options: str, setup: str) -> None:
     lines = [json.loads(line) for line in talk(host, f"--log-format json {options}", setup).splitlines()]
-    of_job = [line for line in lines if line["logger"] != "sqlqueue"]
-    assert [line["logger"] for line in of_job] == ["shop", "root", "shop", "py.warnings", "sqlqueue.jobs"]
+    # Sorted: a child writes some lines itself, and passes others to the worker.
+    of_job = sorted((line for line in lines if line["logger"] != "sqlqueue"), key=lambda line: (line["logger"], line["message"]))
+    assert [line["logger"] for line in of_job] == ["py.warnings", "root", "shop", "shop", "sqlqueue.jobs"]
     assert {(line["job_id"], line["job_name"], line["queue"], line["attempt"]) for line in of_job} == {(1, "talk", "default", 1)}
-    assert (of_job[0]["order"], of_job[-1]["error"]) == (7, "ValueError")
+    assert (of_job[2]["order"], of_job[-1]["error"]) == (7, "ValueError")
     assert not any("job_id" in line for line in lines if line not in of_job)
 
 

@@ -48,7 +48,7 @@ def run(host: Host, *code: str) -> Sent:
 def message(event: dict[str, Any]) -> str:
     if "exception" in event:
         return event["exception"]["values"][-1]["value"]
-    return event["logentry"]["message"].replace("%d", "%s").replace("%g", "%s") % tuple(event["logentry"]["params"])
+    return event["logentry"]["message"].replace("%d", "%s").replace("%g", "%s") % tuple(event["logentry"]["params"] or ())
 
 
 @pytest.mark.parametrize("name", ["plain", "async", "isolated"])
