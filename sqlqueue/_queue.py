@@ -27,6 +27,7 @@ from ._admin.results import Results
 from ._admin.workers import WorkerInfo
 from ._consumer.consumer import Consumer
 from ._consumer.deliveries import Deliveries
+from ._database import zope
 from ._database.queue_database import QueueDatabase, SessionFactory
 from ._database.schema import build_tables
 from ._database.sessions import session_first
@@ -66,6 +67,7 @@ from ._jobs.options import (
 from ._jobs.registry import Registry, check_event
 from ._jobs.session_types import AnySession
 from ._jobs.workflows import Batch, Chain
+from ._producer.enqueuer import CurrentSession, check_current_session
 from ._producer.pusher import Pusher
 from ._schedules.declared import DeclaredSchedules
 from ._schedules.rules import cron_rule, interval_rule
@@ -135,6 +137,7 @@ class Queue(QueueNames):
         keep_failed: workers delete failed jobs after this time, in seconds or as a timedelta. Without it they stay.
         session_factory: makes the sessions of `begin()` and of transactional handlers. An `async_sessionmaker` makes those of
             `begin_async()` and of async handlers. Sessions of the other kind are opened on the queue's database.
+        current_session: returns the session that `enqueue` pushes in: a function, a scoped_session, or the `get` of a context variable.
         middleware: runs around every handler, outside of the job's own middleware. See `sqlqueue.middleware`.
         queue_middleware: more middleware by the names of queues, as in `{"mail": […]}`. It runs around the jobs of these queues.
         lifespan: makes an async context manager, for what all async handlers of a worker share, like an HTTP client. It is opened before
@@ -169,6 +172,7 @@ class Queue(QueueNames):
         max_payload: int = MAX_PAYLOAD,
         keep_failed: float | timedelta | None = None,
         session_factory: SessionFactory | None = None,
+        current_session: CurrentSession | None = None,
         middleware: Sequence[Middleware] = (),
         queue_middleware: Mapping[str, Sequence[Middleware]] | None = None,
         lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None,
@@ -190,7 +194,8 @@ class Queue(QueueNames):
         self._registry.lifespan = lifespan
         self._database = QueueDatabase(tables, session_factory)
         self._consumer = Consumer(self._database, self._registry, self._listeners)
-        self._pusher = Pusher(tables, self._registry, self._listeners, max_payload=max_payload)
+        self._pusher = Pusher(self._database, self._registry, self._listeners, max_payload=max_payload)
+        self._pusher.enqueuer.current_session = check_current_session(current_session)
         self._declared = DeclaredSchedules(self._pusher)
         self._deliveries = Deliveries(self._database, self._consumer, self._registry, self._listeners)
         self._reports = Reports(self._database, self._registry)
@@ -224,15 +229,24 @@ class Queue(QueueNames):
         """
         return self._database.tables.metadata
 
-    def configure(self, engine: str | URL | Engine | AsyncEngine, *, session_factory: SessionFactory | None = None) -> None:
+    def configure(
+        self,
+        engine: str | URL | Engine | AsyncEngine,
+        *,
+        session_factory: SessionFactory | None = None,
+        current_session: CurrentSession | None = None,
+    ) -> None:
         """
-        Set the database of the queue.
+        Set the database of the queue, and the sources of sessions that are given.
 
         Raises:
             NotConfigured: it has a different database already.
             OptionError: not the URL of a database that sqlqueue supports.
         """
+        check_current_session(current_session)
         self._database.configure(engine, session_factory=session_factory)
+        if current_session is not None:
+            self._pusher.enqueuer.current_session = current_session
 
     def reconfigure(self, engine: str | URL | Engine | AsyncEngine) -> None:
         """
@@ -271,7 +285,8 @@ class Queue(QueueNames):
                 send_receipt.push(session, 42)
             ```
         """
-        with self._database.new_session() as session, session.begin():
+        zope.refuse_managed(made := self._database.new_session())
+        with made as session, session.begin():
             yield session
 
     @asynccontextmanager

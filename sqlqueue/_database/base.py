@@ -237,6 +237,12 @@ class Database(ABC):
         if not self.locks_rows:
             connection.execute(sa.delete(tables.keys).where(sa.false()))
 
+    def holds_write_lock(self, connection: sa.Connection) -> bool:
+        """
+        Whether every other writer certainly has to wait for this connection's transaction.
+        """
+        return False
+
     def guard(self, connection: sa.Connection) -> None:
         """
         Protect the transaction of a transactional handler against errors after which its connection must not be used.

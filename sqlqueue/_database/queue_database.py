@@ -14,12 +14,12 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session
 
 from ..errors import NotConfigured, NotTransactional, OptionError
-from . import consumer_url, producer_engine
+from . import consumer_url, producer_engine, zope
 from .async_engines import OwnAsyncEngines, pool_capacity
 from .expressions import now
 from .schema import Tables
 from .sessions import jobs_bind
-from .transactions import OwnEngine, Run, Transactions
+from .transactions import TRIES, OwnEngine, Run, Transactions
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
@@ -109,17 +109,32 @@ class QueueDatabase:
         """
         return self._configured().engine
 
+    @property
+    def in_memory_engine(self) -> Engine | None:
+        """
+        The application's engine if its database is SQLite in memory, which the queue's own connections cannot see.
+        """
+        try:
+            self.engine  # noqa: B018  # refuses such a database
+        except OptionError:
+            if isinstance(self.source, Engine):
+                return self.source
+            raise
+        return None
+
     def read(self, operation: Callable[[sa.Connection], T], /) -> T:
         """
         Run a function in a read-only transaction on the queue's own connections.
         """
         return self._configured().read(operation)
 
-    def write(self, operation: Callable[[sa.Connection], T], /, *, maybe_applied: Callable[[], None] | None = None) -> T:
+    def write(
+        self, operation: Callable[[sa.Connection], T], /, *, maybe_applied: Callable[[], None] | None = None, tries: int = TRIES
+    ) -> T:
         """
         Run a function in a short transaction on the queue's own connections. See `Transactions.write`.
         """
-        return self._configured().write(operation, maybe_applied=maybe_applied)
+        return self._configured().write(operation, maybe_applied=maybe_applied, tries=tries)
 
     def now(self) -> datetime:
         """
@@ -142,6 +157,18 @@ class QueueDatabase:
         """
         session: Session | None = self._from_factory(is_async=False)
         return kind(self._writing_engine()) if session is None else session
+
+    def check_sessions(self) -> None:
+        """
+        Raises:
+            NotTransactional: transactional handlers could not commit the sessions of `session_factory`.
+        """
+        if zope.is_loaded():
+            try:
+                session = self.new_session()
+            except Exception:  # it may need a running job, or what middleware provides
+                return
+            zope.refuse_managed(session)
 
     def new_connection(self) -> sa.Connection:
         """

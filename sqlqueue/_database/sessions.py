@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.mapper import _all_registries
 
 from ..errors import NotTransactional
-from . import database_of
+from . import database_of, zope
 from .schema import Tables, built_once
 
 __all__ = ["check_async", "check_session", "jobs_bind", "producer_connection", "session_first", "sync_session"]
@@ -26,7 +26,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 def producer_connection(session: object, tables: Tables, method: str) -> sa.Connection:
     """
-    The caller's connection, in the caller's transaction.
+    The caller's connection, in the caller's transaction, for a write.
 
     Raises:
         TypeError: not a session or connection, or one for the asynchronous twin of `method`.
@@ -36,6 +36,8 @@ def producer_connection(session: object, tables: Tables, method: str) -> sa.Conn
     check_session(own, method)
     # The bind is passed on, as a router that is asked again may answer at random.
     connection: sa.Connection = own if isinstance(own, sa.Connection) else own.connection(bind_arguments={"bind": jobs_bind(own, tables)})
+    if own is not connection:
+        zope.mark_changed(own)
     if connection.in_transaction():
         database_of(connection.dialect).check_transactional(connection)
         return connection

@@ -80,6 +80,11 @@ class SQLite(Database):
                 f"transaction before a SAVEPOINT. Push outside of it, or use SQLAlchemy's BEGIN recipe ({RECIPE})"
             )
 
+    def holds_write_lock(self, connection: sa.Connection) -> bool:
+        driver = _driver(connection)
+        # Left to itself, the driver begins a transaction only before a write.
+        return bool(driver.in_transaction) and driver.isolation_level is not None and _autocommit_mode(connection) == -1
+
     def lock(self, query: Query, *, wait: bool = False) -> Query:
         return query  # the transaction has locked the whole database
 

@@ -20,7 +20,7 @@ from sqlalchemy.pool import QueuePool
 from ..errors import UnusableDatabase
 from . import READS, SLOW_CONNECT, ErrorKind, consumer_engine, database_of, follow_failovers, is_failover, kind_of
 
-__all__ = ["OwnEngine", "Run", "Transactions"]
+__all__ = ["TRIES", "OwnEngine", "Run", "Transactions"]
 
 T = TypeVar("T")
 

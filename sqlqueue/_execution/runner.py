@@ -18,6 +18,7 @@ from typing import Any, Protocol
 
 from sqlalchemy import Pool, event
 
+from .._database import zope
 from .._database.invalidation import release_locks
 from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
@@ -35,6 +36,7 @@ from .._jobs.registry import Registry
 from .._jobs.serialization import to_json
 from .._jobs.signature import Signature
 from .._lifecycle.in_handler import complete_in_handler
+from .._producer.run_sessions import sessions_of
 from ..errors import JobTimeout
 from ..events import JobAttempted, JobTimedOut
 from ..middleware.concurrency import ConcurrencyLimit
@@ -138,7 +140,11 @@ async def run_delivery_async(
     try:
         if CHECKPOINT_HEADER in running.delivery.headers:
             await in_thread(partial(load_cursor, running))
-        await run.prepare(in_session)()
+        try:
+            await run.prepare(in_session)()
+        finally:
+            if running.sessions is not None and running.sessions.needs_await:
+                await greenlet_spawn(running.sessions.close)
     except BaseException as error:  # a SystemExit would end the loop
         is_cut_off = type(error) is asyncio.CancelledError and is_cancelled_with_host()
         ended(run.judge_cut_off(error) if is_cut_off else run.judge(error))
@@ -294,7 +300,9 @@ class _Run:
 
     def _call_transactional(self, in_session: InSession, kind: SessionType, handler: Callable[..., Any], *, is_async: bool) -> Any:
         def work(session: HandlerSession) -> Any:
+            zope.refuse_managed(session.sync)
             call = partial(handler, session.argument)
+            sessions_of(self._running).handler = self._database, session.argument, session.sync
             self._running.commit_page = partial(self._commit_page, session.commit_page)
             self._running.in_greenlet = greenlet_spawn if is_async else None
             try:
@@ -303,7 +311,7 @@ class _Run:
                     raise JobTimeout("the handler has returned after its timeout, so what it has written is rolled back")
                 return result
             finally:
-                self._running.commit_page = self._running.in_greenlet = None
+                self._running.commit_page = self._running.in_greenlet = self._running.sessions.handler = None
                 # A thread may be interrupted in the middle of an exchange with the database, and the next answer could be an earlier one.
                 # A task is cancelled only where it awaits, and SQLAlchemy handles that.
                 if self._timed_out and not is_async:
@@ -325,6 +333,8 @@ class _Run:
         self._delivery.ended, self._delivery.progress = time.monotonic(), None if progress is None else to_json(asdict(progress))
 
     def _checked(self, result: Any) -> Any:
+        if self._running.sessions is not None:
+            self._running.sessions.handler_returned()
         if self._delivery.started is not None:
             self._note_end()
         if self._running.halted_by is not None:  # the handler has swallowed it
@@ -350,6 +360,8 @@ class _Run:
             error: what its handler or a middleware has raised.
         """
         self._running.arguments = dict  # they may be large, and the job is held until it is settled
+        if self._running.sessions is not None:
+            error = self._running.sessions.checked_ending(error)
         if error is not None and self._is_committed:
             log.warning(
                 "job %d (%s) is done; then its middleware raised %s", *self._running.label, type(error).__name__, job=self._delivery

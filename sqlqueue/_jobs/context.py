@@ -34,6 +34,7 @@ __all__ = [
     "RunningJob",
     "Store",
     "current_job",
+    "current_run",
     "make_current",
     "running_job",
 ]
@@ -141,6 +142,8 @@ class RunningJob:
     """Set while a transactional handler runs."""
     in_greenlet: Callable[[Callable[[], Any]], Awaitable[Any]] | None = None
     """Makes a synchronous call on the session of an async handler."""
+    sessions: Any = None
+    """The `RunSessions` that `enqueue` uses, once the run needs them."""
     halted_by: Exception | None = None
     """Why a checkpoint has ended the run."""
     ignores_limits: bool = False
@@ -469,6 +472,14 @@ def current_job() -> JobContext | None:
     if isinstance(current, RunningJob):
         _current.set(current := current.make_context())
     return current
+
+
+def current_run() -> RunningJob | None:
+    """
+    The internal state of the run that this code is part of.
+    """
+    current = _current.get()
+    return running_job(current) if isinstance(current, JobContext) else current
 
 
 def running_job(context: JobContext) -> RunningJob | None:

@@ -4,6 +4,7 @@ A job in Python: registered, bound to its arguments, pushed and delivered.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import update_wrapper
@@ -50,6 +51,17 @@ class Routes(Protocol):
     def arguments_key(self, name: str, payload: str, /) -> str: ...
 
 
+class Enqueuer(Protocol):
+    """
+    Chooses the transaction of a push that was given no session.
+    """
+
+    def enqueue(self, work: Pushable, /) -> Pushed: ...
+    async def enqueue_async(self, work: Pushable, /) -> Pushed: ...
+    def enqueue_now(self, work: Pushable, /) -> Pushed: ...
+    async def enqueue_now_async(self, work: Pushable, /) -> Pushed: ...
+
+
 class PushTarget(Protocol):
     """
     What a job pushes through.
@@ -57,14 +69,61 @@ class PushTarget(Protocol):
 
     @property
     def registry(self) -> Routes: ...
+    @property
+    def enqueuer(self) -> Enqueuer: ...
     def check_session(self, session: object, method: str, /) -> None: ...
     def push(self, session: AnySession, job: BoundJob, /) -> Pushed: ...
     def push_workflow(self, session: AnySession, workflow: Any, /) -> Pushed | None: ...
     async def run_sync(self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T], /) -> T: ...
 
 
+NOTHING = Pushed(0, created=False)
+
+
+class Pushable(ABC):
+    """
+    A bound job, a chain or a batch.
+    """
+
+    __slots__ = ()
+
+    @abstractmethod
+    def push(self, session: AnySession, /) -> Pushed: ...
+    @abstractmethod
+    async def push_async(self, session: AnyAsyncSession, /) -> Pushed: ...
+    @abstractmethod
+    def _target(self) -> PushTarget | None:
+        """
+        None if there is no job to push.
+        """
+
+    def enqueue(self) -> Pushed:
+        """
+        `push` in the current session. See `Job.enqueue`.
+        """
+        return NOTHING if (target := self._target()) is None else target.enqueuer.enqueue(self)
+
+    async def enqueue_async(self) -> Pushed:
+        """
+        `enqueue` where the current session is an AsyncSession or AsyncConnection.
+        """
+        return NOTHING if (target := self._target()) is None else await target.enqueuer.enqueue_async(self)
+
+    def enqueue_now(self) -> Pushed:
+        """
+        `push` in a transaction of its own. See `Job.enqueue_now`.
+        """
+        return NOTHING if (target := self._target()) is None else target.enqueuer.enqueue_now(self)
+
+    async def enqueue_now_async(self) -> Pushed:
+        """
+        `enqueue_now` without blocking the event loop.
+        """
+        return NOTHING if (target := self._target()) is None else await target.enqueuer.enqueue_now_async(self)
+
+
 @dataclass(frozen=True, slots=True)
-class BoundJob:
+class BoundJob(Pushable):
     """
     A job with its arguments and options, checked and not pushed yet.
     """
@@ -86,6 +145,9 @@ class BoundJob:
         `push` for an AsyncSession or AsyncConnection.
         """
         return await self.pusher.run_sync(session, "push", lambda sync: self.pusher.push(sync, self))
+
+    def _target(self) -> PushTarget:
+        return self.pusher
 
     def for_push(self) -> BoundJob:
         """
@@ -143,7 +205,7 @@ class Job(Generic[P, R_co]):
     if not TYPE_CHECKING:  # or type checkers would accept every name
 
         def __getattr__(self, name: str) -> Any:
-            hint = ": use push(session, …)" if name in ("apply_async", "delay", "enqueue", "send") else ""
+            hint = ": use push(session, …), enqueue(…) or enqueue_now(…)" if name in ("apply_async", "delay", "send") else ""
             raise AttributeError(f"a job has no attribute {name}{hint}", name=name, obj=self)
 
     def __call__(self, *args: Any, **kwargs: Any) -> R_co:
@@ -225,6 +287,40 @@ class Job(Generic[P, R_co]):
         """
         self._pusher.check_session(session, "push_async")
         return await self.bind(*args, **kwargs).push_async(session)
+
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Pushed:
+        """
+        `push` in the current session: that of the transactional handler that is running, or else what the queue's `current_session`
+        returns. The job exists once that session commits.
+
+        Raises:
+            NotTransactional: there is no current session.
+        """
+        return self.bind(*args, **kwargs).enqueue()
+
+    async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Pushed:
+        """
+        `enqueue` where the current session is an AsyncSession or AsyncConnection.
+        """
+        return await self.bind(*args, **kwargs).enqueue_async()
+
+    def enqueue_now(self, /, *args: P.args, **kwargs: P.kwargs) -> Pushed:
+        """
+        Write the job and commit it, on a connection of the queue's own. For code that has no transaction, or has committed it.
+
+        The job may start at once, and stays if a transaction of yours is rolled back.
+
+        Raises:
+            NotConfigured: the queue has no database.
+            LockTimeout: an open transaction has pushed the same unique key, or is writing to SQLite. Nothing was written.
+        """
+        return self.bind(*args, **kwargs).enqueue_now()
+
+    async def enqueue_now_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Pushed:
+        """
+        `enqueue_now` without blocking the event loop.
+        """
+        return await self.bind(*args, **kwargs).enqueue_now_async()
 
 
 class JobFunction(Job[P, R_co], Generic[P, R_co, Called]):

@@ -272,12 +272,14 @@ class Registry:
         for outlet in self.outlets.values():
             outlet.close()
 
+    def jobs(self, queues: Sequence[str] = ()) -> list[Job[..., Any]]:
+        """
+        The registered jobs that are pushed to these queues, or to any.
+        """
+        return [self._jobs[name] for queue, names in self.queues().items() if not queues or queue in queues for name in names]
+
     def async_jobs(self, queues: Sequence[str] = ()) -> list[Job[..., Any]]:
-        """
-        The registered `async def` jobs that are pushed to these queues, or to any.
-        """
-        jobs = (self._jobs[name] for queue, names in self.queues().items() if not queues or queue in queues for name in names)
-        return [job for job in jobs if job.signature.is_async]
+        return [job for job in self.jobs(queues) if job.signature.is_async]
 
     def needs_event_loop(self) -> bool:
         """

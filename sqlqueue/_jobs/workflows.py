@@ -13,7 +13,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
 
 from ..errors import ArgumentError, OptionError
-from .job import BoundJob, Job, Pushed, PushTarget
+from .job import NOTHING, BoundJob, Job, Pushable, Pushed, PushTarget
 from .options import PushOptions
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class Membership(NamedTuple):
 STANDALONE = Membership()
 
 
-class _Pushable:
+class _Workflow(Pushable):
     __slots__ = ()
 
     def push(self, session: AnySession, /) -> Pushed:
@@ -73,22 +73,19 @@ class _Pushable:
         Raises:
             NotTransactional: this connection would not commit it together with your work.
         """
-        pusher = self._pusher()
+        pusher = self._target()
         return NOTHING if pusher is None else _pushed(pusher, session, self)
 
     async def push_async(self, session: AnyAsyncSession, /) -> Pushed:
         """
         `push` for an AsyncSession or AsyncConnection.
         """
-        pusher = self._pusher()
+        pusher = self._target()
         return NOTHING if pusher is None else await pusher.run_sync(session, "push", lambda sync: _pushed(pusher, sync, self))
 
-    def _pusher(self) -> PushTarget | None:
+    def _target(self) -> PushTarget | None:
         first = next(jobs_in(cast("Workflow", self)), None)
         return None if first is None else first.pusher
-
-
-NOTHING = Pushed(0, created=False)
 
 
 def _pushed(pusher: PushTarget, session: AnySession, workflow: Any) -> Pushed:
@@ -96,7 +93,7 @@ def _pushed(pusher: PushTarget, session: AnySession, workflow: Any) -> Pushed:
 
 
 @dataclass(frozen=True, slots=True)
-class Chain(_Pushable):
+class Chain(_Workflow):
     """
     Jobs and batches that run one after another. Made by `chain`.
     """
@@ -105,7 +102,7 @@ class Chain(_Pushable):
 
 
 @dataclass(frozen=True, slots=True)
-class Batch(_Pushable):
+class Batch(_Workflow):
     """
     Jobs that run at the same time and are counted together. Made by `batch`.
     """

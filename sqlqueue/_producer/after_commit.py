@@ -21,7 +21,7 @@ from sqlalchemy.orm import Session, SessionTransaction
 from .._database.schema import Tables
 from .._jobs.logs import log
 
-__all__ = ["LocalWakeups", "OpenTransaction", "follow_transaction", "open_transaction"]
+__all__ = ["LocalWakeups", "OpenTransaction", "follow_transaction", "following", "open_transaction"]
 
 Action = Callable[[], object]
 
@@ -40,6 +40,8 @@ class OpenTransaction:
         self.wakes = wakes
         self.wakeups: dict[Action, None] = {}
         """Called after the commit, each once."""
+        self.on_commit: list[Action] = []
+        """Called when the session commits, even if a transaction around it goes on."""
         self.if_forgotten: list[Action] = []
         """Called if there was neither a commit nor a rollback."""
         self.pushes: list[Action | None] = []
@@ -85,6 +87,19 @@ class OpenTransaction:
 
 
 _open: WeakKeyDictionary[SessionTransaction, OpenTransaction] = WeakKeyDictionary()
+_own: dict[object, OpenTransaction] = {}
+
+
+@contextmanager
+def following(connection: sa.Connection) -> Iterator[OpenTransaction]:
+    """
+    Collect what has to follow the pushes on a Connection whose commit is ours. Call `committed` after it.
+    """
+    _own[connection] = OpenTransaction(None, None, False)
+    try:
+        yield _own[connection]
+    finally:
+        del _own[connection]
 
 
 def open_transaction(session: object) -> OpenTransaction | None:
@@ -99,11 +114,12 @@ def follow_transaction(
     session: object, connection: sa.Connection | None = None, tables: Tables | None = None, wakes: bool = False
 ) -> OpenTransaction | None:
     """
-    Follow the transaction that a Session is in. Returns None for a Connection: its event comes before the COMMIT, which is too early.
+    Follow the transaction that a Session is in. Returns None for a Connection of the application's: its event comes before the
+    COMMIT, which is too early.
     """
     root = session.get_transaction() if isinstance(session, Session) else None
     if root is None:
-        return None
+        return _own.get(session)
     opened = _open.get(root)
     if opened is None:
         opened = _open[root] = OpenTransaction(connection, tables, wakes)
@@ -143,10 +159,12 @@ def _after_create(session: Session, transaction: SessionTransaction) -> None:
 @event.listens_for(Session, "after_commit")
 def _after_commit(session: Session) -> None:
     if not session.in_nested_transaction():  # else a savepoint was released
-        opened = _forget(session)
-        connection = None if opened is None else opened.connection()
+        if (opened := _forget(session)) is None:
+            return
+        for action in opened.on_commit:
+            action()
         # A session on a connection whose transaction began outside of it does not commit that one.
-        if opened is not None and connection is not None and not connection.in_transaction():
+        if (connection := opened.connection()) is not None and not connection.in_transaction():
             opened.committed()
 
 

@@ -18,7 +18,7 @@ from sqlalchemy.orm import Session, scoped_session
 
 from .._database import database_of
 from .._database.expressions import microseconds
-from .._database.schema import Tables
+from .._database.queue_database import QueueDatabase
 from .._database.sessions import check_async, check_session, producer_connection
 from .._jobs import tracing
 from .._jobs.annotations import is_event_class
@@ -40,6 +40,7 @@ from .._workflows.nesting import check_may_add
 from ..errors import ArgumentError, UnknownJob
 from ..events import Event, JobCommitted, JobPushed, JobPushing
 from .after_commit import LocalWakeups, OpenTransaction, follow_transaction, open_transaction
+from .enqueuer import Enqueuer
 
 if TYPE_CHECKING:
     from .._jobs.session_types import AnyAsyncSession
@@ -79,13 +80,14 @@ class Pusher:
     Writes jobs on the caller's connection, in the caller's transaction.
     """
 
-    def __init__(self, tables: Tables, registry: Registry, listeners: Listeners, *, max_payload: int) -> None:
+    def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners, *, max_payload: int) -> None:
         check_integer(max_payload, "max_payload")
         self.headers: Headers = Headers(registry.header_readers)
         self.local_wakeups: LocalWakeups = LocalWakeups()
         self.registry = registry
         self.has_pushed: bool = False
-        self._tables = tables
+        self.enqueuer: Enqueuer = Enqueuer(database, lambda: self._takes_any_session)
+        self._tables = database.tables
         self._listeners = listeners
         self._max_payload = max_payload
         self._lock = threading.Lock()

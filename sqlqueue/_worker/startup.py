@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import sqlalchemy as sa
+from sqlalchemy.orm import Session
 
 from .. import migrations
 from .._consumer.server_check import find_obstacle
@@ -25,7 +26,7 @@ from ..events import WorkerStarting
 from .outages import DATABASE_ERRORS, OutageMonitor
 from .settings import Emit, Settings
 
-__all__ = ["check_async_jobs", "start_up"]
+__all__ = ["check_async_jobs", "check_sessions", "start_up"]
 
 PAUSE = 0.5
 
@@ -51,6 +52,15 @@ def start_up(
             outages.failed(error)
         stop.wait(PAUSE)
     return False
+
+
+def check_sessions(jobs: Sequence[Job[..., Any]], database: QueueDatabase) -> None:
+    """
+    Raises:
+        NotTransactional: a handler takes a Session that the worker could not commit.
+    """
+    if any(issubclass(job.signature.session_type or object, Session) for job in jobs):
+        database.check_sessions()
 
 
 def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, async_concurrency: int) -> None:

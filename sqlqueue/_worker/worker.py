@@ -29,7 +29,7 @@ from .._queue import Queue, parts_of
 from ..errors import OptionError, RegistrationError
 from .isolation.loading import QueueLoader, check_factory
 from .settings import Settings
-from .startup import check_async_jobs
+from .startup import check_async_jobs, check_sessions
 from .supervisor import Supervisor
 
 __all__ = ["Summary", "Worker", "request_stop"]
@@ -283,6 +283,7 @@ class Worker:
         supervisor.thread = threading.get_ident()
         try:
             parts_of(self.queue).registry.load()
+            check_sessions(parts_of(self.queue).registry.jobs(self.queues), parts_of(self.queue).database)
             check_async_jobs(parts_of(self.queue).registry.async_jobs(self.queues), parts_of(self.queue).database, self.async_concurrency)
             return run()
         except BaseException as error:

@@ -97,6 +97,34 @@ class Relay(ChunkedJob):
         """
         return await super().push_async(session, topic, body, key=key, headers=headers)
 
+    def enqueue(self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None) -> Pushed:
+        """
+        `push` in the current session. See `Job.enqueue`.
+        """
+        return super().enqueue(topic, body, key=key, headers=headers)
+
+    async def enqueue_async(
+        self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> Pushed:
+        """
+        `enqueue` where the current session is an AsyncSession or AsyncConnection.
+        """
+        return await super().enqueue_async(topic, body, key=key, headers=headers)
+
+    def enqueue_now(self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None) -> Pushed:
+        """
+        `push` in a transaction of its own. See `Job.enqueue_now`.
+        """
+        return super().enqueue_now(topic, body, key=key, headers=headers)
+
+    async def enqueue_now_async(
+        self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> Pushed:
+        """
+        `enqueue_now` without blocking the event loop.
+        """
+        return await super().enqueue_now_async(topic, body, key=key, headers=headers)
+
     @contextmanager
     def capture(self) -> Iterator[list[Message]]:
         """

@@ -38,6 +38,7 @@ from .._jobs.options import check_integer
 from .._jobs.outcomes import RETURNED, Outcome, Status
 from .._lifecycle.follow_up import find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp, Transition
+from .._producer.run_sessions import RunSessions
 from .._queue import Queue, parts_of
 from .._schedules.stored_rows import fire_all_once
 from ..errors import LockTimeout
@@ -227,7 +228,7 @@ class _Worker:
     def _start(self, delivery: Delivery, began: float) -> RunningJob:
         store = KeyStore(self._tables, self._transactions.run, self._transactions.run)
         running = RunningJob(delivery, began, renew=self._renew, store=store, started=began, ignores_limits=self.ignores_limits)
-        running.is_stopping = lambda: self._stopping
+        running.is_stopping, running.sessions = lambda: self._stopping, RunSessions(self._transactions.joined)
         running.emit_progress = self._listeners.progress_of(delivery, self._name)
         self._listeners.emit(JobProcessing, delivery, worker=self._name)
         return running

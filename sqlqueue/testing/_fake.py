@@ -11,18 +11,19 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
+from .._database import zope
 from .._database.sessions import sync_session
 from .._jobs.job import BoundJob, Job, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions
 from .._jobs.registry import Registry
 from .._jobs.serialization import from_json
 from .._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
-from .._producer.after_commit import follow_transaction
+from .._producer.after_commit import OpenTransaction, follow_transaction
 from .._queue import Queue, parts_of
 from .._schedules.values import Schedule
 from ._records import PushedJob, Recorded, arguments_of
 
-__all__ = ["IDS", "Pushes", "RecordedSchedule", "fake"]
+__all__ = ["IDS", "Pushes", "RecordedSchedule", "fake", "follow_unwritten"]
 
 IDS = itertools.count(1)
 MAX_LISTED = 20
@@ -93,12 +94,7 @@ class Pushes(Recorded[PushedJob]):
             self._records.append(self._record(id, job))
             if key is not None:
                 self._keys[key] = id
-        own = sync_session(session)
-        if own is not None and not own.in_transaction():
-            own.begin()  # as a real push does
-        opened = follow_transaction(own)
-        if opened is not None:
-            opened.add(job.name)
+        if (opened := follow_unwritten(session, job)) is not None:
             opened.if_forgotten.append(lambda: self._uncommitted.add(id))
         return Pushed(id, created=True)
 
@@ -231,6 +227,20 @@ def fake(queue: Queue) -> Iterator[Pushes]:
     pushes = Pushes(parts_of(queue).registry)
     with parts_of(queue).pusher.intercepted_by(pushes):
         yield pushes
+
+
+def follow_unwritten(session: object, job: BoundJob) -> OpenTransaction | None:
+    """
+    Treat a session as a real push would, so that a missing commit is noticed.
+    """
+    if (own := sync_session(session)) is None:
+        return None
+    if not own.in_transaction():
+        own.begin()
+    zope.mark_changed(own)
+    if (opened := follow_transaction(own)) is not None:
+        opened.add(job.name)
+    return opened
 
 
 def _name_of(job: AnyJob) -> str:

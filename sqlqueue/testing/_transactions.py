@@ -19,7 +19,6 @@ from .._database.sessions import check_async, producer_connection
 from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._jobs.session_types import AnySession
 from .._queue import Queue, parts_of
-from ..errors import OptionError
 
 __all__ = ["Target", "Transactions", "call_async", "transactions_on"]
 
@@ -84,14 +83,8 @@ def transactions_on(queue: Queue, on: Target, method: str) -> Iterator[Transacti
 
 
 def _own(database: QueueDatabase) -> QueueDatabase | Engine:
-    source = database.source
-    try:
-        database.engine  # noqa: B018  # refuses SQLite in memory, which only the application's own engine sees
-    except OptionError:
-        if isinstance(source, Engine) and (can_await() or not source.dialect.is_async):
-            return source
-        raise
-    return database
+    engine = database.in_memory_engine
+    return engine if engine is not None and (can_await() or not engine.dialect.is_async) else database
 
 
 async def call_async(on: Any, method: str, function: Callable[[Any], T]) -> T:

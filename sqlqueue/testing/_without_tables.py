@@ -26,7 +26,7 @@ from .._queue import Queue, parts_of
 from ..errors import NotConfigured
 from ..events import JobProcessing
 from ._commits import Commits
-from ._fake import IDS
+from ._fake import IDS, follow_unwritten
 from ._records import JobRun, arguments_of, result_of
 
 __all__ = ["WithoutTables"]
@@ -59,6 +59,7 @@ class WithoutTables:
         self._waiting[id] = job
         if key is not None:
             self._holders[key] = id
+        follow_unwritten(session, job)
         on_end(committed=partial(self._run, id), rolled_back=partial(self._free, key, id))
         return Pushed(id, created=True)
 

@@ -1,0 +1,59 @@
+"""
+Sessions that are registered with zope.sqlalchemy, as in Pyramid. A transaction manager commits them, if it knows that they have written.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from sqlalchemy.orm import Session
+
+from ..errors import NotTransactional
+
+__all__ = ["is_loaded", "mark_changed", "refuse_managed", "roll_back"]
+
+
+def is_loaded() -> bool:
+    return "zope.sqlalchemy" in sys.modules
+
+
+def mark_changed(session: Session) -> None:
+    """
+    The manager notices only the ORM's writes. It would roll back a transaction with nothing but a push, and report a commit.
+    """
+    if (events := _events_of(session)) is not None:
+        events.mark_changed(session)
+
+
+def roll_back(session: Session) -> None:
+    """
+    Through the manager if there is one, which would otherwise try to commit the ended transaction later.
+    """
+    if (events := _events_of(session)) is not None:
+        events.transaction_manager.abort()
+    session.rollback()
+
+
+def refuse_managed(session: object) -> None:
+    """
+    Raises:
+        NotTransactional: only a transaction manager may commit this session.
+    """
+    if isinstance(session, Session) and _events_of(session) is not None:
+        raise NotTransactional(
+            "session_factory makes sessions that are registered with zope.sqlalchemy, which transactional handlers and queue.begin() "
+            "cannot commit: leave session_factory out, or give it a sessionmaker that is not registered. Give the registered session "
+            "to current_session="
+        )
+
+
+def _events_of(session: Session) -> Any:
+    """
+    What `zope.sqlalchemy.register` has returned for this session or its factory. None if it is not registered.
+    """
+    if not is_loaded():
+        return None
+    kind = sys.modules["zope.sqlalchemy"].ZopeTransactionEvents
+    owners = (getattr(listener, "__self__", None) for listener in session.dispatch.before_commit)
+    return next((owner for owner in owners if isinstance(owner, kind)), None)

@@ -1,0 +1,200 @@
+"""
+Pushing without passing a session: in the application's current one, or in a transaction of the queue's own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any, TypeAlias
+
+import sqlalchemy as sa
+from sqlalchemy.exc import DBAPIError
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+from .._database import ErrorKind, database_of, kind_of
+from .._database.addresses import is_same_database
+from .._database.queue_database import QueueDatabase, is_async_instance
+from .._database.sessions import check_session, jobs_bind, sync_session
+from .._jobs.context import current_run
+from .._jobs.job import Pushable, Pushed
+from ..errors import LockTimeout, NotTransactional, OptionError
+from .after_commit import OpenTransaction, following
+from .run_sessions import RunSessions, sessions_of
+
+__all__ = ["CurrentSession", "Enqueuer", "check_current_session"]
+
+CurrentSession: TypeAlias = Callable[[], object]
+
+OWN_LOCK = "enqueue_now() commits on a connection of its own, and {}. Call enqueue() to push in that transaction, or commit it first"
+
+
+def check_current_session(source: CurrentSession | None) -> CurrentSession | None:
+    """
+    Raises:
+        OptionError: it cannot be called, or it makes a new session at each call.
+    """
+    if isinstance(source, sessionmaker | type) or is_async_instance(source, "async_sessionmaker"):
+        raise OptionError("current_session must return the session that is in use. A factory makes a new one, which nobody would commit")
+    if source is not None and not callable(source):
+        raise OptionError(f"current_session must be a scoped_session or a function that returns a session, got {type(source).__name__}")
+    return source
+
+
+class Enqueuer:
+    """
+    Chooses the transaction of `enqueue` and `enqueue_now`. Neither ever stands in for the other.
+
+    Args:
+        is_faked: whether pushes are only recorded, so that they need no database.
+    """
+
+    def __init__(self, database: QueueDatabase, is_faked: Callable[[], bool]) -> None:
+        self.current_session: CurrentSession | None = None
+        self._database = database
+        self._is_faked = is_faked
+
+    def enqueue(self, work: Pushable, /) -> Pushed:
+        session, follow = self._session("enqueue")
+        pushed = work.push(session)
+        follow()
+        return pushed
+
+    async def enqueue_async(self, work: Pushable, /) -> Pushed:
+        session, follow = self._session("enqueue_async")
+        pushed = await work.push_async(session)
+        follow()
+        return pushed
+
+    def _session(self, method: str) -> tuple[Any, Callable[[], object]]:
+        """
+        Returns the session, and what to call after the push.
+        """
+        sessions = _run_sessions()
+        handler = self._handler_session(sessions)
+        session = self._current(method) if handler is None else handler
+        if not self._is_faked():
+            check_session(session, method)
+        own: Any = sync_session(session) or getattr(session, "sync_connection", session)
+        if sessions is None or handler is not None or not issubclass(type(own), Session | sa.Connection):  # by type, because of mocks
+            return session, lambda: None
+        return session, partial(sessions.follow, own)
+
+    def _handler_session(self, sessions: RunSessions | None) -> object:
+        """
+        That of the transactional handler that is running, unless it belongs to a queue in another database.
+        """
+        if sessions is None or sessions.handler is None:
+            return None
+        database, argument, session = sessions.handler
+        if database is self._database or not self._database.is_configured:
+            return argument
+        bind = jobs_bind(session, database.tables) if isinstance(session, Session) else session
+        return argument if is_same_database(self._database.source, bind.engine) else None
+
+    def _current(self, method: str) -> object:
+        """
+        Raises:
+            NotTransactional: there is no current session.
+        """
+        cause = None
+        if self.current_session is None:
+            why = "this queue has no current_session"
+        else:
+            try:  # outside of a request, a context variable raises LookupError and Flask raises RuntimeError
+                session: Any = self.current_session()
+                if issubclass(type(session), scoped_session) or is_async_instance(session, "async_scoped_session"):
+                    session = session()
+            except Exception as error:
+                session, cause = None, error
+            if session is not None or self._is_faked():
+                return session
+            why = f"current_session {'returned None' if cause is None else f'raised {type(cause).__name__}'}"
+        raise NotTransactional(
+            f"{method}() has no session to push in: {why}. Supply one with Queue(current_session=…) or {method.replace('enqueue', 'push')}"
+            f"(session, …), or call {method.replace('enqueue', 'enqueue_now')}(…), which commits by itself"
+        ) from cause
+
+    def enqueue_now(self, work: Pushable, /) -> Pushed:
+        return self._plan_now(work)[0]()
+
+    async def enqueue_now_async(self, work: Pushable, /) -> Pushed:
+        push, engine = self._plan_now(work)
+        if self._is_faked():
+            return push()
+        if engine is not None and engine.dialect.is_async:
+            return await sa.util.greenlet_spawn(push)
+        run = current_run()
+        pushed: Pushed = await ((run and run.in_thread) or asyncio.to_thread)(push)
+        return pushed
+
+    def _plan_now(self, work: Pushable) -> tuple[Callable[[], Pushed], sa.Engine | None]:
+        """
+        Returns the call that pushes and commits, and the application's engine if it has to use that.
+        """
+        sessions = _run_sessions()
+        if self._is_faked():
+            return partial(work.push, None), None  # type: ignore[arg-type]
+        if sessions is not None and (connection := sessions.test_connection) is not None:
+            return partial(work.push, connection), connection.engine
+        if (engine := self._database.in_memory_engine) is not None:
+            return partial(_push_in_memory, work, engine), engine
+        if not database_of(self._database.engine.dialect).locks_rows and self._holds_write_lock(sessions):
+            raise _own_lock_error()
+        return partial(self._push_and_commit, work), None
+
+    def _holds_write_lock(self, sessions: RunSessions | None) -> bool:
+        """
+        Whether the caller is known to have locked the whole database. Otherwise that shows after the wait for the lock.
+        """
+        if self._handler_session(sessions) is not None:
+            return True
+        with suppress(NotTransactional, sa.exc.SQLAlchemyError):
+            session = self._current("enqueue")
+            if isinstance(session, Session) and session.in_transaction():
+                bind = jobs_bind(session, self._database.tables)
+                # Asked for its connection, a session may begin, and a BEGIN recipe may take the lock.
+                session = None if bind.engine.dispatch.begin else session.connection(bind_arguments={"bind": bind})
+            if isinstance(session, sa.Connection) and is_same_database(self._database.source, session.engine):
+                return database_of(session.dialect).holds_write_lock(session)
+        return False
+
+    def _push_and_commit(self, work: Pushable) -> Pushed:
+        """
+        Not in the application's pool: requests that each hold a connection and wait for a second one would exhaust it.
+        """
+        locks_rows = database_of(self._database.engine.dialect).locks_rows
+        try:
+            pushed, opened = self._database.write(partial(_push, work), tries=2 if locks_rows else 1)  # again on a new connection
+        except DBAPIError as error:
+            if kind_of(error) is not ErrorKind.CONFLICT:
+                raise
+            locked = "its unique key" if locks_rows else "the SQLite database"
+            raise LockTimeout(OWN_LOCK.format(f"an open transaction, perhaps your own, has locked {locked}")) from error
+        opened.committed()
+        return pushed
+
+
+def _push(work: Pushable, connection: sa.Connection) -> tuple[Pushed, OpenTransaction]:
+    with following(connection) as opened:
+        return work.push(connection), opened
+
+
+def _push_in_memory(work: Pushable, engine: sa.Engine) -> Pushed:
+    with engine.connect() as connection:
+        if database_of(connection.dialect).holds_write_lock(connection):  # it is the caller's connection, and would commit their work
+            raise _own_lock_error()
+        pushed, opened = _push(work, connection)
+        connection.commit()
+    opened.committed()
+    return pushed
+
+
+def _own_lock_error() -> LockTimeout:
+    return LockTimeout(OWN_LOCK.format("would wait forever for your open transaction: SQLite has one writer at a time"))
+
+
+def _run_sessions() -> RunSessions | None:
+    return None if (run := current_run()) is None else sessions_of(run)

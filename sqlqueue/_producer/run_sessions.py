@@ -1,0 +1,131 @@
+"""
+The sessions that `enqueue` uses during one run of a job.
+
+A plain handler's `enqueue` goes to the application's current session. A scoped_session always supplies one, also where nobody commits it.
+So the run fails rather than lose the job, and the session is rolled back, or the next job of the thread would commit what is left.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+import sqlalchemy as sa
+from sqlalchemy import event
+from sqlalchemy.orm import Session
+
+from .._database import zope
+from .._database.queue_database import QueueDatabase
+from .._jobs.context import RunningJob
+from .._jobs.outcomes import Discard
+from ..errors import NotTransactional
+from .after_commit import open_transaction
+
+__all__ = ["RunSessions", "sessions_of"]
+
+
+@dataclass(slots=True, eq=False)
+class _Transaction:
+    """
+    A transaction of the application's in which the run has enqueued.
+    """
+
+    session: Session | sa.Connection
+    connection: sa.Connection | None
+    root: object
+    has_pushes: Callable[[], bool]
+    """False after the rollback of a savepoint around all of them."""
+    is_committed: bool = False
+    outlasts_handler: bool = False
+
+    @property
+    def is_open(self) -> bool:
+        return self.session.get_transaction() is self.root
+
+    def committed(self, *event_arguments: object) -> None:
+        self.is_committed = True
+
+
+class RunSessions:
+    """
+    Knows the session of a transactional handler, and follows the transactions of other enqueues to the end of the run.
+    """
+
+    def __init__(self, test_connection: sa.Connection | None = None) -> None:
+        self.handler: tuple[QueueDatabase, object, Session | sa.Connection] | None = None
+        """While a transactional handler runs: its queue's database, its argument, and the synchronous session in that."""
+        self.test_connection = test_connection
+        """That of `queue.drain(connection)`. Its transaction belongs to the test."""
+        self._transactions: list[_Transaction] = []
+        self._has_lost_jobs = False
+
+    def follow(self, session: Session | sa.Connection) -> None:
+        """
+        Call it after an enqueue in a session that the worker does not commit.
+        """
+        root = session.get_transaction()
+        if root is None or any(one.root is root for one in self._transactions):
+            return
+        self._forget([one for one in self._transactions if not (one.is_open or one.outlasts_handler)])
+        if isinstance(session, sa.Connection):
+            self._transactions.append(transaction := _Transaction(session, session, root, lambda: True))
+            event.listen(session, "commit", transaction.committed)
+        elif (opened := open_transaction(session)) is not None:  # else it was a duplicate, and nothing was written
+            self._transactions.append(transaction := _Transaction(session, opened.connection(), root, lambda: bool(opened.pushes)))
+            opened.on_commit.append(transaction.committed)
+            opened.if_forgotten.append(partial(setattr, self, "_has_lost_jobs", True))
+
+    def handler_returned(self) -> None:
+        """
+        What the handler has not rolled back itself has to be committed, by middleware at the latest.
+        """
+        for transaction in self._transactions:
+            transaction.outlasts_handler = transaction.is_open
+
+    @property
+    def needs_await(self) -> bool:
+        """
+        Whether `close` has to be called through `greenlet_spawn`.
+        """
+        return any(one.is_open and one.connection is not None and one.connection.dialect.is_async for one in self._transactions)
+
+    def close(self) -> None:
+        """
+        Roll back what is still open. Call it after the last middleware.
+        """
+        for one in self._transactions:
+            self._has_lost_jobs |= (one.is_open or one.outlasts_handler) and not one.is_committed and one.has_pushes()
+            if one.is_open and (self.test_connection is None or one.connection is not self.test_connection):
+                with suppress(Exception):  # a broken connection commits nothing either
+                    zope.roll_back(one.session) if isinstance(one.session, Session) else one.session.rollback()
+        self._forget(self._transactions[:])
+
+    def checked_ending(self, error: BaseException | None) -> BaseException | None:
+        """
+        Close, and return the error of the run: its own, or ours if it would otherwise end and lose jobs.
+        """
+        self.close()
+        has_lost_jobs, self._has_lost_jobs = self._has_lost_jobs, False  # the run of a chunk may call its handler again
+        if not has_lost_jobs or not (error is None or issubclass(type(error), Discard)):
+            return error
+        return NotTransactional(
+            "the handler has called enqueue(), and nobody has committed the current session, so that job does not exist: "
+            "commit the session, let the handler take a Session as its first parameter, or call enqueue_now()"
+        )
+
+    def _forget(self, transactions: list[_Transaction]) -> None:
+        for transaction in transactions:
+            self._transactions.remove(transaction)
+            if isinstance(transaction.session, sa.Connection):
+                event.remove(transaction.session, "commit", transaction.committed)
+
+
+def sessions_of(running: RunningJob) -> RunSessions:
+    """
+    Made when a run first needs them, as most never do.
+    """
+    if not isinstance(sessions := running.sessions, RunSessions):
+        sessions = running.sessions = RunSessions()
+    return sessions
