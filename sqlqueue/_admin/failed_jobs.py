@@ -95,7 +95,15 @@ class FailedJobs:
         where = self._matching({"queue": queue, **filters} if queue is not None else filters)
         return reporting(self._database.read)(lambda connection: driver.count_failed(connection, self._tables, where, limit=limit))
 
-    def retry(self, *, id: Ids | None = None, all: bool = False, rate: float | None = None, **filters: Unpack[FailedFilters]) -> int:
+    def retry(
+        self,
+        *,
+        id: Ids | None = None,
+        all: bool = False,
+        rate: float | None = None,
+        skip_cancelled: bool = False,
+        **filters: Unpack[FailedFilters],
+    ) -> int:
         """
         Put failed jobs back on their queues, up to 500 in each transaction. Returns how many.
 
@@ -104,6 +112,7 @@ class FailedJobs:
 
         Args:
             rate: at most so many a second, for a partner that has just come back.
+            skip_cancelled: leave cancelled jobs among the failed ones, also if `id` names them.
 
         Raises:
             OptionError: not exactly one of `id`, filters and `all`.
@@ -112,8 +121,8 @@ class FailedJobs:
             raise OptionError("rate must be a number above 0")
         if rate is not None and rate < MIN_RATE:
             raise OptionError("rate must allow at least one job a year")
-        retried = 0
-        for group in self._selected(id, all, filters):
+        retried, groups = 0, self._selected(id, all, filters)
+        for group in filter(None, map(self._without_cancelled, groups)) if skip_cancelled else groups:
             for ids in [group] if rate is None else [[number] for number in group]:
                 if rate is not None and retried:
                     time.sleep(1 / rate)
@@ -153,6 +162,10 @@ class FailedJobs:
         if [id is not None, bool(where), all].count(True) != 1:
             raise OptionError("give exactly one of: id; filters such as queue, name and before; all=True")
         return in_groups(_existing(id)) if id is not None else self._by_filter(where)
+
+    def _without_cancelled(self, ids: Sequence[int]) -> Sequence[int]:
+        cancelled = self._database.read(partial(driver.cancelled_among, tables=self._tables, ids=ids))
+        return [id for id in ids if id not in cancelled]
 
     def _by_filter(self, where: driver.Conditions) -> Iterator[Sequence[int]]:
         above = 0

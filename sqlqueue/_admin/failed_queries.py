@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 
 import sqlalchemy as sa
 
+from .._database import in_groups
 from .._database.schema import Query, Tables, built_once
 from .._jobs.failure import Reason
 from .._jobs.serialization import from_json, to_json
@@ -21,6 +22,7 @@ from ..errors import ArgumentError
 __all__ = [
     "FailedGroup",
     "FailedJob",
+    "cancelled_among",
     "count_failed",
     "get_failed",
     "group_failed",
@@ -119,6 +121,15 @@ def select_failed(connection: sa.Connection, tables: Tables, where: Conditions, 
     """
     failed = tables.failed.c
     return list(connection.scalars(sa.select(failed.id).where(failed.id > above, *where).order_by(failed.id).limit(GROUP)))
+
+
+def cancelled_among(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> set[int]:
+    """
+    Those of the ids that belong to cancelled jobs.
+    """
+    failed = tables.failed.c
+    query = sa.select(failed.id).where(failed.reason == Reason.CANCELLED.value)
+    return {id for group in in_groups(ids) for id in connection.scalars(query.where(failed.id.in_(group)))}
 
 
 @built_once

@@ -138,21 +138,41 @@ def show(id: int, with_arguments: bool) -> None:
 @takes_filters
 @click.option("--all", "everything", is_flag=True, help="All failed jobs.")
 @click.option("--rate", type=click.FloatRange(min=0, min_open=True), metavar="N", help="At most N jobs a second.")
+@click.option("--skip-cancelled", is_flag=True, help="Leave cancelled jobs where they are.")
 @takes_dry_run
 @takes_database
-def retry(ids: Sequence[int], more_ids: Sequence[int], everything: bool, rate: float | None, dry_run: bool, **filters: Any) -> None:
+def retry(
+    ids: Sequence[int],
+    more_ids: Sequence[int],
+    *,
+    everything: bool,
+    rate: float | None,
+    skip_cancelled: bool,
+    dry_run: bool,
+    **filters: Any,
+) -> None:
     """
     Put failed jobs back on their queues.
 
-    They start again with their first attempt, and keep their ids.
+    They start again with their first attempt, and keep their ids. Cancelled jobs count as failed.
     """
     ids = (*ids, *more_ids)
     _check_selection(ids, filters, everything)
     failures = open_queue().failed
-    if dry_run:
-        _say_how_many(failures, "put back", ids, filters)
+    if ids:
+        skipped = {id for id in ids if skip_cancelled and (job := failures.get(id)) and job.reason == Reason.CANCELLED}
+        cancelled, wanted = len(skipped), [id for id in ids if id not in skipped]
     else:
-        _change(partial(failures.retry, rate=rate), "put back", ids, filters, everything)
+        may_match = filters["reason"] in (None, Reason.CANCELLED)
+        cancelled, wanted = _count(failures, (), filters | {"reason": Reason.CANCELLED}) if may_match else 0, []
+    if dry_run:
+        click.echo(f"{plural(_count(failures, ids, filters) - skip_cancelled * cancelled, 'job')} would be put back")
+    elif wanted or not ids:
+        _change(partial(failures.retry, rate=rate, skip_cancelled=skip_cancelled), "put back", wanted, filters, everything)
+    if cancelled and skip_cancelled:
+        click.echo(f"{plural(cancelled, 'cancelled job')} {'would be ' * dry_run}skipped")
+    elif cancelled:
+        click.echo(f"{cancelled} of them had been cancelled: --skip-cancelled leaves those out")
 
 
 @failed.command()
@@ -170,7 +190,7 @@ def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: b
     _check_selection(ids, filters, everything)
     failures = open_queue().failed
     if dry_run:
-        _say_how_many(failures, "deleted", ids, filters)
+        click.echo(f"{plural(_count(failures, ids, filters), 'job')} would be deleted")
         return
     if everything and not yes and (newest := failures.list(limit=1)):
         # Jobs that fail while the question is open were not confirmed.
@@ -180,9 +200,8 @@ def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: b
     _change(failures.forget, "deleted", ids, filters, everything)
 
 
-def _say_how_many(failures: FailedJobs, done: str, ids: Sequence[int], filters: dict[str, Any]) -> None:
-    count = sum(failures.get(id) is not None for id in set(ids)) if ids else failures.count(**filters)
-    click.echo(f"{plural(count, 'job')} would be {done}")
+def _count(failures: FailedJobs, ids: Sequence[int], filters: dict[str, Any]) -> int:
+    return sum(failures.get(id) is not None for id in set(ids)) if ids else failures.count(**filters)
 
 
 def _check_selection(ids: Sequence[int], filters: dict[str, Any], everything: bool) -> None:

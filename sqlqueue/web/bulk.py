@@ -16,8 +16,10 @@ from itertools import islice
 import sqlalchemy as sa
 from sqlalchemy.exc import SQLAlchemyError
 
+from .._admin.failed_queries import cancelled_among
 from .._admin.search import MAX_ID, JobFilter
 from .._database.reporting import OutOfTime
+from .._jobs.failure import Reason
 from .._jobs.logs import log
 from .._queue import Queue
 from ..errors import LockTimeout, OptionError, SqlQueueError
@@ -66,6 +68,9 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     given = view.parameters
     if (action := ACTIONS.get(given.get("do", "retry"))) is None:
         raise OptionError(f"do must be one of {', '.join(ACTIONS)}")
+    is_retry = action is ACTIONS["retry"]
+    if skips_cancelled := is_retry and given.get("skip_cancelled") == "yes":
+        action = replace(action, apply=lambda queue, ids: queue.failed.retry(id=ids, skip_cancelled=True))
     rate = _rate(given.get("rate"))
     if not ids and given.get("all") != "yes" and not given.keys() & FILTER_FIELDS:
         return "nothing was selected"
@@ -82,6 +87,8 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
         if not (total := len(ids) or _count_and_pin(view, table, wanted, fields)):
             return "no job matches any more"
         fields["total"] = total
+        # A filter for cancelled jobs asks for them on purpose.
+        page["cancelled"] = _count_cancelled(view, ids, wanted) if is_retry and wanted.reason != Reason.CANCELLED else 0
         return "bulk.html", page | {"title": f"{action.verb} {plural(total, 'job')}?", "total": total, "criteria": criteria}
 
     progress = _Progress(total, *(view.integer(name) or 0 for name in ("seen", "changed", "after_id")))
@@ -90,12 +97,13 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     problem = None
     try:
         if not _step(view.queue, action, remaining, progress, rate):
-            left = total - progress.changed
-            return f"{plural(progress.changed, 'job')} {action.done}" + (f"; {left:,} had changed meanwhile or were locked" if left else "")
+            cancelled = _count_cancelled(view, ids, replace(rest, after_id=None)) if skips_cancelled else 0
+            return _closing_note(action, progress, cancelled)
     except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
         problem = describe_error(error)
     log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, total, action.done, f": {problem}" if problem else "")
     fields |= {"total": total, "seen": progress.seen, "changed": progress.changed, "after_id": progress.after_id}
+    fields |= {"skip_cancelled": "yes"} if skips_cancelled else {}
     return "bulk.html", page | {"title": f"{action.verb} {plural(total, 'job')}", "total": total, "progress": progress, "problem": problem}
 
 
@@ -116,6 +124,21 @@ def _count_and_pin(view: View, table: sa.Table, wanted: JobFilter, fields: dict[
     before = min(wanted.before or moment, moment) if wanted.state == "failed" else wanted.before
     fields |= {name: at.isoformat() for name, at in (("since", wanted.since), ("before", before)) if at is not None} | {"last_id": last_id}
     return view.search().count(replace(wanted, before=before, before_id=min(last_id + 1, MAX_ID))).total()
+
+
+def _count_cancelled(view: View, ids: Sequence[int], wanted: JobFilter) -> int:
+    if ids:
+        return len(view.read(lambda connection, tables: cancelled_among(connection, tables, ids)))
+    return view.search().count(replace(wanted, reason=Reason.CANCELLED)).total() if wanted.reason in (None, Reason.CANCELLED) else 0
+
+
+def _closing_note(action: Action, progress: _Progress, cancelled: int) -> str:
+    notes = [f"{plural(progress.changed, 'job')} {action.done}"]
+    if skipped := min(cancelled, progress.total - progress.changed):
+        notes.append(f"{plural(skipped, 'cancelled job')} skipped")
+    if left := progress.total - progress.changed - skipped:
+        notes.append(f"{left:,} had changed meanwhile or were locked")
+    return "; ".join(notes)
 
 
 def _step(queue: Queue, action: Action, ids: Iterator[int], progress: _Progress, rate: float | None) -> bool:

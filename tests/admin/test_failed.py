@@ -538,3 +538,38 @@ def test_failed_jobs_are_found_by_reason_time_and_error(queue: Queue, observer: 
     assert done("failed", "retry", "--error", "Connection", "--rate", "5", *url) == "2 jobs put back\n"
     assert time.monotonic() - began > 0.2
     assert queue.failed.count() == 1
+
+
+def fail_two_and_cancel_two(queue: Queue) -> tuple[list[int], list[int]]:
+    for name in "ab":
+        queue.job(name=name)(lambda: None)
+    cancelled = [*push(queue, "a"), *push(queue, "b")]
+    assert all(map(queue.cancel, cancelled))
+    push(queue, "a", 2)
+    return fail(queue, limit=2), cancelled
+
+
+@pytest.mark.parametrize("rate", [None, 1000])
+def test_a_retry_can_skip_cancelled_jobs(queue: Queue, rate: float | None) -> None:
+    failed, cancelled = fail_two_and_cancel_two(queue)
+    assert queue.failed.retry(reason="cancelled", skip_cancelled=True, rate=rate) == 0
+    assert queue.failed.retry(id=[failed[0], cancelled[0]], skip_cancelled=True, rate=rate) == 1
+    assert queue.failed.retry(all=True, skip_cancelled=True, rate=rate) == 1
+    assert sorted(job.id for job in queue.failed.list()) == cancelled
+    assert queue.failed.retry(all=True, rate=rate) == 2
+
+
+def test_the_command_says_how_many_were_cancelled_and_can_skip_them(queue: Queue, database: Database) -> None:
+    def retry(*arguments: object) -> list[str]:
+        return done("failed", "retry", *map(str, arguments), "--url", database.url).splitlines()
+
+    failed, cancelled = fail_two_and_cancel_two(queue)
+    hint = "of them had been cancelled: --skip-cancelled leaves those out"
+    assert retry("--all", "--dry-run") == ["4 jobs would be put back", f"2 {hint}"]
+    assert retry("--name", "a", "--dry-run") == ["3 jobs would be put back", f"1 {hint}"]
+    assert retry("--reason", "failed_by_job", "--dry-run") == ["2 jobs would be put back"]
+    assert retry("--all", "--skip-cancelled", "--dry-run") == ["2 jobs would be put back", "2 cancelled jobs would be skipped"]
+    assert retry(*cancelled, "--skip-cancelled") == ["2 cancelled jobs skipped"]
+    assert retry(failed[0], cancelled[0], "--skip-cancelled") == ["1 job put back", "1 cancelled job skipped"]
+    assert retry("--all", "--skip-cancelled") == ["1 job put back", "2 cancelled jobs skipped"]
+    assert retry("--all") == ["2 jobs put back", f"2 {hint}"]

@@ -101,6 +101,37 @@ def test_matching_jobs_are_run_now_and_selected_ones_cancelled(page: Page, queue
     assert queue.failed.count(reason="cancelled") == 3
 
 
+def fail_and_cancel(queue: Queue, engine: sa.Engine, failed: int) -> list[int]:
+    """Returns the ids of failed jobs. The first and the last were cancelled."""
+    counts = (("cancelled", 1), ("exception", failed), ("cancelled", 1))
+    return [id for reason, count in counts for id in fill(engine, queue, "failed", count, reason=reason)]
+
+
+@pytest.mark.databases("sqlite")
+def test_a_retry_skips_cancelled_jobs_unless_that_is_unticked(
+    page: Page, queue: Queue, engine: sa.Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bulk, "STEP_SECONDS", 0)
+    fail_and_cancel(queue, engine, 450)
+    for skip, note, left in ((True, "450 jobs retried; 2 cancelled jobs skipped.", 2), (False, "2 jobs retried.", 0)):
+        page.goto("jobs?state=failed")
+        page.get_by_role("button", name="Retry all matching").click()
+        expect(box := page.get_by_label("Skip the 2 cancelled jobs")).to_be_checked()
+        box.set_checked(skip)
+        page.get_by_role("button", name="Retry", exact=True).click()
+        expect(page.get_by_role("status")).to_have_text(note)
+        assert queue.failed.count() == queue.failed.count(reason="cancelled") == left
+
+
+def test_only_a_retry_that_mixes_in_cancelled_jobs_offers_to_skip_them(client: TestClient, queue: Queue, engine: sa.Engine) -> None:
+    ids = fail_and_cancel(queue, engine, 3)
+    for form in ({"do": "forget", "all": "yes"}, {"reason": "exception"}, {"reason": "cancelled"}, {"id": ids[1:3]}):
+        assert "skip_cancelled" not in ask(client, **form)
+    assert "Skip the 1 cancelled job " in ask(client, id=ids[:2])
+    assert "1 job retried; 1 cancelled job skipped." in ask(client, id=ids[:2], total=2, skip_cancelled="yes")
+    assert "4 jobs retried." in confirm(client, ask(client, all="yes"))  # a form without the field
+
+
 def test_paging_shows_each_job_once(client: TestClient, queue: Queue, engine: sa.Engine) -> None:
     def walk(path: str) -> list[int]:
         page = client.get(path).text
