@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from ._jobs.failure import Reason
     from ._jobs.job import BoundJob, Job, Pushed
     from ._jobs.options import Key
-    from ._jobs.outcomes import Discard, Fail, Release
+    from ._jobs.outcomes import Discard, Fail, Release, Retry
     from ._jobs.serialization import Sensitive
     from ._jobs.signature import supplies
     from ._jobs.workflows import Batch, Chain, batch, chain
@@ -86,6 +86,7 @@ __all__ = [
     "RegistrationError",
     "Release",
     "ResultNotKept",
+    "Retry",
     "ScheduleInfo",
     "Sensitive",
     "SqlQueueError",
@@ -118,7 +119,7 @@ _HOMES = {
     "._jobs.failure": ("Reason",),
     "._jobs.job": ("BoundJob", "Job", "Pushed"),
     "._jobs.options": ("Key",),
-    "._jobs.outcomes": ("Discard", "Fail", "Release"),
+    "._jobs.outcomes": ("Discard", "Fail", "Release", "Retry"),
     "._jobs.serialization": ("Sensitive",),
     "._jobs.signature": ("supplies",),
     "._jobs.workflows": ("Batch", "Chain", "batch", "chain"),

@@ -343,7 +343,7 @@ class Queue(QueueNames):
         - A parameter annotated with JobContext receives the context of the run.
         - A parameter annotated with Session (or a class derived from it) or Connection makes the handler transactional. It gets a
           transaction, from `session_factory` or on the queue's engine. The job's completion is written in the same transaction after the
-          handler has returned. Both are rolled back when the handler raises, returns Release, Fail or Discard, or has lost its lease.
+          handler has returned. Both are rolled back when the handler raises, returns an outcome such as Release, or has lost its lease.
           So each job takes effect once in this database. Work that the handler commits itself stays committed. An `async def`
           handler takes an AsyncSession or AsyncConnection.
 
@@ -354,6 +354,8 @@ class Queue(QueueNames):
             options: those of `Job.options`, and those of the handler:
 
                 - `backoff`: a policy, or a function that takes the number of the failed attempt and returns seconds.
+                - `retry_on`: an exception class or a tuple of them. The handler's other exceptions fail the job at once. `Retry`,
+                  timeouts, arguments that do not fit and lost workers are retried as usual.
                 - `timeout`: how long the handler may run, in seconds or as a timedelta. Then an async handler is cancelled, and
                   JobTimeout is raised in the thread of a plain one.
                 - `fail_on_timeout`: True to fail the job after a timeout instead of trying again.

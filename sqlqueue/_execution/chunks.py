@@ -18,7 +18,7 @@ from .._jobs.failure import Failure, Reason, one_line
 from .._jobs.outcomes import RETURNED, Discard, Fail, Outcome, Release, Status, fail_if_too_late
 from .._jobs.registry import Registry
 from .._jobs.serialization import from_json
-from .runner import retry_or_fail
+from .errors import retry_or_fail
 
 __all__ = ["into_runs", "run_chunk"]
 
@@ -118,7 +118,7 @@ class _ChunkRun:
             for job in members:  # the handler may have changed its items
                 job.delivery.payload = from_json(job.delivery.payload_text)
             return outcome
-        self._answers += outcome.failure is None or outcome.failure.reason is Reason.FAILED_BY_JOB
+        self._answers += _is_answer(lead.delivery, outcome)
         if outcome.status is Status.DONE:
             self.outcomes.update(dict.fromkeys(members, outcome))
             if outcome.committed:  # the jobs that had the turns are gone, so the rest of their keys has to be claimed again
@@ -158,7 +158,7 @@ class _ChunkRun:
                 continue
             failure = replace(error.failure, reason=Reason.TIMED_OUT if error.timed_out else Reason.EXCEPTION)
             is_final = error.timed_out and bool(self._registry.code(job.delivery.name).fail_on_timeout)
-            outcome = retry_or_fail(self._registry, job.delivery, failure, is_final=is_final)
+            outcome = retry_or_fail(self._registry, job.delivery, failure, is_final=is_final, delay=error.asked_delay)
             if outcome.status is Status.RETRYING and job.delivery.deadline is None:
                 outcome = retries.setdefault(job.delivery.attempt, outcome)
             self._end(job, outcome)
@@ -187,6 +187,15 @@ class _ChunkRun:
         self.outcomes[job] = outcome
         if outcome.status is not Status.DISCARDED and job.delivery.ordered_by is not None:
             self._held_up.add(job.delivery.ordered_by)
+
+
+def _is_answer(delivery: Delivery, outcome: Outcome) -> bool:
+    """
+    Whether a call shows that there is no outage: it has worked, or has failed in a way that is not retried.
+    """
+    if outcome.failure is None or outcome.failure.reason is Reason.FAILED_BY_JOB:
+        return True
+    return outcome.status is Status.FAILED and outcome.failure.reason is Reason.EXCEPTION and not delivery.last_attempt
 
 
 def _outcome_of(delivery: Delivery, verdict: Release | Fail | Discard) -> Outcome:

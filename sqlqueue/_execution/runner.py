@@ -23,15 +23,14 @@ from .._database.invalidation import release_locks
 from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
 from .._jobs import tracing
-from .._jobs.backoff import delay_after, seconds
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import CallNext, CommitPage, Layer, RunningJob, make_current
 from .._jobs.delivery import Delivery
 from .._jobs.event_bus import Listeners
-from .._jobs.failure import Failure, Reason, chain, forget_variables, one_line, shortened
+from .._jobs.failure import forget_variables, shortened
 from .._jobs.logs import log
 from .._jobs.middleware import raise_outcome, wrap
-from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, NotStarted, Outcome, Release, Status, fail_if_too_late
+from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
 from .._jobs.registry import Registry
 from .._jobs.serialization import to_json
 from .._jobs.signature import Signature
@@ -44,6 +43,7 @@ from ..middleware.keys import free_key_at_start
 from .adapters import adapted, await_on
 from .blocking_calls import BlockingCalls
 from .checkpoints import CHECKPOINT_HEADER, Halted, load_cursor, raise_if_halted, refuse_in_chunk, save_checkpoint
+from .errors import judge_error
 from .event_loop import HandlerLoop, is_cancelled_with_host
 from .greenlets import await_only, can_await, greenlet_spawn
 from .handler_sessions import HandlerSession, SessionType
@@ -51,9 +51,7 @@ from .lifespan import REOPEN_PAUSE, Lifespan
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts, Watch
 from .transactional import InSession, run_in_session
 
-__all__ = ["Application", "emit_attempted", "retry_or_fail", "run_delivery", "run_delivery_async"]
-
-NOT_STARTED_DELAY = 1.0
+__all__ = ["Application", "emit_attempted", "run_delivery", "run_delivery_async"]
 
 # A timeout invalidates the handler's connection. On all pools, because SQLAlchemy does so for any engine whose statement is interrupted.
 event.listen(Pool, "invalidate", release_locks)
@@ -200,7 +198,7 @@ class _Run:
         self._deliveries = [running.delivery]
         self._watch: Watch | None = None
         self._trace: tracing.RunTrace | None = None
-        self._is_sensitive = False
+        self._is_sensitive = self._has_raised = False
         self._is_committed = False
         """The transaction of a transactional handler has completed the job."""
 
@@ -277,6 +275,7 @@ class _Run:
             running.save_checkpoint = watch.shielded(running.save_checkpoint or save_checkpoint)
             return self._checked(watch.run(handler))
         except BaseException as error:
+            self._has_raised = not issubclass(type(error), Discard)
             raise_if_halted(running, error)
             raise
 
@@ -289,6 +288,7 @@ class _Run:
             self._watch = watch = AsyncWatch(self._timeouts, self._options.timeout, self._delivery)
             return self._checked(await watch.run(handler()))
         except BaseException as error:
+            self._has_raised = not issubclass(type(error), Discard | asyncio.CancelledError)
             raise_if_halted(self._running, error)
             raise
 
@@ -376,8 +376,10 @@ class _Run:
         if type(error) is Halted:  # from a checkpoint in middleware
             error = self._running.halted_by or error
         if self._caught is not None:
-            self._caught(error)
-        outcome = replace(self._judge_error(error), timed_out=self._timed_out)
+            self._caught(cause_of(error))
+        is_handlers = self._has_raised and self._running.halted_by is None  # a failed checkpoint is not its error
+        outcome = judge_error(self._registry, self._delivery, error, is_handlers=is_handlers, is_sensitive=self._is_sensitive)
+        outcome, error = replace(outcome, timed_out=self._timed_out), cause_of(error)
         if self._trace is not None:
             # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.
             is_own = len(self._deliveries) == 1 and not self._running.lost
@@ -397,37 +399,6 @@ class _Run:
         if self._options.on_worker_lost == "fail":
             return self.judge(Fail("the program has cancelled its handler, and it must not be repeated"))
         return self.judge(Release())
-
-    def _judge_error(self, error: BaseException) -> Outcome:
-        delivery, options = self._delivery, self._options
-        kind = type(error)  # not isinstance: an exception may lie about its class
-        if issubclass(kind, Discard):
-            return Outcome(Status.DISCARDED)
-        if issubclass(kind, Release):
-            with contextlib.suppress(BaseException):  # a delay that was changed to nonsense is a failure like any other
-                delay = seconds(error.delay, "delay")  # type: ignore[attr-defined]
-                return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {delay:g} s"))
-        if issubclass(kind, NotStarted):
-            note = f"again in {NOT_STARTED_DELAY:g} s, there was no transaction for it: {one_line(str(error))}"
-            return Outcome(Status.RETRYING, NOT_STARTED_DELAY, note=note)
-
-        is_final = issubclass(kind, Fail)
-        # Drivers raise errors of their own in place of a JobTimeout, because it is a TimeoutError.
-        is_timeout = any(issubclass(type(link), JobTimeout) for link in chain(error))
-        reason = Reason.FAILED_BY_JOB if is_final else Reason.TIMED_OUT if is_timeout else Reason.EXCEPTION
-        failure = Failure.from_exception(error, reason, with_message=not self._is_sensitive)
-        return retry_or_fail(self._registry, delivery, failure, is_final=is_final or (is_timeout and bool(options.fail_on_timeout)))
-
-
-def retry_or_fail(registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool) -> Outcome:
-    """
-    The outcome of a failed attempt.
-    """
-    text = one_line(failure.message if failure.reason is Reason.FAILED_BY_JOB else failure.last_error)
-    if is_final or delivery.last_attempt:
-        return Outcome(Status.FAILED, failure=failure, note=text)
-    delay = delay_after(registry.backoff(delivery.name), delivery.attempt)
-    return fail_if_too_late(delivery, Outcome(Status.RETRYING, delay, failure, f"again in {delay:.1f} s: {text}"))
 
 
 def emit_attempted(listeners: Listeners, delivery: Delivery, worker: str, outcome: Outcome, seconds: float) -> None:

@@ -19,14 +19,14 @@ from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
 from .context import running_job
-from .outcomes import Discard, Fail, Release
+from .outcomes import Discard, Fail, Release, Retry
 
 if TYPE_CHECKING:
     from .context import CallNext, JobContext, Layer
 
 __all__ = ["Around", "call_layer", "call_layer_async", "is_async_layer", "raise_outcome", "wrap"]
 
-OUTCOMES = (Release, Fail, Discard)
+OUTCOMES = (Release, Retry, Fail, Discard)
 UNFINISHED = (CoroutineType, GeneratorType, AsyncGeneratorType)
 
 _is_awaited: ContextVar[bool] = ContextVar("sqlqueue_async_middleware", default=False)

@@ -60,6 +60,7 @@ SURROGATE = re.compile("[\ud800-\udfff]")
 EARLIEST, LATEST = datetime(1000, 1, 2, tzinfo=UTC), datetime(9000, 1, 1, tzinfo=UTC)
 
 INSTEAD = {
+    "autoretry_for": "retry_on",
     "countdown": "delay",
     "eta": "available_at",
     "expires": "deadline",
@@ -192,6 +193,13 @@ def _check_flag(value: object, name: str) -> bool:
     return value
 
 
+def _check_exceptions(value: Any, name: str) -> tuple[type[BaseException], ...]:
+    kinds = tuple(value) if isinstance(value, tuple | list) else (value,)
+    if not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in kinds):
+        raise _refusal(name, "an exception class or a tuple of them", value, tuple)
+    return kinds
+
+
 def _check_aliases(value: object, name: str) -> tuple[str, ...]:
     if isinstance(value, str) or not isinstance(value, Sequence):
         raise _refusal(name, "a list of the names that the job has had", value)
@@ -317,6 +325,7 @@ class HandlerOptions:
     """
 
     backoff: Backoff | None = _option(_check_backoff)
+    retry_on: tuple[type[BaseException], ...] | None = _option(_check_exceptions)
     on_worker_lost: Literal["retry", "fail"] | None = _option(_choice("retry", "fail"))
     timeout: float | None = _option(lambda value, name: seconds(value, name, minimum=SHORTEST_TIMEOUT))
     fail_on_timeout: bool | None = _option(_check_flag)
@@ -359,6 +368,7 @@ class JobOptionValues(PushOptionValues, total=False):
     """
 
     backoff: Backoff
+    retry_on: type[BaseException] | Sequence[type[BaseException]]
     on_worker_lost: Literal["retry", "fail"]
     timeout: float | timedelta
     fail_on_timeout: bool

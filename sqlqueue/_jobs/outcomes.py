@@ -12,7 +12,20 @@ from .backoff import seconds
 from .delivery import Delivery
 from .failure import Failure, Reason, one_line
 
-__all__ = ["DONE", "RETURNED", "SKIPPED", "Discard", "Fail", "NotStarted", "Outcome", "Release", "Status", "fail_if_too_late"]
+__all__ = [
+    "DONE",
+    "RETURNED",
+    "SKIPPED",
+    "Discard",
+    "Fail",
+    "NotStarted",
+    "Outcome",
+    "Release",
+    "Retry",
+    "Status",
+    "cause_of",
+    "fail_if_too_late",
+]
 
 
 class Release(Exception):
@@ -27,6 +40,22 @@ class Release(Exception):
     def __init__(self, delay: float | timedelta = 0) -> None:
         self.delay: float = seconds(delay, "delay")
         super().__init__(f"released by its handler for {self.delay:g} s")
+
+
+class Retry(Exception):
+    """
+    Raise it (or return it) to end this attempt as failed, whatever `retry_on` says. After the last attempt the job fails. The writes of a
+    transactional handler are rolled back.
+
+    With `raise Retry(delay=60) from error`, or inside an `except` block, that error is the one that is recorded.
+
+    Args:
+        delay: seconds or a timedelta until the next attempt. Without it, the job's backoff applies.
+    """
+
+    def __init__(self, delay: float | timedelta | None = None) -> None:
+        self.delay: float | None = None if delay is None else seconds(delay, "delay")
+        super().__init__("its handler has asked for another attempt")
 
 
 class Fail(Exception):
@@ -86,6 +115,8 @@ class Outcome:
     """The timeout ended while the handler ran."""
     committed: bool = False
     """The transaction of a transactional handler has written it already."""
+    asked_delay: float | None = None
+    """The delay of a `Retry`, which holds for all jobs of a chunk."""
     is_reported: bool = False
     """The run has sent its failure to an error tracker."""
 
@@ -93,6 +124,16 @@ class Outcome:
 DONE = Outcome(Status.DONE)
 RETURNED = Outcome(Status.RETURNED, note="not started")
 SKIPPED = Outcome(Status.SKIPPED)
+
+
+def cause_of(error: BaseException) -> BaseException:
+    """
+    The error that a `Retry` was raised for. Any other error itself.
+    """
+    if not issubclass(type(error), Retry):
+        return error
+    cause = error.__cause__ if error.__suppress_context__ else error.__context__
+    return error if cause is None else cause
 
 
 def fail_if_too_late(delivery: Delivery, outcome: Outcome) -> Outcome:

@@ -17,7 +17,7 @@ from .._jobs.failure import words_of
 from .._jobs.logs import log
 from .._jobs.middleware import Around
 from .._jobs.options import Key, check_integer, check_key
-from .._jobs.outcomes import Discard, Fail, NotStarted, Release
+from .._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, cause_of
 from ..errors import OptionError
 from ._rates import closed_for, forget_exceptions, note_exception
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
@@ -73,8 +73,9 @@ class ThrottlesExceptions(SharedState):
             yield
         except OUTCOMES:
             raise
-        except self._on:
-            self._write(context, store, partial(note_exception, key=key, limit=self._limit, per=self._per, pause=self._pause))
+        except Exception as error:
+            if isinstance(error, self._on) or isinstance(cause_of(error), self._on):
+                self._write(context, store, partial(note_exception, key=key, limit=self._limit, per=self._per, pause=self._pause))
             raise
         self._write(context, store, partial(forget_exceptions, key=key))
 
@@ -138,7 +139,7 @@ class FailOn(Around):
     def around(self, context: JobContext) -> Iterator[None]:
         try:
             yield
-        except OUTCOMES:
+        except (*OUTCOMES, Retry):
             raise
         except self._exceptions as error:
             raise Fail(words_of(error)) from error

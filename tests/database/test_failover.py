@@ -84,7 +84,7 @@ WRITE = sa.text("DELETE FROM sqlqueue_keys")
 
 @pytest.fixture(autouse=True)
 def short_delay(monkeypatch):
-    monkeypatch.setattr("sqlqueue._execution.runner.NOT_STARTED_DELAY", 0.01)
+    monkeypatch.setattr("sqlqueue._execution.errors.NOT_STARTED_DELAY", 0.01)
 
 
 @pytest.mark.parametrize("handler", ["writes", "swallows the error", "only reads"])

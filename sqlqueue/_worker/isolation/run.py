@@ -10,7 +10,8 @@ import signal
 import time
 from dataclasses import replace
 
-from ..._execution.runner import Application, retry_or_fail
+from ..._execution.errors import retry_or_fail
+from ..._execution.runner import Application
 from ..._execution.transactional import was_committed
 from ..._jobs.context import CANCELLED, Progress, RunningJob
 from ..._jobs.failure import Failure, Reason
