@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
@@ -59,11 +59,13 @@ from ._jobs.options import (
     JobOptionValues,
     Key,
     PushOptionValues,
+    check_id,
     check_job_name,
     check_middleware,
     check_queue_name,
     read_options,
 )
+from ._jobs.parsing import parse_timezone
 from ._jobs.registry import Registry, check_event
 from ._jobs.session_types import AnySession
 from ._jobs.workflows import Batch, Chain
@@ -132,6 +134,8 @@ class Queue(QueueNames):
         default_queue: the queue of jobs whose push, route and decorator name none.
         max_attempts: how often a job may start if its push, route and decorator do not say it.
         backoff: the pause after a failed attempt if the job's route and decorator do not set one.
+        timeout: how long a handler may run if its push, route and decorator do not say it. Not for relays.
+        timezone: that of cron schedules that name none, as a name or a ZoneInfo.
         keep: for how long finished jobs and their results are kept, in seconds or as a timedelta. Without it they are deleted at once.
         max_payload: how many bytes the arguments of one job may have as JSON.
         keep_failed: workers delete failed jobs after this time, in seconds or as a timedelta. Without it they stay.
@@ -168,6 +172,8 @@ class Queue(QueueNames):
         default_queue: str = DEFAULT_QUEUE,
         max_attempts: int = DEFAULT_ATTEMPTS,
         backoff: Backoff = DEFAULT_BACKOFF,
+        timeout: float | timedelta | None = None,
+        timezone: str | tzinfo = "UTC",
         keep: float | timedelta | None = None,
         max_payload: int = MAX_PAYLOAD,
         keep_failed: float | timedelta | None = None,
@@ -182,7 +188,7 @@ class Queue(QueueNames):
         if not isinstance(queue_middleware, Mapping | None):
             raise OptionError('queue_middleware: lists by the names of queues, as in {"mail": […]}')
         tables = build_tables(metadata if metadata is not None else sa.MetaData(), prefix=prefix, schema=schema)
-        defaults, code = read_options({"priority": 0, "max_attempts": max_attempts, "backoff": backoff, "keep": keep})
+        defaults, code = read_options({"priority": 0, "max_attempts": max_attempts, "backoff": backoff, "timeout": timeout, "keep": keep})
         self._listeners = Listeners()
         self._registry = Registry(
             imports,
@@ -196,7 +202,7 @@ class Queue(QueueNames):
         self._consumer = Consumer(self._database, self._registry, self._listeners)
         self._pusher = Pusher(self._database, self._registry, self._listeners, max_payload=max_payload)
         self._pusher.enqueuer.current_session = check_current_session(current_session)
-        self._declared = DeclaredSchedules(self._pusher)
+        self._declared = DeclaredSchedules(self._pusher, parse_timezone(timezone))
         self._deliveries = Deliveries(self._database, self._consumer, self._registry, self._listeners)
         self._reports = Reports(self._database, self._registry)
         self._controls = Controls(self._database, self._registry, self._consumer.follow_up)
@@ -349,13 +355,15 @@ class Queue(QueueNames):
 
         Args:
             name: the name of the job in the database. Without it, `module.qualname` of the function.
-            schedule: push the job again and again: a cron expression in UTC as in `"0 3 * * *"`, or a timedelta. The job must not need
+            schedule: push the job again and again: a cron expression as in `"0 3 * * *"`, or a timedelta. The job must not need
                 arguments. See `Queue.schedule`.
             options: those of `Job.options`, and those of the handler:
 
                 - `backoff`: a policy, or a function that takes the number of the failed attempt and returns seconds.
                 - `retry_on`: an exception class or a tuple of them. The handler's other exceptions fail the job at once. `Retry`,
                   timeouts, arguments that do not fit and lost workers are retried as usual.
+                - `on_failure`: a job that is pushed with the same arguments and headers when this one fails for good, in the same
+                  transaction. Not for cancelled and damaged jobs.
                 - `timeout`: how long the handler may run, in seconds or as a timedelta. Then an async handler is cancelled, and
                   JobTimeout is raised in the thread of a plain one.
                 - `fail_on_timeout`: True to fail the job after a timeout instead of trying again.
@@ -384,7 +392,8 @@ class Queue(QueueNames):
             if schedule is not None:
                 if job.signature.required:
                     raise RegistrationError(f"{known_as} needs arguments: use queue.schedule(…, {function.__name__}.bind(…))")
-                rule = cron_rule(known_as, schedule) if isinstance(schedule, str) else interval_rule(known_as, schedule)
+                zone = self._declared.timezone
+                rule = cron_rule(known_as, schedule, default=zone) if isinstance(schedule, str) else interval_rule(known_as, schedule)
                 self._declared.add(Schedule(known_as, rule, job.bind))
             return job
 
@@ -471,7 +480,7 @@ class Queue(QueueNames):
         job: BoundJob | Chain | Batch,
         /,
         *,
-        timezone: str | tzinfo = "UTC",
+        timezone: str | tzinfo | None = None,
         catch_up: bool = False,
         overlap: bool = True,
     ) -> None: ...
@@ -485,7 +494,7 @@ class Queue(QueueNames):
         /,
         *what: Any,
         every: float | timedelta | str | None = None,
-        timezone: str | tzinfo = "UTC",
+        timezone: str | tzinfo | None = None,
         catch_up: bool = False,
         overlap: bool = True,
     ) -> None:
@@ -499,7 +508,7 @@ class Queue(QueueNames):
             name: a name for people and for the database.
             what: a cron expression, and what to push. With `every`, only the latter.
             every: an interval instead of a cron expression: seconds, a timedelta, or a string such as "5m".
-            timezone: the time zone of the expression, as a name or a ZoneInfo.
+            timezone: the time zone of the expression, as a name or a ZoneInfo. Without it, the queue's.
             catch_up: True to make up once for times at which no worker was there. Otherwise a time that passed more than five minutes ago
                 is skipped.
             overlap: False to skip due times while the last job, chain or batch is unfinished.
@@ -513,8 +522,9 @@ class Queue(QueueNames):
             queue.schedule("sync", sync.bind(), every=timedelta(minutes=5))
             ```
         """
-        zone = None if timezone == "UTC" else timezone  # the default yields to a CRON_TZ= prefix
-        self._declared.add(make_schedule("schedule", name, what, every, zone, catch_up=catch_up, overlap=overlap))
+        # "UTC" was the default of earlier releases, and still yields to a CRON_TZ= prefix.
+        zone, default = (None, UTC) if timezone == "UTC" else (timezone, self._declared.timezone)
+        self._declared.add(make_schedule("schedule", name, what, every, zone, default_zone=default, catch_up=catch_up, overlap=overlap))
 
     def route(self, job: Job[..., Any] | str, **options: Unpack[JobOptionValues]) -> None:
         """
@@ -575,6 +585,25 @@ class Queue(QueueNames):
         `push_named` for an AsyncSession or AsyncConnection.
         """
         return await self._pusher.bind_named(name, payload, options).push_async(session)
+
+    @session_first
+    def delete(self, session: AnySession, id: int, /) -> bool:
+        """
+        Remove a job that is no longer needed, in the caller's transaction. It leaves no failed job, and its unique key is free.
+
+        The rest of its chain is dropped, and it counts as skipped in its batch.
+
+        Returns:
+            False if there is no such job, or a worker has leased it. `cancel` stops those too.
+        """
+        return self._pusher.delete(session, check_id(id))
+
+    @session_first
+    async def delete_async(self, session: AnyAsyncSession, id: int, /) -> bool:
+        """
+        `delete` for an AsyncSession or AsyncConnection.
+        """
+        return await self._pusher.run_sync(session, "delete", lambda sync: self.delete(sync, id))
 
     @session_first
     def once(self, session: AnySession, key: str, /, *, expire_after: float | timedelta | None = None) -> bool:

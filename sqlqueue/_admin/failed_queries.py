@@ -15,8 +15,8 @@ import sqlalchemy as sa
 from .._database import in_groups
 from .._database.schema import Query, Tables, built_once
 from .._jobs.failure import Reason
+from .._jobs.own_headers import without_own_headers
 from .._jobs.serialization import from_json, to_json
-from .._jobs.workflows import CALLBACK_HEADER
 from ..errors import ArgumentError
 
 __all__ = [
@@ -142,6 +142,6 @@ def _failed_job(row: sa.Row[Any]) -> FailedJob:
     if values["reason"] in set(Reason):
         values["reason"] = Reason(values["reason"])
     with suppress(ArgumentError, ValueError):  # damaged headers are shown as they are
-        if (headers := from_json(values["headers"] or "{}")).pop(CALLBACK_HEADER, None) is not None:
+        if (headers := without_own_headers(stored := from_json(values["headers"] or "{}"))) != stored:
             values["headers"] = to_json(headers) if headers else None
     return FailedJob(**values)

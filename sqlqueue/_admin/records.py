@@ -18,9 +18,10 @@ from .._finished.attempts import AttemptError, read_errors
 from .._finished.recording import redacted
 from .._jobs.context import Progress
 from .._jobs.json_codecs import JSON
+from .._jobs.own_headers import without_own_headers
 from .._jobs.registry import Registry
 from .._jobs.serialization import from_json, without_reserved
-from .._jobs.workflows import CALLBACK_HEADER, jobs_in, unpack
+from .._jobs.workflows import jobs_in, unpack
 from .._workflows.nesting import RETRIED
 from ..errors import ArgumentError, SqlQueueError
 from .states import FINISHED, is_kept, state_of
@@ -173,7 +174,7 @@ def visible_arguments(row: sa.RowMapping, registry: Registry) -> dict[str, JSON]
 
 def _headers(text: str | None) -> dict[str, str]:
     with suppress(ArgumentError):
-        return {name: str(value) for name, value in from_json(text or "{}").items() if name != CALLBACK_HEADER}
+        return {name: str(value) for name, value in without_own_headers(from_json(text or "{}")).items()}
     return {}
 
 

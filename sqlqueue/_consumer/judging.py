@@ -15,8 +15,8 @@ from .._database.claim_filter import ABANDONED, SMALL
 from .._database.schema import in_utc
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
+from .._jobs.own_headers import take_own_headers
 from .._jobs.serialization import from_json
-from .._jobs.workflows import pop_callback_header
 from ..errors import ArgumentError
 from .leases import ClaimedRow, Lane, Lease
 
@@ -82,7 +82,7 @@ def judge(
     delivery.claimed_at, delivery.lease_seconds = lease.began, lease.seconds
     delivery.may_wait = not (is_last or is_abandoned or name in never_rerun or len(text) > SMALL)
     if not is_ordinary:
-        delivery.callback_of = pop_callback_header(headers) if headers else None
+        take_own_headers(delivery)
         _add_details(delivery, row, now)
     return delivery
 

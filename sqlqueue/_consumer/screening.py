@@ -18,8 +18,8 @@ from .._jobs.event_bus import Listeners
 from .._jobs.failure import Failure, Reason, one_line
 from .._jobs.logs import log, log_ended
 from .._jobs.outcomes import Outcome, Status
+from .._jobs.own_headers import without_own_headers
 from .._jobs.tracing import report_failure
-from .._jobs.workflows import pop_callback_header
 from .._lifecycle.cancelling import ending_of
 from .._lifecycle.transition import Transition
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
@@ -176,10 +176,9 @@ def report(listeners: Listeners, screening: Screening, worker: str) -> None:
         report_failure(job, Outcome(Status.FAILED, failure=failure))
         if JobFailed in listeners.kinds:
             try:
-                headers = {} if row.headers is None else checked_headers(row.headers)
+                headers = {} if row.headers is None else without_own_headers(checked_headers(row.headers))
             except ArgumentError:
                 headers = {}
-            pop_callback_header(headers)
             about: dict[str, Any] = {"id": row.id, "name": row.name, "queue": queue, "headers": headers, "worker": worker}
             about |= {"attempt": row.attempts, "max_attempts": row.max_attempts, "reason": failure.reason}
             listeners.emit(JobFailed, failure=failure, **about)

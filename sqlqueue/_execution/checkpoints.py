@@ -19,12 +19,11 @@ from .._database.versions import has_v2, require_v2
 from .._jobs.context import RunningJob
 from .._jobs.failure import chain
 from .._jobs.outcomes import NotStarted, Release
+from .._jobs.own_headers import CHECKPOINT_HEADER
 from .._jobs.serialization import from_json, to_json
 from ..errors import StaleDelivery
 
-__all__ = ["CHECKPOINT_HEADER", "Halted", "load_cursor", "raise_if_halted", "refuse_in_chunk", "save_checkpoint"]
-
-CHECKPOINT_HEADER = "sqlqueue-checkpoint"
+__all__ = ["Halted", "load_cursor", "raise_if_halted", "refuse_in_chunk", "save_checkpoint"]
 
 
 class Halted(BaseException):

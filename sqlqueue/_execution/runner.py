@@ -31,6 +31,7 @@ from .._jobs.failure import forget_variables, shortened
 from .._jobs.logs import log
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
+from .._jobs.own_headers import CHECKPOINT_HEADER
 from .._jobs.registry import Registry
 from .._jobs.serialization import to_json
 from .._jobs.signature import Signature
@@ -42,7 +43,7 @@ from ..middleware.concurrency import ConcurrencyLimit
 from ..middleware.keys import free_key_at_start
 from .adapters import adapted, await_on
 from .blocking_calls import BlockingCalls
-from .checkpoints import CHECKPOINT_HEADER, Halted, load_cursor, raise_if_halted, refuse_in_chunk, save_checkpoint
+from .checkpoints import Halted, load_cursor, raise_if_halted, refuse_in_chunk, save_checkpoint
 from .errors import judge_error
 from .event_loop import HandlerLoop, is_cancelled_with_host
 from .greenlets import await_only, can_await, greenlet_spawn
@@ -192,6 +193,7 @@ class _Run:
         running.save_checkpoint = running.save_checkpoint or save_checkpoint
         self._delivery = running.delivery
         self._options = app.registry.code(running.delivery.name)
+        self._timeout = running.delivery.timeout or self._options.timeout
         self._timeouts = timeouts
         self._caught = caught
         self._chunked: ChunkedJob | None = None
@@ -213,7 +215,7 @@ class _Run:
             self._trace = tracing.RunTrace(tracing.tracer, self._delivery, is_sensitive=bool(signature.sensitive))
         if isinstance(job, ChunkedJob):
             self._chunked, self._deliveries = job, [member.delivery for member in running.members or [running]]
-            running.save_checkpoint = refuse_in_chunk
+            running.save_checkpoint, self._timeout = refuse_in_chunk, self._options.timeout  # a push by name may have had its own
             arguments = job.decode_items([delivery.payload for delivery in self._deliveries])
         else:
             arguments = signature.decode(self._delivery.payload)
@@ -268,9 +270,9 @@ class _Run:
         if running.on_change is not None:
             running.on_change()
         try:
-            if self._options.timeout is None:
+            if self._timeout is None:
                 return self._checked(handler())
-            self._watch = watch = ThreadWatch(self._timeouts, self._options.timeout, self._delivery)
+            self._watch = watch = ThreadWatch(self._timeouts, self._timeout, self._delivery)
             running.renew = watch.shielded(running.renew)
             running.save_checkpoint = watch.shielded(running.save_checkpoint or save_checkpoint)
             return self._checked(watch.run(handler))
@@ -283,9 +285,9 @@ class _Run:
         if self._running.on_change is not None:
             self._running.on_change()
         try:
-            if self._options.timeout is None:
+            if self._timeout is None:
                 return self._checked(await handler())
-            self._watch = watch = AsyncWatch(self._timeouts, self._options.timeout, self._delivery)
+            self._watch = watch = AsyncWatch(self._timeouts, self._timeout, self._delivery)
             return self._checked(await watch.run(handler()))
         except BaseException as error:
             self._has_raised = not issubclass(type(error), Discard | asyncio.CancelledError)

@@ -6,12 +6,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from inspect import Parameter
-from typing import Annotated, Any, get_args, get_origin
+from typing import Annotated, Any, Self, Unpack, get_args, get_origin
 
 from ..errors import OptionError, RegistrationError
 from .annotations import UnsupportedAnnotation, unwrap
 from .job import JobFunction, PushTarget
-from .options import HandlerOptions, PushOptions, check_integer
+from .options import HandlerOptions, PushOptions, PushOptionValues, check_integer
 from .outcomes import Discard, Fail, Release
 from .serialization import Sensitive, Serializer
 from .signature import Signature
@@ -85,6 +85,11 @@ class ChunkedJob(JobFunction[..., Any, ...]):
         super().__init__(pusher, function, name, row, code)
         self.size: int = check_integer(size, "size", most=MAX_SIZE)
         self.uses_middleware = uses_middleware
+
+    def options(self, **options: Unpack[PushOptionValues]) -> Self:
+        if options.get("timeout") is not None:
+            raise OptionError(f"timeout: many jobs of {self.name} share one call, so a push cannot have a timeout of its own")
+        return super().options(**options)
 
     def check_options(self, options: HandlerOptions) -> None:
         for name, why in REFUSED.items():

@@ -320,6 +320,13 @@ class JobContext:
         return None if self._job is None else self._job.delivery.callback_of
 
     @property
+    def failure_of(self) -> int | None:
+        """
+        In a job that `on_failure` has pushed, the id of the failed job, for `queue.failed.get`. Otherwise None.
+        """
+        return None if self._job is None else self._job.delivery.failure_of
+
+    @property
     def arguments(self) -> Mapping[str, Any]:
         """
         The job's arguments by name, as the handler gets them, with defaults for those that were left out. Read only.

@@ -70,6 +70,9 @@ class Delivery:
     due: datetime | str | None = field(default=None, repr=False, compare=False)
     """Since when it could be claimed, as the driver reads a timestamp."""
     callback_of: int | None = field(default=None, repr=False, compare=False)
+    failure_of: int | None = field(default=None, repr=False, compare=False)
+    timeout: float | None = field(default=None, repr=False, compare=False)
+    """That of its push."""
     limits: tuple[Limit, ...] = field(default=(), repr=False, compare=False)
     """Those of which it holds a slot."""
     blocked_by: Limit | None = field(default=None, repr=False, compare=False)

@@ -5,14 +5,15 @@ A job in Python: registered, bound to its arguments, pushed and delivered.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 from functools import update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeVar
 
 from ..errors import ArgumentError, RegistrationError
 from .context import JobContext
-from .options import NO_PUSH_OPTIONS, HandlerOptions, PushOptions, PushOptionValues
+from .options import NO_PUSH_OPTIONS, HandlerOptions, Key, PushOptions, PushOptionValues, check_text
+from .own_headers import CHECKPOINT_HEADER, FAILURE_HEADER, without_own_headers
 from .serialization import to_json
 from .signature import Signature
 from .stored_keys import stored_key
@@ -74,6 +75,7 @@ class PushTarget(Protocol):
     def check_session(self, session: object, method: str, /) -> None: ...
     def push(self, session: AnySession, job: BoundJob, /) -> Pushed: ...
     def push_workflow(self, session: AnySession, workflow: Any, /) -> Pushed | None: ...
+    def delete(self, session: AnySession, wanted: int | str, /) -> bool: ...
     async def run_sync(self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T], /) -> T: ...
 
 
@@ -195,6 +197,13 @@ class Job(Generic[P, R_co]):
         self._resolved: tuple[object, PushOptions] = (None, NO_PUSH_OPTIONS)
         update_wrapper(self, function)
 
+    @property
+    def given(self) -> PushOptions:
+        """
+        What `options` has set.
+        """
+        return self._given
+
     def __repr__(self) -> str:
         return f"<Job {self.name}>"
 
@@ -233,6 +242,7 @@ class Job(Generic[P, R_co]):
             deadline: a time with a time zone, or seconds from the push, after which the job is not started any more.
             headers: texts by name that are stored with the job.
             ordered_by: a text. Jobs with the same one run one at a time, in the order of their pushes.
+            timeout: how long the handler may run, in seconds or as a timedelta. It wins over that of the code.
 
         Raises:
             OptionError: an option is not valid. Options that contradict each other are found at the push.
@@ -254,6 +264,15 @@ class Job(Generic[P, R_co]):
             ArgumentError: the arguments do not fit, or JSON cannot carry them.
         """
         return BoundJob(self.name, to_json(self.signature.encode(args, kwargs)), self._push_options(), self._pusher)
+
+    def bind_failure(self, id: int, payload: str, headers: Mapping[str, Any]) -> BoundJob:
+        """
+        This job as the `on_failure` of another, with that one's stored arguments and headers. Workers call it.
+        """
+        options, inherited = self._push_options(), without_own_headers(headers)
+        inherited.pop(CHECKPOINT_HEADER, None)
+        headers = {**inherited, **(options.headers or {}), FAILURE_HEADER: str(id)}
+        return BoundJob(self.name, payload, replace(options, headers=headers), self._pusher)
 
     def _push_options(self) -> PushOptions:
         routing, options = self._resolved
@@ -321,6 +340,23 @@ class Job(Generic[P, R_co]):
         `enqueue_now` without blocking the event loop.
         """
         return await self.bind(*args, **kwargs).enqueue_now_async()
+
+    def delete(self, session: AnySession, /, *, unique: str | Key) -> bool:
+        """
+        `Queue.delete` for the job that holds this unique key. With a shared `Key`, that may be a job of another name.
+
+        Example:
+            `remind.delete(session, unique=f"meeting:{meeting.id}")`
+        """
+        self._pusher.check_session(session, "delete")
+        check_text(unique.text if isinstance(unique, Key) else unique, "unique", "Key(…) or a text that is not empty")
+        return self._pusher.delete(session, stored_key(unique, self.name))
+
+    async def delete_async(self, session: AnyAsyncSession, /, *, unique: str | Key) -> bool:
+        """
+        `delete` for an AsyncSession or AsyncConnection.
+        """
+        return await self._pusher.run_sync(session, "delete", lambda sync: self.delete(sync, unique=unique))
 
 
 class JobFunction(Job[P, R_co], Generic[P, R_co, Called]):

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
 from ..errors import OptionError
 from .backoff import Backoff, Exponential, seconds
 from .middleware import Around
+from .own_headers import TIMEOUT_HEADER
 from .signature import signature_of
 
 if TYPE_CHECKING:
@@ -160,6 +161,10 @@ def _check_deadline(value: object, name: str) -> datetime | float:
     return _check_instant(value, name) if isinstance(value, datetime) else seconds(value, name)
 
 
+def _check_timeout(value: object, name: str) -> float:
+    return seconds(value, name, minimum=SHORTEST_TIMEOUT)
+
+
 def _check_unique(value: object, name: str) -> object:
     if not isinstance(value, bool):
         check_text(value.text if isinstance(value, Key) else value, name, "True, Key(…) or a text that is not empty")
@@ -198,6 +203,12 @@ def _check_exceptions(value: Any, name: str) -> tuple[type[BaseException], ...]:
     if not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in kinds):
         raise _refusal(name, "an exception class or a tuple of them", value, tuple)
     return kinds
+
+
+def _check_job(value: object, name: str) -> object:
+    if not hasattr(value, "bind_failure"):  # the module of Job imports this one
+        raise _refusal(name, "a job, without arguments: it gets those of the failed job", value)
+    return value
 
 
 def _check_aliases(value: object, name: str) -> tuple[str, ...]:
@@ -273,6 +284,12 @@ class PushOptions:
     deadline: datetime | float | None = _option(_check_deadline)
     headers: Mapping[str, str] | None = _option(_check_headers)
     ordered_by: str | None = _option(lambda value, name: check_text(value, name, "a text that is not empty"))
+    timeout: float | None = _option(_check_timeout)
+    """Only that of a push. A decorator's or a route's is read from the code."""
+
+    @property
+    def stored_headers(self) -> Mapping[str, str] | None:
+        return self.headers if self.timeout is None else {**(self.headers or {}), TIMEOUT_HEADER: f"{self.timeout:.6f}"}
 
     @classmethod
     def of(cls, options: Mapping[str, Any]) -> PushOptions:
@@ -283,7 +300,7 @@ class PushOptions:
             OptionError: an option is unknown, not valid, or contradicts another.
         """
         for name in options:
-            if name in _HANDLER_CHECKS:
+            if name in _HANDLER_CHECKS and name not in _PUSH_CHECKS:
                 raise OptionError(f"{name} is an option of the handler: set it in @queue.job(…) or queue.route(…)")
         _refuse_unknown(options, _PUSH_CHECKS)
         if options.get("delay") is not None and options.get("available_at") is not None:
@@ -326,8 +343,9 @@ class HandlerOptions:
 
     backoff: Backoff | None = _option(_check_backoff)
     retry_on: tuple[type[BaseException], ...] | None = _option(_check_exceptions)
+    on_failure: Any = _option(_check_job)
     on_worker_lost: Literal["retry", "fail"] | None = _option(_choice("retry", "fail"))
-    timeout: float | None = _option(lambda value, name: seconds(value, name, minimum=SHORTEST_TIMEOUT))
+    timeout: float | None = _option(_check_timeout)
     fail_on_timeout: bool | None = _option(_check_flag)
     isolated: bool | None = _option(_check_flag)
     aliases: tuple[str, ...] | None = _option(_check_aliases)
@@ -360,6 +378,7 @@ class PushOptionValues(TypedDict, total=False):
     deadline: datetime | float | timedelta
     headers: Mapping[str, str]
     ordered_by: str
+    timeout: float | timedelta
 
 
 class JobOptionValues(PushOptionValues, total=False):
@@ -369,8 +388,8 @@ class JobOptionValues(PushOptionValues, total=False):
 
     backoff: Backoff
     retry_on: type[BaseException] | Sequence[type[BaseException]]
+    on_failure: Callable[..., object]
     on_worker_lost: Literal["retry", "fail"]
-    timeout: float | timedelta
     fail_on_timeout: bool
     isolated: bool
     aliases: Sequence[str]
@@ -398,7 +417,7 @@ def read_options(options: Mapping[str, Any]) -> tuple[PushOptions, HandlerOption
         OptionError: an option is unknown, not valid, or contradicts another.
     """
     _refuse_unknown(options, {**_PUSH_CHECKS, **_HANDLER_CHECKS})
-    push = {name: value for name, value in options.items() if name in _PUSH_CHECKS}
+    push = {name: value for name, value in options.items() if name not in _HANDLER_CHECKS}
     return PushOptions.of(push), HandlerOptions(**_checked(options, _HANDLER_CHECKS))
 
 

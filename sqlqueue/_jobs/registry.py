@@ -8,7 +8,7 @@ import importlib
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Protocol
 
 from ..errors import OptionError, RegistrationError, UnknownJob
@@ -47,7 +47,7 @@ class Registry:
 
     Args:
         defaults: the options of pushes for which nothing else says more.
-        handler_defaults: the backoff and `keep` of jobs that have none.
+        handler_defaults: the backoff, timeout and `keep` of jobs that have none.
     """
 
     def __init__(
@@ -72,6 +72,7 @@ class Registry:
         self._imported = False
         self._defaults = defaults
         self._backoff = handler_defaults.backoff or DEFAULT_BACKOFF
+        self._timeout = HandlerOptions(timeout=handler_defaults.timeout)
         self._keep = handler_defaults.keep or 0.0
         self.keeps_jobs: bool = self._keep > 0
         """False if no job has a `retention`."""
@@ -142,10 +143,36 @@ class Registry:
                     chunk_sizes[known_as] = job.size
                 if merged.limit_key is not None and merged.limit is None:
                     raise OptionError(f"limit_key: {known_as} has no limit; say with limit how many may run at once")
+        self._check_on_failure(jobs, routes, renamed)
         self.async_names = {name for name in (*jobs, *renamed) if jobs[renamed.get(name, name)].signature.is_async}
         self._jobs, self._routes, self._renamed, self.chunk_sizes = jobs, routes, renamed, chunk_sizes
         self._handler_options = {}
         self.keeps_jobs |= any(job.code.keep for job in jobs.values()) or any(code.keep for _, code in routes.values())
+
+    def _check_on_failure(self, jobs: Mapping[str, Job[..., Any]], routes: Mapping[str, Options], renamed: Mapping[str, str]) -> None:
+        """
+        A failure cannot be refused later, so whatever could keep its job from being pushed or from running is refused here.
+        """
+        sources = [name for name in (*jobs, *renamed) if name in routes or jobs[renamed.get(name, name)].code.on_failure]
+        merged = {name: _merge(routes, jobs[renamed.get(name, name)], name, renamed.get(name, name)) for name in sources}
+        targets = {name: code.on_failure for name, code in merged.items() if code.on_failure is not None}
+        for name, target in targets.items():
+            if target.name not in jobs or _place_of(jobs[target.name].function) != _place_of(target.function):
+                raise RegistrationError(f"{name}: on_failure is {target.name}, which is a job of another queue")
+            options = target.given.with_defaults(routes.get(target.name, (NO_PUSH_OPTIONS,))[0]).with_defaults(target.decorated)
+            options.check_together()
+            if options.unique:
+                raise RegistrationError(
+                    f"{name}: on_failure is {target.name}, which is unique, so a failure could be dropped as a duplicate"
+                )
+            following = target
+            for _ in targets:
+                if following is not None and following.name == name:
+                    raise RegistrationError(f"{name}: on_failure leads back to this job, so its failures would never end")
+                following = following and targets.get(following.name)
+            source = jobs[renamed.get(name, name)].signature
+            check = partial(target.signature.check_takes_arguments_of, source)
+            check() if source.is_resolved and target.signature.is_resolved else self._late_checks.append(check)
 
     def find(self, name: str) -> Job[..., Any]:
         """
@@ -215,6 +242,8 @@ class Registry:
         if found is None:
             current = self._renamed.get(name, name)
             found = _merge(self._routes, self._jobs.get(current), name, current)
+            if current not in self.outlets:  # a relay limits its own waits, and must not be interrupted in a send
+                found = found.with_defaults(self._timeout)
             if current in self._jobs:  # there may be any number of unknown names
                 remembered[name] = found
         return found

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 __all__ = [
     "CALLBACKS",
-    "CALLBACK_HEADER",
     "STANDALONE",
     "Batch",
     "Chain",
@@ -33,7 +32,6 @@ __all__ = [
     "depth_of",
     "jobs_in",
     "pack",
-    "pop_callback_header",
     "replace_jobs",
     "split",
     "starting",
@@ -44,7 +42,6 @@ __all__ = [
 MAX_LINKS = 100
 MAX_DEPTH = 100  # well within Python's recursion limit
 NAME_LENGTH = 190
-CALLBACK_HEADER = "sqlqueue-callback-of"
 
 
 class Membership(NamedTuple):
@@ -198,14 +195,6 @@ def depth_of(item: Workflow | None) -> int:
     if isinstance(item, Chain):
         return max(map(depth_of, item.links), default=0)
     return item.depth if isinstance(item, Batch) else 0
-
-
-def pop_callback_header(headers: dict[str, str]) -> int | None:
-    """
-    Take the id of a callback's batch out of its headers.
-    """
-    id = headers.pop(CALLBACK_HEADER, "")
-    return int(id) if id.isdecimal() and len(id) < 20 else None
 
 
 def checked_part(item: Any, what: str) -> Any:

@@ -21,7 +21,7 @@ from .._waiting.limit_rows import limit_waited_for
 from ..errors import LockTimeout
 from .transition import Transition
 
-__all__ = ["cancel_job", "clear_jobs", "ending_of"]
+__all__ = ["cancel_job", "clear_jobs", "ending_of", "reading"]
 
 
 def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: str | None = None) -> Ending:
@@ -52,7 +52,7 @@ def cancel_job(transition: Transition, id: int) -> bool:
     """
     connection, tables = transition.connection, transition.tables
     jobs = tables.jobs.c
-    query = _reading(tables).add_columns(jobs.reserved_token, jobs.available_at, now().label("now")).where(jobs.id == id)
+    query = reading(tables).add_columns(jobs.reserved_token, jobs.available_at, now().label("now")).where(jobs.id == id)
     row = connection.execute(database_of(connection.dialect).lock(query)).one_or_none()
     if row is None:
         if connection.execute(query).first() is None:
@@ -75,12 +75,15 @@ def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
     Skip those of up to 500 jobs that still wait in this queue and are not locked. Returns how many.
     """
     connection, tables = transition.connection, transition.tables
-    waiting = _reading(tables).add_columns(tables.jobs.c.queue).where(tables.jobs.c.reserved_until.is_(None))
+    waiting = reading(tables).add_columns(tables.jobs.c.queue).where(tables.jobs.c.reserved_until.is_(None))
     rows = connection.execute(database_of(connection.dialect).lock_by_key(waiting, tables.jobs), {"ids": ids})
     endings = [ending_of(row, row.priority) for row in rows if row.queue == queue]
     return len(endings) - len(transition.remove(endings))
 
 
-def _reading(tables: Tables) -> Query:
+def reading(tables: Tables) -> Query:
+    """
+    The columns that `ending_of` needs.
+    """
     names = ("id", "name", "priority", "attempts", "batch_id", "ordered_by", "unique_key", "reserved_by", "reserved_until")
     return sa.select(*(tables.jobs.c[name] for name in names))

@@ -124,9 +124,9 @@ def row_values(job: BoundJob, key: str | None, membership: Membership) -> tuple[
         "due": due,
         "until": deadline,
     }
-    has_extras = membership is not STANDALONE or bool(key or options.headers or options.ordered_by)
+    has_extras = membership is not STANDALONE or bool(key or options.headers or options.ordered_by or options.timeout)
     if has_extras:  # most jobs have none, and each parameter takes time
-        values |= {"unique_key": key, "headers": to_json(options.headers) if options.headers else None}
+        values |= {"unique_key": key, "headers": to_json(headers) if (headers := options.stored_headers) else None}
         values |= {"ordered_by": stored_order(options.ordered_by), "chain": membership.chain, "batch_id": membership.batch}
     return RowKind(type(due), type(deadline), has_extras), values
 
@@ -145,7 +145,7 @@ def _columns(job: BoundJob, moment: datetime) -> dict[str, Any]:
         "attempts": 0,
         "max_attempts": options.max_attempts,
         "unique_key": None,
-        "headers": to_json(options.headers) if options.headers else None,
+        "headers": to_json(headers) if (headers := options.stored_headers) else None,
         "due_at": due,
         "available_at": due,
         "deadline": deadline,

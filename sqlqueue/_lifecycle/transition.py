@@ -25,6 +25,7 @@ from .._workflows.chains import read_chains
 from .._workflows.counts import count_endings
 from .enqueue import enqueue
 from .failed_rows import copy_to_failed
+from .on_failure import failure_jobs
 
 __all__ = ["FollowUp", "Transition", "needs_row"]
 
@@ -42,7 +43,7 @@ class FollowUp:
     keys: Keys = field(default_factory=Keys)
     """Their next jobs were locked."""
     has_woken: bool = False
-    """Some jobs are back at their old positions in the queue."""
+    """Some jobs are back at their old positions in the queue, or are new in a lane that may not be known."""
     wake_at_least: int = 0
     """So many waiters of each limit that has a free slot."""
 
@@ -65,11 +66,12 @@ class Transition:
         self.admission = Admission(connection, tables)
         self.registry = registry
         self._batches: set[int] = set()
+        self._has_pushed = False
 
     def remove(self, endings: Sequence[Ending], *, ignore_locked_keys: bool = False) -> set[int]:
         """
         Remove jobs that this transaction has locked. This frees their unique keys, records them as failed or finished, writes the next
-        links of their chains, counts them in their batches, and hands on their turns and slots.
+        links of their chains and their `on_failure` jobs, counts them in their batches, and hands on their turns and slots.
 
         Returns:
             The ids of the jobs that have to stay, because an open transaction has locked their unique key.
@@ -81,7 +83,11 @@ class Transition:
             leaving, links = self._read_links([one for one in group if one.id not in staying])
             if not leaving:
                 continue
-            copy_to_failed(self.connection, self.tables, [one for one in leaving if one.status is Status.FAILED], keys.until_started)
+            failed = [one for one in leaving if one.status is Status.FAILED]
+            copy_to_failed(self.connection, self.tables, failed, keys.until_started)
+            if following := failure_jobs(self.connection, self.tables, self.registry, failed):
+                enqueue(self.connection, self.tables, [(job, None) for job in following])
+                self._has_pushed = True
             if self.registry.keeps_jobs:
                 record_finished(self.connection, self.tables, self.registry, leaving)
             self._delete(leaving)
@@ -115,7 +121,7 @@ class Transition:
 
     def finish(self) -> FollowUp:
         woken, keys = self.admission.flush()
-        return FollowUp(self._batches, keys, woken > 0)
+        return FollowUp(self._batches, keys, woken > 0 or self._has_pushed)
 
     def _read_links(self, endings: list[Ending]) -> tuple[list[Ending], dict[int, Workflow]]:
         """

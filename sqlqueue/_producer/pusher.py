@@ -32,6 +32,7 @@ from .._jobs.serialization import encode_untyped, to_json
 from .._jobs.session_types import AnySession
 from .._jobs.stored_keys import former_once_key, stored_once_key
 from .._jobs.workflows import Workflow, jobs_in, replace_jobs, starting
+from .._lifecycle.deleting import delete_job
 from .._lifecycle.enqueue import Written, enqueue
 from .._unique.taking import is_taken, take_once
 from .._workflows.chains import check_stored_size
@@ -57,6 +58,7 @@ class Recipient(Protocol):
 
     def push(self, session: object, job: BoundJob, /) -> Pushed: ...
     def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed: ...
+    def delete(self, session: object, wanted: int | str, /) -> bool: ...
 
 
 class Interceptor(Protocol):
@@ -243,6 +245,16 @@ class Pusher:
         `push_workflows` for one chain or batch.
         """
         return self.push_workflows(session, [workflow]).pushed
+
+    def delete(self, session: AnySession, wanted: int | str, /) -> bool:
+        """
+        Remove a job that is not leased, by its id or its stored unique key.
+        """
+        if (recipient := self.recipient(session)) is not None:
+            return recipient.delete(session, wanted)
+        connection = producer_connection(session, self._tables, "delete")
+        with _writing(connection):
+            return delete_job(connection, self._tables, self.registry, wanted)
 
     def once(self, session: AnySession, key: str, expire_after: float | timedelta | None) -> bool:
         """

@@ -9,6 +9,7 @@ import threading
 import traceback
 from collections.abc import Mapping
 from contextlib import suppress
+from datetime import tzinfo
 from types import FrameType
 
 from .._producer.pusher import Pusher
@@ -24,7 +25,9 @@ class DeclaredSchedules:
     What `queue.schedule` and `@queue.job(schedule=…)` have declared.
     """
 
-    def __init__(self, pusher: Pusher) -> None:
+    def __init__(self, pusher: Pusher, timezone: tzinfo) -> None:
+        self.timezone = timezone
+        """That of all cron schedules that name none."""
         self.by_name: Mapping[str, Schedule] = {}
         self.has_worker = False
         """A worker was started in this process. It picks up what is declared later, too."""

@@ -47,9 +47,12 @@ class Rule:
         return due
 
 
-def cron_rule(name: str, cron: object, timezone: object = None) -> Rule:
+def cron_rule(name: str, cron: object, timezone: object = None, *, default: tzinfo = UTC) -> Rule:
     """
     Read an expression as a user has written it, and warn if it looks like a mistake.
+
+    Args:
+        default: the time zone if neither the expression nor `timezone` names one.
 
     Raises:
         OptionError: the expression or the time zone is not valid.
@@ -57,7 +60,7 @@ def cron_rule(name: str, cron: object, timezone: object = None) -> Rule:
     if not isinstance(cron, str):
         raise OptionError(f"schedule {name}: a cron expression is a string, got {type(cron).__name__}; for an interval use every=")
     expression, prefixed = split_timezone(cron)
-    zones = [parse_timezone(given) for given in (prefixed, timezone) if given is not None] or [UTC]
+    zones = [parse_timezone(given) for given in (prefixed, timezone) if given is not None] or [default]
     if str(zones[0]) != str(zones[-1]):
         raise OptionError(f"schedule {name}: the expression says {zones[0]} and timezone= says {zones[-1]}: give one of the two")
     _check_length(name, expression)

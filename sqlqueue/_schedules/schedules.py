@@ -83,7 +83,7 @@ class Schedules:
         """
         self._pusher.check_session(session, "set")
         zone = None if timezone is None else parse_timezone(timezone)
-        schedule = make_schedule("set", name, what, every, zone, catch_up=catch_up, overlap=overlap)
+        schedule = make_schedule("set", name, what, every, zone, default_zone=self._declared.timezone, catch_up=catch_up, overlap=overlap)
         if name in self._declared.by_name:
             raise OptionError(f"name: the code declares a schedule {name}, so a stored one needs another name")
         work = self._pusher.prepared(schedule.work())

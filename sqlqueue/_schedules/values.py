@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, tzinfo
 from typing import Any, Protocol, runtime_checkable
 
 from .._jobs.options import check_job_name
@@ -34,7 +34,7 @@ class Schedule:
 
 
 def make_schedule(
-    method: str, name: str, what: Sequence[Any], every: object, timezone: object, *, catch_up: bool, overlap: bool
+    method: str, name: str, what: Sequence[Any], every: object, timezone: object, *, default_zone: tzinfo, catch_up: bool, overlap: bool
 ) -> Schedule:
     """
     Check the arguments of `queue.schedule` and `queue.schedules.set`.
@@ -46,7 +46,7 @@ def make_schedule(
     for option, value in (("catch_up", catch_up), ("overlap", overlap)):
         if type(value) is not bool:
             raise OptionError(f"{option} must be True or False")
-    rule = cron_rule(name, what[0], timezone) if every is None else interval_rule(name, every, timezone)
+    rule = cron_rule(name, what[0], timezone, default=default_zone) if every is None else interval_rule(name, every, timezone)
     return Schedule(name, rule, lambda: work, catch_up, overlap)
 
 

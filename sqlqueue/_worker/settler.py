@@ -191,11 +191,12 @@ class Settler:
                 return [again for held in group for again in self._settle([held])]
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
         self._writing = 0
+        has_failures = any(one.outcome.status is Status.FAILED for one in settlements)
         if results.batches:
-            self._fold_later(results.batches, at_once=any(one.outcome.status is Status.FAILED for one in settlements))
+            self._fold_later(results.batches, at_once=has_failures)
         self._finish_group(group, results, problem)
         following = sum(1 for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits)
-        if following > len(results.successors) or results.has_released:
+        if following > len(results.successors) or results.has_released or (has_failures and results.has_woken):
             self._wakeup.set()  # there may be others to claim now
         return [held for held in group if held.delivery.id in results.blocked]
 

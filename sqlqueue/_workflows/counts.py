@@ -16,7 +16,8 @@ import sqlalchemy as sa
 from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, now
 from .._database.schema import Tables
 from .._jobs.outcomes import Status
-from .._jobs.workflows import CALLBACK_HEADER, CALLBACKS, Workflow, unpack, with_headers
+from .._jobs.own_headers import CALLBACK_HEADER
+from .._jobs.workflows import CALLBACKS, Workflow, unpack, with_headers
 
 __all__ = ["Change", "Folded", "append_changes", "count_endings", "fold", "missing_members", "unfolded_batches"]
 

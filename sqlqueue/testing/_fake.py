@@ -63,6 +63,8 @@ class Pushes(Recorded[PushedJob]):
         """The schedules that were set and not deleted again, by name."""
         self.deleted_schedules: list[str] = []
         """The names that `queue.schedules.delete` was called with."""
+        self.deleted: list[PushedJob] = []
+        """The recorded pushes that `delete` has removed again."""
         self._guard = threading.Lock()
         self._keys: dict[str, int] = {}
         self._once_keys: list[str] = []
@@ -106,6 +108,18 @@ class Pushes(Recorded[PushedJob]):
         pushed = [self.push(session, job) for job in starting(workflow)]
         self._workflows.append((_without_options(workflow), self._records[first:]))
         return Pushed(next(IDS), created=True) if isinstance(workflow, Batch) or not pushed else pushed[0]
+
+    def delete(self, session: object, wanted: int | str, /) -> bool:
+        """
+        Remove a recorded push by its id or stored key. The queue calls this.
+        """
+        with self._guard:
+            id = wanted if isinstance(wanted, int) else self._keys.get(wanted)
+            found = [one for one in self._records if one.id == id]
+            self._records = [one for one in self._records if one.id != id]
+            self._keys = {key: holder for key, holder in self._keys.items() if holder != id}
+            self.deleted += found
+        return bool(found)
 
     def set_schedule(self, schedule: Schedule, /) -> None:
         """
@@ -160,6 +174,7 @@ class Pushes(Recorded[PushedJob]):
         with self._guard:
             self._records.clear()
             self._workflows.clear()
+            self.deleted.clear()
             self.schedules.clear()
             self.deleted_schedules.clear()
             self._keys.clear()

@@ -20,6 +20,7 @@ from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.outcomes import Status
+from .._jobs.own_headers import take_own_headers
 from .._jobs.serialization import from_json
 from .._jobs.workflows import Workflow
 from .._queue import Queue, parts_of
@@ -66,12 +67,23 @@ class WithoutTables:
     def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed:
         raise NotConfigured("chains and batches need the queue's database and tables, also in inline(): queue.metadata.create_all(engine)")
 
+    def delete(self, session: object, wanted: int | str, /) -> bool:
+        connection = producer_connection(session, parts_of(self._queue).database.tables, "delete")
+        id = wanted if isinstance(wanted, int) else self._holders.get(wanted, 0)
+        if (job := self._waiting.pop(id, None)) is None:
+            return False
+        self._commits.add(session, connection, rolled_back=partial(self._waiting.update, {id: job}))
+        if job.key is not None and self._holders.get(job.key) == id:
+            self._commits.add(session, connection, rolled_back=partial(self._holders.update, {job.key: self._holders.pop(job.key)}))
+        return True
+
     def _free(self, key: str | None, id: int) -> None:
         if self._holders.get(key) == id:
             del self._holders[key]
 
     def _run(self, id: int) -> None:
-        job = self._waiting.pop(id)
+        if (job := self._waiting.pop(id, None)) is None:  # it was deleted
+            return
         key = None if job.options.unique_for else job.key  # otherwise it stays taken until the block ends
         if job.options.unique_until == "started":
             self._free(key, id)
@@ -88,11 +100,14 @@ class WithoutTables:
         self._record(JobRun(id, job.name, delivery.queue, 1, arguments, str(outcome.status), outcome.note, error, result=result))
         listeners.emit_outcome(delivery, worker, outcome, lost=False)
         self._free(key, id)
+        if outcome.status is Status.FAILED and (target := parts_of(self._queue).registry.code(job.name).on_failure) is not None:
+            self._waiting[following := next(IDS)] = target.bind_failure(id, job.payload, delivery.headers)
+            self._run(following)
 
 
 def _delivery(id: int, job: BoundJob) -> Delivery:
     options, now = job.options, datetime.now(UTC)
-    return Delivery(
+    delivery = Delivery(
         id=id,
         name=job.name,
         queue=str(options.queue),
@@ -101,9 +116,11 @@ def _delivery(id: int, job: BoundJob) -> Delivery:
         max_attempts=options.max_attempts or 1,
         token="inline",
         lease_until=now + timedelta(minutes=1),
-        headers=dict(options.headers or {}),
+        headers=dict(options.stored_headers or {}),
         deadline=now + timedelta(seconds=options.deadline) if isinstance(options.deadline, int | float) else options.deadline,
     )
+    take_own_headers(delivery)
+    return delivery
 
 
 def _remember_cursor(running: RunningJob, cursor: str) -> None:

@@ -131,7 +131,7 @@ def test_a_misspelt_option_is_answered_with_the_options_that_fit_there(job: Job[
             way()
     with pytest.raises(OptionError, match=r"^timeot: .* priority, ") as caught:
         job.options(timeot=5)  # type: ignore[call-arg]
-    assert "timeout" not in str(caught.value)
+    assert "backoff" not in str(caught.value)
 
 
 def test_an_option_of_the_code_is_refused_where_a_row_is_pushed(job: Job[[], None]) -> None:

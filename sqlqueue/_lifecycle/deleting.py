@@ -1,0 +1,68 @@
+"""
+Deleting a job in the application's transaction, at any isolation level.
+
+Only the job and its unique key are locked. Its turn, its place in a limit and its batch are left to the repair of the workers, who would
+otherwise wait for that transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import sqlalchemy as sa
+
+from .._database import database_of
+from .._database.schema import Tables
+from .._jobs.endings import Ending
+from .._jobs.registry import Registry
+from .._unique.freeing import FreedKeys
+from .._unique.taking import KEY_ROUNDS
+from .cancelling import ending_of, reading
+from .transition import Transition
+
+__all__ = ["delete_job"]
+
+MAX_ID = 2**63 - 1
+
+
+def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wanted: int | str) -> bool:
+    """
+    Remove the job with this id or this stored unique key, unless it is leased. It counts as skipped. Returns whether there was one.
+    """
+    if isinstance(wanted, int) and not 0 < wanted <= MAX_ID:
+        return False
+    database, jobs, keys = database_of(connection.dialect), tables.jobs.c, tables.keys.c
+    database.lock_for_writing(connection, tables)
+    waiting = reading(tables).where(jobs.reserved_until.is_(None))
+    if isinstance(wanted, int):
+        finding = waiting.where(jobs.id == wanted)
+    else:
+        finding = waiting.where(jobs.id == sa.select(sa.func.max(keys.job_id)).where(keys.key == wanted).scalar_subquery())
+        finding = finding.where(jobs.unique_key == wanted)
+    tried: set[int] = set()
+    with database.avoiding_scans(connection):
+        # First without a lock: InnoDB would lock a running job, or for a missing one the gap that all pushes go into.
+        while len(tried) < KEY_ROUNDS and (seen := connection.execute(finding).first()) is not None and seen.id not in tried:
+            tried.add(seen.id)  # while we wait for its lock, another transaction may give the key to a new job
+            row = connection.execute(database.lock_by_key(waiting, tables.jobs, wait=True), {"ids": [seen.id]}).first()
+            if row is not None and wanted in (row.id, row.unique_key):
+                _Deletion(connection, tables, registry, row.unique_key).remove([ending_of(row, row.priority)])
+                return True
+    return False
+
+
+class _Deletion(Transition):
+    """
+    It is never finished, so it locks no turn and no limit.
+    """
+
+    def __init__(self, connection: sa.Connection, tables: Tables, registry: Registry, key: str | None) -> None:
+        super().__init__(connection, tables, registry)
+        self._key = key
+
+    def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
+        # Even under `unique_for`: the next push would be dropped as the duplicate of a job that never runs.
+        keys = self.tables.keys.c
+        for one in endings:
+            self.connection.execute(sa.delete(self.tables.keys).where(keys.key == self._key, keys.job_id == one.id))
+        return FreedKeys()

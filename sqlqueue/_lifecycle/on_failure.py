@@ -1,0 +1,43 @@
+"""
+The jobs that `on_failure` pushes, in the transaction that fails a job.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import sqlalchemy as sa
+
+from .._database import database_of
+from .._database.schema import Tables
+from .._jobs.endings import Ending
+from .._jobs.failure import Reason
+from .._jobs.job import BoundJob
+from .._jobs.registry import Registry
+from .._jobs.serialization import from_json
+from ..errors import ArgumentError
+
+__all__ = ["failure_jobs"]
+
+NOT_ITS_FAILURE = (Reason.CANCELLED, Reason.DAMAGED)
+
+
+def failure_jobs(connection: sa.Connection, tables: Tables, registry: Registry, failed: Sequence[Ending]) -> list[BoundJob]:
+    """
+    Call it while the rows of the failed jobs are still there.
+    """
+    targets = {
+        one.id: target
+        for one in failed
+        if one.failure is not None and one.failure.reason not in NOT_ITS_FAILURE and (target := registry.code(one.name).on_failure)
+    }
+    if not targets:
+        return []
+    jobs, bound = tables.jobs.c, []
+    query = sa.select(jobs.id, jobs.payload, jobs.headers).where(database_of(connection.dialect).among(jobs.id))
+    for row in sorted(connection.execute(query, {"ids": sorted(targets)})):
+        with suppress(ArgumentError):  # it is damaged, and its deadline has passed before a claim could notice
+            from_json(row.payload)
+            bound.append(targets[row.id].bind_failure(row.id, row.payload, from_json(row.headers or "{}")))
+    return bound
