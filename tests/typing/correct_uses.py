@@ -326,3 +326,16 @@ def chunks_take_one_item(session: Session) -> None:
     assert_type(counted.options(delay=1).push(session, 1), Pushed)
     assert_type(stored.bind("name"), BoundJob)
     counted([1, 2])
+
+
+@queue.job(retry_on=(ConnectionError, TimeoutError), on_failure=bare, timeout=30)
+def retried(session: Session, number: int) -> None: ...
+
+
+async def without_a_session(session: Session, scoped: scoped_session[Session]) -> None:
+    queue.configure("sqlite:///shop.db", current_session=scoped)
+    assert_type(retried.enqueue(1), Pushed)
+    assert_type(with_context.options(timeout=timedelta(minutes=1)).enqueue_now(1, names={}), Pushed)
+    assert_type(await named.enqueue_async(1, note="a"), Pushed)
+    assert_type(await named.bind(1).enqueue_now_async(), Pushed)
+    assert_type(queue.delete(session, 1) or named.delete(session, unique=Key("a")), bool)
