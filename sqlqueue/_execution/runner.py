@@ -273,7 +273,7 @@ class _Run:
             if self._timeout is None:
                 return self._checked(handler())
             self._watch = watch = ThreadWatch(self._timeouts, self._timeout, self._delivery)
-            running.renew = watch.shielded(running.renew)
+            running.renew, sessions_of(running).shielded = watch.shielded(running.renew), watch.shielded
             running.save_checkpoint = watch.shielded(running.save_checkpoint or save_checkpoint)
             return self._checked(watch.run(handler))
         except BaseException as error:

@@ -143,7 +143,8 @@ class Enqueuer:
             return partial(_push_in_memory, work, engine), engine
         if not database_of(self._database.engine.dialect).locks_rows and self._holds_write_lock(sessions):
             raise _own_lock_error()
-        return partial(self._push_and_commit, work), None
+        push = partial(self._push_and_commit, work)
+        return push if sessions is None else sessions.shielded(push), None
 
     def _holds_write_lock(self, sessions: RunSessions | None) -> bool:
         """

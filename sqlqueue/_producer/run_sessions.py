@@ -19,6 +19,7 @@ from sqlalchemy.orm import Session
 from .._database import zope
 from .._database.queue_database import QueueDatabase
 from .._jobs.context import RunningJob
+from .._jobs.job import Pushed
 from .._jobs.outcomes import Discard
 from ..errors import NotTransactional
 from .after_commit import open_transaction
@@ -58,6 +59,8 @@ class RunSessions:
         """While a transactional handler runs: its queue's database, its argument, and the synchronous session in that."""
         self.test_connection = test_connection
         """That of `queue.drain(connection)`. Its transaction belongs to the test."""
+        self.shielded: Callable[[Callable[[], Pushed]], Callable[[], Pushed]] = lambda call: call
+        """Keeps a timeout from interrupting a call half-way, on a connection that the worker uses next."""
         self._transactions: list[_Transaction] = []
         self._has_lost_jobs = False
 

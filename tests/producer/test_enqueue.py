@@ -3,6 +3,7 @@ Pushing without passing a session: `enqueue` in the current one, `enqueue_now` i
 """
 
 import asyncio
+import time
 from contextvars import ContextVar
 
 import pytest
@@ -11,7 +12,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_ses
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import Discard, LockTimeout, NotConfigured, NotTransactional, OptionError, Queue, batch, chain
-from sqlqueue.events import JobCommitted
+from sqlqueue.events import JobCommitted, JobPushing
 from sqlqueue.relay import RedisStreams
 from tests.support.internals import shorten_lock_waits
 from tests.support.producers import Order, job_ids, make_orders, order_ids, use_begin_recipe
@@ -295,6 +296,32 @@ def test_enqueue_now_wakes_a_worker_and_tells_listeners(queue, mail, ran):
         pushed = mail.enqueue_now(1)
         eventually(lambda: ran)
     assert committed == [pushed.id]
+
+
+@pytest.mark.databases("sqlite")
+def test_a_timeout_does_not_interrupt_enqueue_now_on_the_connection_that_workers_share(queue, observer, mail):
+    has_waited = []
+
+    @queue.on(JobPushing)
+    def outlast_the_timeout(event):
+        if event.name == "mail":
+            for _ in range(30):
+                time.sleep(0.01)
+            has_waited.append(True)
+
+    @queue.job(name="slow", timeout=0.2)
+    def slow():
+        has_waited.append(False)
+        mail.options(delay=600).enqueue_now(1)
+        for _ in range(6000):
+            time.sleep(0.01)
+
+    for _ in range(10):  # on a busy machine the timeout may come before the call
+        slow.enqueue_now()
+        assert queue.drain(limit=1)[0].status == "retrying"
+        if "mail" in names(observer, queue):
+            break
+    assert has_waited[-1]
 
 
 def test_enqueue_now_needs_a_database():
