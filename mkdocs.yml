@@ -68,11 +68,13 @@ nav:
   - Recipes:
       - recipes/fastapi.md
       - recipes/flask.md
+      - recipes/pyramid.md
       - recipes/sqlmodel.md
       - recipes/django.md
       - recipes/sentry.md
       - recipes/celery.md
       - recipes/rq.md
+      - recipes/dramatiq.md
       - recipes/arq.md
   - Operations:
       - operations/workers.md

@@ -8,6 +8,7 @@ import json
 import os
 import re
 import shlex
+import socket
 import subprocess
 import sys
 import urllib.request
@@ -224,3 +225,150 @@ def test_sentry_gets_the_failed_job_with_its_name(follow: Callable[[str], Recipe
     [event] = [item for item in map(json.loads, sent.read_text().splitlines()) if item["kind"] == "event"]
     assert event["exception"]["values"][-1]["value"] == "the address has no @"
     assert event["tags"] == {"job": "send_receipt", "queue": "default"}
+
+
+@pytest.fixture
+def celery(follow: Callable[[str], Recipe], fresh_database: Database) -> Recipe:
+    page = follow("celery.md")
+    page.environment["SHOP_URL"] = fresh_database.url
+    page.add_the_shop()
+    return page
+
+
+@pytest.mark.databases("sqlite")
+def test_tasks_are_enqueued_with_and_without_a_commit(celery: Recipe) -> None:
+    [upload, work], _ = celery.lines()
+    celery.type(upload)
+    printed = celery.type(f"{work} --stop-when-empty --concurrency 1")
+    assert re.findall(r"picture (\d) is (\d+) wide", printed) == [("1", "800"), ("2", "400")]
+
+
+PAYMENTS = """
+import payments
+from sqlqueue.testing import Clock
+
+def charge(order_id):
+    raise {1: TimeoutError, 2: ConnectionError, 3: ValueError}[order_id]
+
+payments.charge = charge
+for order_id in (1, 2, 3):
+    payments.collect.enqueue_now(order_id)
+    runs = []
+    for _ in range(4):
+        runs += payments.queue.drain()
+        Clock(payments.queue).advance(seconds=60)
+    print(*(run.status for run in runs))
+"""
+
+
+@pytest.mark.databases("sqlite")
+def test_a_payment_is_retried_and_marked_as_the_celery_page_says(celery: Recipe) -> None:
+    assert celery.run(PAYMENTS).splitlines()[:6] == [
+        "order 1 is unpaid, see job 1",
+        "retrying retrying failed done",
+        "order 2 is unpaid, see job 3",
+        "retrying retrying failed done",
+        "order 3 is unpaid, see job 5",
+        "failed done",
+    ]
+
+
+@pytest.mark.databases("sqlite")
+def test_the_middleware_for_a_base_class_commits_what_a_handler_enqueues(celery: Recipe) -> None:
+    celery.run("from base import resize_all; resize_all.enqueue_now(1, 2)")
+    printed = celery.type("sqlqueue work --app base:queue --stop-when-empty --concurrency 1")
+    assert "starting base.resize_all" in printed
+    assert re.findall(r"picture (\d) is 800 wide", printed) == ["1", "2"]
+
+
+EXPORTS = """
+from exports import export_orders, export_status, queue
+
+other = queue.job(name="other", keep=60)(lambda user_id: "secret").enqueue_now(7).id
+own = export_orders.enqueue_now(7).id
+assert export_status(own, 7)["file"] is None
+assert export_status(own, 8) is None
+queue.drain().assert_all_done()
+assert export_status(own, 8) is export_status(other, 7) is export_status(own + 1, 7) is None
+print(export_status(own, 7))
+"""
+
+
+@pytest.mark.databases("sqlite")
+def test_only_its_owner_sees_an_export(celery: Recipe) -> None:
+    assert celery.run(EXPORTS) == "{'state': 'done', 'file': 'orders-7.csv'}\n"
+
+
+THERE_AND_BACK = """
+from uuid import UUID
+from bridge import send_task
+from tasks import db
+
+send_task.enqueue("shop.resize", ["rolled back"])
+db.rollback()
+send_task.enqueue("shop.resize", [UUID(int=1)], {"width": 400}, countdown=0)
+db.commit()
+"""
+
+
+@pytest.fixture
+def dead_redis() -> Iterator[str]:
+    """The URL of a port that refuses connections, and that nobody else can take."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"redis://127.0.0.1:{reserved.getsockname()[1]}"
+
+
+@pytest.mark.databases("sqlite")
+def test_the_bridge_sends_a_job_to_celery_which_forwards_it_back(celery: Recipe, fresh_database: Database, dead_redis: str) -> None:
+    _, [work, celery_worker] = celery.lines()
+    celery.environment |= {"CELERY_BROKER_URL": "sqla+sqlite:///broker.db", "CELERY_RESULT_BACKEND": dead_redis}
+    celery.run(THERE_AND_BACK)
+    assert "1 done" in celery.type(f"{work} --stop-when-empty")
+    del celery.environment["CELERY_RESULT_BACKEND"]
+    celery.start(f"{celery_worker} --pool solo")
+    eventually(lambda: fresh_database.committed("SELECT name FROM sqlqueue_jobs") == [("tasks.resize",)])
+    assert "picture 00000000-0000-0000-0000-000000000001 is 400 wide" in celery.type(f"{work} --stop-when-empty")
+
+
+@pytest.mark.databases("sqlite")
+def test_the_bridge_uses_no_attempt_while_redis_is_down(celery: Recipe, dead_redis: str) -> None:
+    celery.environment |= {"CELERY_BROKER_URL": dead_redis, "CELERY_RESULT_BACKEND": dead_redis}
+    assert "{'released': 1}" in celery.run(f"{THERE_AND_BACK}from tasks import queue; print(dict(queue.drain().counts))")
+
+
+PYRAMID_ORDERS = """
+from pyramid.request import Request
+from sqlalchemy import engine_from_config
+from shop import views
+from shop.models import Base
+from worker import app
+
+def place_order(email):
+    return Request.blank("/orders", POST={"email": email}).get_response(app)
+
+def enqueue_and_fail(order_id, enqueue=views.send_receipt.enqueue):
+    enqueue(order_id)
+    raise InterruptedError
+
+Base.metadata.create_all(engine_from_config(app.registry.settings))
+print(place_order("ann@example.com").json)
+views.send_receipt.enqueue = enqueue_and_fail
+try:
+    place_order("dave@example.com")
+except InterruptedError:
+    print("aborted")
+"""
+
+
+def test_the_transaction_manager_of_pyramid_commits_jobs(follow: Callable[[str], Recipe], fresh_database: Database) -> None:
+    pyramid = follow("pyramid.md")
+    pyramid.write("production.ini", f"[app:main]\nuse = call:shop:main\nsqlalchemy.url = {fresh_database.url.replace('%', '%%')}\n")
+    [[migrate, work]] = pyramid.lines()
+    pyramid.type(migrate)
+    assert pyramid.run(PYRAMID_ORDERS).startswith("{'id': 1}\naborted\n")
+    printed = pyramid.type(f"{work} --stop-when-empty")
+    assert "pack order 1" in printed
+    assert "2 done" in printed
+    assert fresh_database.committed("SELECT email, receipts FROM orders") == [("ann@example.com", 1)]
+    assert not fresh_database.committed("SELECT id FROM sqlqueue_jobs")
