@@ -10,7 +10,7 @@ from typing import Any
 
 from tests.model.machine import Machine
 from tests.model.state import Run
-from tests.model.system import Snapshot
+from tests.model.system import FOLLOW_UPS, Snapshot
 
 
 class Checkpoints(Machine):
@@ -36,7 +36,8 @@ class Checkpoints(Machine):
         for table in ("jobs", "failed_jobs") if self.cursors else ():
             for row in self.system.rows(table):
                 label = json.loads(row.payload)["label"]
-                assert json.loads(row.checkpoint or "null") == self.cursors.get(label), f"a row has a wrong cursor: {label}"
+                cursor = None if row.queue == FOLLOW_UPS else self.cursors.get(label)
+                assert json.loads(row.checkpoint or "null") == cursor, f"a row has a wrong cursor: {label}"
 
     def traffic(self, steps: int) -> None:
         super().traffic(steps)

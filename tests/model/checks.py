@@ -10,9 +10,9 @@ from collections.abc import Iterable
 
 from sqlqueue import Key
 from tests.model.claims import is_due
-from tests.model.plans import UNIQUE_KEYS, labels_in
+from tests.model.plans import UNIQUE_KEYS, JobPlan, labels_in
 from tests.model.state import Batch, Job, Model, around
-from tests.model.system import Snapshot, System
+from tests.model.system import FOLLOW_UPS, HOUR, Handler, Snapshot, System
 
 
 def learn_ids(model: Model, seen: Snapshot, highest: Counter[type]) -> None:
@@ -65,6 +65,22 @@ def check_jobs(model: Model, seen: Snapshot) -> None:
         assert not job.parked or job.plan.limits or job.plan.ordered_by, f"I4 a plain job is parked: {job}"
 
 
+def check_delivery(handler: Handler, plan: JobPlan, *, timeout: int | None) -> None:
+    assert repr(handler.arguments) == repr(plan.arguments), f"I2 arguments or their types have changed: {handler.arguments} for {plan}"
+    headers = {name: value for name, value in handler.context.headers.items() if name != "sqlqueue-checkpoint"}
+    assert headers == {"label": plan.label}, f"I2 headers have changed: {headers} for {plan}"
+    assert handler.timeout == (timeout and timeout * HOUR), f"I2 a run has a wrong timeout: {handler.timeout} for {plan}"
+
+
+def check_error(job: Job, seen: Snapshot, error_class: str) -> None:
+    """The error of a `Retry` is its cause."""
+    label = job.plan.label
+    if label in seen.jobs:
+        assert error_class in str(seen.jobs[label].last_error), f"F1 a job has a wrong last error: {job}, {seen.jobs[label].last_error}"
+    elif job.reason == "exception":
+        compare("F1 a failed job", label, seen.failed[label], error_class=error_class)
+
+
 def check_batches(model: Model, seen: Snapshot) -> None:
     for batch in model.batches:
         info = seen.batches[batch.label]
@@ -87,7 +103,7 @@ def check_stats(model: Model, system: System) -> None:
         ("reserved", [job for job in model.jobs if state_of(model, job) == "running"]),
         ("pending", [job for job in model.jobs if is_due(model, job) and not job.parked]),
     ):
-        found = Counter({row.queue: getattr(row, name) for row in stats})
+        found = Counter({row.queue: getattr(row, name) for row in stats if row.queue != FOLLOW_UPS})
         assert found == Counter(job.plan.queue for job in jobs), f"I7 stats have a wrong `{name}`: {found} for {jobs}"
 
 

@@ -19,10 +19,10 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from sqlqueue.testing import Clock
 from tests.model import checks, claims
 from tests.model.plans import QUEUES, JobPlan, Planner, labels_in
-from tests.model.state import Model, Run
-from tests.model.system import Handler, Snapshot, System
+from tests.model.state import ERRORS, Model, Run
+from tests.model.system import WAYS, Handler, Snapshot, System
 
-OUTCOMES = ("done", "done", "done", "done", "discarded", "error", "error", "fail", "fail", "release", "postpone", "died")
+OUTCOMES = (*["done"] * 6, "discarded", *ERRORS, "other error", "fail", "fail", "release", "postpone", "died", "died")
 MAX_BACKLOG = 8
 
 
@@ -131,8 +131,8 @@ class Machine(RuleBasedStateMachine):
 
     def push_one(self, plan: JobPlan | None = None) -> None:
         plan = plan or self.planner.job()
-        with self.step(f"push {plan}"), self.system.queue.begin() as session:
-            pushed = self.system.bind(plan).push(session)
+        with self.step(f"{(way := self.random.choice(WAYS))} {plan}"):
+            pushed = self.system.push(plan, way)
             assert pushed.created == self.model.push([(plan,)]), f"P3 a push has a wrong `created`: {pushed}"
         assert pushed.id == (self.model.keys[plan.unique] if plan.unique else self.model.jobs[-1]).id, "P3 a push returned a wrong id"
 
@@ -145,8 +145,8 @@ class Machine(RuleBasedStateMachine):
     def push_workflow(self) -> None:
         plan = self.planner.workflow()
         if any(labels_in(plan)):  # without a job it belongs to no queue
-            with self.step(f"push {plan}"), self.system.queue.begin() as session:
-                self.system.bind(plan).push(session)
+            with self.step(f"{(way := self.random.choice(WAYS))} {plan}"):
+                self.system.push(plan, way)
                 self.model.push([plan])
 
     @operation(lambda self: self.model.keys)
@@ -157,8 +157,10 @@ class Machine(RuleBasedStateMachine):
     @operation()
     def roll_back(self) -> None:
         plan = self.random.choice((self.planner.job, self.planner.workflow))()
-        with self.step(f"push and roll back {plan}"), self.system.engine.connect() as connection:
-            self.system.bind(plan).push(connection)
+        with self.step(f"{(way := self.random.choice(WAYS))} and roll back {plan}"):
+            self.system.push(plan, way, commit=False)
+            if way == "enqueue_now" and any(labels_in(links := plan if isinstance(plan, tuple) else (plan,))):
+                self.model.push([links])
 
     def running_members(self) -> list[Run]:
         return [run for run in self.handlers if run.job.run is run and run.job.member and not run.job.member.batch.forgotten]
@@ -198,6 +200,8 @@ class Machine(RuleBasedStateMachine):
             claims.check_start(model, job, queues, seen, removed=before - set(model.jobs), was_unhalted=job in unhalted)
             self.handlers[run := model.start(job)] = handler
             checks.compare("C3 a context", handler.label, handler.context, id=job.id, attempt=job.attempts)
+            checks.check_delivery(handler, job.plan, timeout=job.plan.timeout)
+            checks.compare("a context", handler.label, handler.context, failure_of=None)
             if job.callback_of is not None:
                 checks.compare("B2 a context", handler.label, handler.context, callback_of=job.callback_of.id)
         if outcome or job.plan.handler == "transactional":  # on SQLite its transaction would lock all other steps out
@@ -206,6 +210,8 @@ class Machine(RuleBasedStateMachine):
 
     def finish(self, run: Run, outcome: str) -> None:
         with self.step(f"{run.job} ends: {outcome}"):
+            if run.plan.handler == "transactional" and self.random.random() < 0.3:
+                self._enqueue_in_handler(run, is_committed=outcome == "done")
             status = self.system.finish(self.handlers.pop(run), outcome)
             if outcome == "died":
                 run.dead = True
@@ -215,6 +221,15 @@ class Machine(RuleBasedStateMachine):
             expected = self.model.settle(run, outcome)
             assert status == expected, f"W2 C7 a delivery has a wrong status: {status}, not {expected}"
             claims.check_waking_order(self.model, self.observe())
+            if outcome in ERRORS and status != "lost":
+                checks.check_error(run.job, self.observe(), "ValueError" if outcome == "error" else "KeyError")
+
+    def _enqueue_in_handler(self, run: Run, *, is_committed: bool) -> None:
+        plan = self.planner.job(may_be_unique=False)
+        note(f"  #   enqueues {plan}")
+        self.system.call(self.handlers[run], self.system.bind(plan).enqueue)
+        if is_committed:
+            self.model.push([(plan,)])
 
     def finish_any(self) -> None:
         self.finish(self.random.choice(list(self.handlers)), self.random.choice(OUTCOMES))

@@ -39,6 +39,26 @@ class Operators(Machine):
             for job in cleared:
                 self.model.leave(job, "skipped")
 
+    @operation(lambda self: self.model.jobs or self.model.failed)
+    def delete(self) -> None:
+        self._delete(self.random.choice([*self.model.jobs * 3, *self.model.failed]), by_key=False)
+
+    @operation(lambda self: self.model.keys)
+    def delete_by_key(self) -> None:
+        job = self.random.choice([job for job in (*self.model.jobs, *self.model.failed) if job.plan.unique])
+        self._delete(job, by_key=True)
+
+    def _delete(self, named: Job, *, by_key: bool) -> None:
+        job, commit = self.model.keys.get(str(named.plan.unique)) if by_key else named, self.random.random() < 0.75
+        with self.step(f"delete {f'the key {named.plan.unique}' if by_key else named}{'' if commit else ' and roll back'}"):
+            deleted = self.system.delete(named.plan, None if by_key else named.id, commit=commit)
+            assert deleted == (job in self.waiting()), f"I7 delete gave a wrong answer: {deleted}"
+            if job and deleted and commit:
+                if job.member is not None:  # the model has no batches that await a fold
+                    self.system.repair()
+                self.model.leave(job, "skipped")
+                self.model.needs_repair = True
+
     @operation(waiting)
     def delete_by_sql(self) -> None:
         job = self.random.choice(self.waiting())
@@ -76,9 +96,11 @@ class Operators(Machine):
 
     @operation(lambda self: self.model.failed)
     def retry_all(self) -> None:
-        with self.step(f"retry all: {self.model.failed}"):
-            assert self.system.queue.failed.retry(all=True) == len(self.model.failed)
-            for job in sorted(self.model.failed, key=lambda job: job.id):
+        skip = self.random.random() < 0.5
+        with self.step(f"retry all{' but the cancelled' * skip}: {self.model.failed}"):
+            retried = [job for job in self.model.failed if not (skip and job.reason == "cancelled")]
+            assert self.system.queue.failed.retry(all=True, skip_cancelled=skip) == len(retried)
+            for job in sorted(retried, key=lambda job: job.id):
                 self.model.retry(job)
 
     @operation(lambda self: self.model.failed)

@@ -6,15 +6,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, fields
+from datetime import date, timedelta
+from decimal import Decimal
 from itertools import count
 from random import Random
 from typing import Any, TypeAlias
+from uuid import UUID
 
 QUEUES = ("high", "low")
 UNIQUE_KEYS = ("a", "b", "c")
 CALLBACKS = ("on_success", "on_failure", "on_finish")
 LIMITS: dict[str, dict[str, int]] = {
     "plain": {},
+    "picky": {},
     "single": {"single": 1},
     "tenant": {"tenant {}": 2},
     "exclusive": {"lock": 1},
@@ -22,6 +26,8 @@ LIMITS: dict[str, dict[str, int]] = {
     "transactional": {"lock": 1},
 }
 """For each handler, the limits that it needs a slot of, with their sizes."""
+WITH_RETRY_ON = ("picky", "tenant", "transactional")
+WITH_ON_FAILURE = ("picky", "single", "exclusive", "transactional")
 FEATURES = ("unique", "ordered", "limits", "delays", "deadlines", "lanes", "workflows")
 
 
@@ -41,6 +47,15 @@ class JobPlan:
     unique: str | None = None
     until_started: bool = False
     replace: bool = False
+    timeout: int | None = None
+    typed: bool = False
+
+    @property
+    def arguments(self) -> tuple[str, int, str, object]:
+        """The last one is for a parameter without annotation."""
+        number = int(self.label.removeprefix("job"))
+        values = (UUID(int=number), Decimal(number) / 8, date.fromordinal(number), timedelta(number), self.label.encode(), {number})
+        return self.label, self.tenant, f"secret-{self.label}", (number, {"in": [values[number % len(values)]]}) if self.typed else [number]
 
     @property
     def limits(self) -> dict[str, int]:
@@ -87,7 +102,7 @@ class Planner:
         self.features = sorted(random.sample(FEATURES, random.choice((2, 3, 3, 4, 5, len(FEATURES)))))
         self.may_copy = random.random() < 0.3
         """Once in some runs, because new tables are slow to create."""
-        self._handlers = random.sample(list(LIMITS)[1:], random.randint(1, 3))
+        self._handlers = random.sample([name for name, limits in LIMITS.items() if limits], random.randint(1, 3))
         self._unique_keys = UNIQUE_KEYS[: random.randint(1, 3)]
         # Few members in deep structures, or more members in flat ones.
         self._nesting, self._lengths, self._sizes = random.choice(((0.85, (1, 2, 2), (1, 1, 1, 1)), (0.35, (1, 1, 2), (1, 1, 2, 2, 3))))
@@ -97,7 +112,7 @@ class Planner:
         def pick(feature: str, values: Sequence[Any]) -> Any:
             return self.random.choice(values) if feature in self.features else values[0]
 
-        handler = pick("limits", ("plain", *self._handlers * 3))
+        handler = pick("limits", (self.random.choice(("plain", "picky")), *self._handlers * 3))
         unique = pick("unique", (None, *self._unique_keys)) if may_be_unique else None
         return JobPlan(
             f"job{next(self._numbers)}",
@@ -112,6 +127,8 @@ class Planner:
             unique=unique,
             until_started=unique is not None and self.random.random() < 0.3,
             replace=unique is not None and may_replace and self.random.random() < 0.5,
+            timeout=self.random.choice((None, None, 5, 7)),  # in real time, so it never ends
+            typed=self.random.random() < 0.5,
         )
 
     def workflow(self, depth: int = 2, *, later: bool = False) -> Plan:

@@ -8,10 +8,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tests.model.plans import JobPlan, Plan
+from tests.model.plans import WITH_ON_FAILURE, WITH_RETRY_ON, JobPlan, Plan
 
 LEASE, BACKOFF = 1.25, 1
 """Hours. A lease ends during its second hour, also with the grace period that SQLite adds."""
+ERRORS = {"error": BACKOFF, "other error": BACKOFF, "retry": BACKOFF, "retry now": 0, "retry later": 2}
+"""The outcomes that use an attempt, with the hours until the next one. `retry_on` names the first, and not the second."""
 
 
 class Time(NamedTuple):
@@ -105,6 +107,8 @@ class Model:
         self.failed: list[Job] = []
         self.finished: list[tuple[Job, str, int]] = []
         """Each job that left without failing, with its state and the hour."""
+        self.follow_ups: list[tuple[int, JobPlan]] = []
+        """The `on_failure` jobs that wait, each as the id and the plan of the job that failed."""
         self.batches: list[Batch] = []
         self.runs: list[Run] = []
         self.keys: dict[str, Job] = {}
@@ -203,17 +207,18 @@ class Model:
         if outcome in ("done", "discarded"):
             self.leave(job, outcome)
             return outcome
-        delay = {"error": BACKOFF, "postpone": 1}.get(outcome, 0)
+        delay = (ERRORS | {"postpone": 1}).get(outcome, 0)
+        is_final = job.attempts >= job.plan.max_attempts or (outcome == "other error" and job.plan.handler in WITH_RETRY_ON)
         if outcome == "fail":
             self.fail(job, "failed_by_job")
-        elif outcome == "error" and job.attempts >= job.plan.max_attempts:
+        elif outcome in ERRORS and is_final:
             self.fail(job, "exception")
         elif job.deadline is not None and run.began + delay > job.deadline:  # a running handler does not see the Clock move
             self.fail(job, "deadline_exceeded")
         else:
             job.run, job.due = None, self.after(delay)
-            job.attempts -= outcome != "error"
-            return "retrying" if outcome == "error" else "released"
+            job.attempts -= outcome not in ERRORS
+            return "retrying" if outcome in ERRORS else "released"
         return "failed"
 
     # --- leaving
@@ -221,6 +226,8 @@ class Model:
     def fail(self, job: Job, reason: str) -> None:
         job.reason = reason
         self.failed.append(job)
+        if job.plan.handler in WITH_ON_FAILURE and reason != "cancelled":
+            self.follow_ups.append((job.id, job.plan))
         self.leave(job, "failed")
 
     def leave(self, job: Job, state: str) -> None:

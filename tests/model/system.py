@@ -8,6 +8,7 @@ import json
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from queue import SimpleQueue
 from typing import Annotated, Any
@@ -15,19 +16,35 @@ from typing import Annotated, Any
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from sqlqueue import BatchInfo, Discard, Fail, FailedJob, Fixed, JobContext, JobInfo, Key, Queue, Release, Sensitive, batch, chain
+from sqlqueue import BatchInfo, Discard, Fail, FailedJob, Fixed, JobContext, JobInfo, Key, Queue, Release, Retry, Sensitive, batch, chain
 from sqlqueue.middleware import WithoutOverlapping
 from sqlqueue.testing import worker_dies
-from tests.model.plans import BatchPlan, JobPlan, Plan
+from tests.model.plans import WITH_ON_FAILURE, WITH_RETRY_ON, BatchPlan, JobPlan, Plan
 from tests.model.state import BACKOFF, LEASE
+from tests.support.internals import running_job
 
 HOUR = 3600
 ALL = 1000
 """More rows than a run can have."""
 PATIENCE = 120
+FOLLOW_UPS = "follow-ups"
+"""The queue of `on_failure` jobs. They share the label of the job that failed, so they are kept apart from all others."""
+WAYS = ("push", "push", "enqueue", "enqueue_now")
+
+
+def retry_after(delay: float | None) -> Retry:
+    retry = Retry(delay=delay)
+    retry.__cause__ = KeyError()
+    return retry
+
+
 RAISED: dict[str, Callable[[], BaseException]] = {
     "discarded": Discard,
     "error": ValueError,
+    "other error": KeyError,
+    "retry": lambda: retry_after(None),
+    "retry now": lambda: retry_after(0),
+    "retry later": lambda: retry_after(2 * HOUR),
     "fail": Fail,
     "release": lambda: Release(0),
     "postpone": lambda: Release(HOUR),
@@ -42,6 +59,7 @@ class Snapshot:
     jobs: dict[str, JobInfo]
     failed: dict[str, FailedJob]
     batches: dict[str, BatchInfo]
+    follow_ups: list[JobInfo]
 
 
 @dataclass
@@ -50,8 +68,15 @@ class Handler:
 
     label: str
     context: JobContext
+    arguments: tuple[object, ...]
     thread: threading.Thread = field(default_factory=threading.current_thread)
     orders: SimpleQueue[str | Callable[[], object]] = field(default_factory=SimpleQueue)
+
+    @property
+    def timeout(self) -> float | None:
+        running = running_job(self.context)
+        assert running is not None
+        return running.delivery.timeout
 
 
 class System:
@@ -62,7 +87,9 @@ class System:
     def __init__(self, url: str) -> None:
         self.url = url
         self.engine = sa.create_engine(url)
-        self.queue = Queue(self.engine)
+        self._session: ContextVar[Session] = ContextVar("session")
+        self.queue = Queue(self.engine, current_session=self._session.get)
+        self.followed_up: list[Handler] = []
         self.queue.metadata.create_all(self.engine)
         self.tables = {name.removeprefix("sqlqueue_"): table for name, table in self.queue.metadata.tables.items()}
         self.initial_controls = [row.name for row in self.rows("controls")]
@@ -71,23 +98,34 @@ class System:
         self._jobs = self._register()
 
     def _register(self) -> dict[str, Any]:
-        def plain(context: JobContext, label: str, tenant: int, secret: Annotated[str, Sensitive]) -> str:
-            self._obey(Handler(label, context))
+        def plain(context: JobContext, label: str, tenant: int, secret: Annotated[str, Sensitive], value: Any) -> str:
+            self._obey(Handler(label, context, (label, tenant, secret, value)))
             return f"{label}/{context.attempt}"
 
-        def transactional(context: JobContext, session: Session, label: str, tenant: int, secret: Annotated[str, Sensitive]) -> str:
-            self._obey(Handler(label, context))
+        def transactional(
+            context: JobContext, session: Session, label: str, tenant: int, secret: Annotated[str, Sensitive], value: Any
+        ) -> str:
+            self._obey(Handler(label, context, (label, tenant, secret, value)))
             return f"{label}/{context.attempt}"
+
+        @self.queue.job(name="follow_up", queue=FOLLOW_UPS, max_attempts=9)
+        def follow_up(context: JobContext, label: str, tenant: int, secret: Annotated[str, Sensitive], value: Any) -> None:
+            self.followed_up.append(Handler(label, context, (label, tenant, secret, value)))
 
         single, lock = {"limit": 1, "limit_key": Key("single")}, {"middleware": [WithoutOverlapping("lock")]}
         options: dict[str, dict[str, Any]] = {
             "plain": {},
+            "picky": {},
             "single": single,
             "tenant": {"limit": 2, "limit_key": lambda context: context.arguments["tenant"]},
             "exclusive": lock,
             "both": single | lock,
             "transactional": lock,
         }
+        for name in WITH_RETRY_ON:
+            options[name] = options[name] | {"retry_on": ValueError}
+        for name in WITH_ON_FAILURE:
+            options[name] = options[name] | {"on_failure": follow_up}
         return {
             name: self.queue.job(name=name, backoff=Fixed(BACKOFF * HOUR), **given)(transactional if name == "transactional" else plain)
             for name, given in options.items()
@@ -104,12 +142,38 @@ class System:
             "headers": {"label": plan.label},
             "delay": plan.delay * HOUR,
             "deadline": plan.deadline and plan.deadline * HOUR,
+            "timeout": plan.timeout and plan.timeout * HOUR,
             "unique": plan.unique and Key(plan.unique),
             "unique_until": plan.until_started and "started",
             "on_conflict": plan.replace and "replace",
         }
         job = self._jobs[plan.handler].options(**{name: value for name, value in options.items() if value})
-        return job.bind(plan.label, plan.tenant, f"secret-{plan.label}")
+        return job.bind(*plan.arguments)
+
+    def push(self, plan: Plan | JobPlan | BatchPlan, way: str, *, commit: bool = True) -> Any:
+        """Push in one of the `WAYS`, while a transaction is open that then ends."""
+        work = self.bind(plan)
+        with Session(self.engine) as session:
+            token = self._session.set(session)
+            try:
+                pushed = work.push(session) if way == "push" else getattr(work, way)()
+            finally:
+                self._session.reset(token)
+            if commit:
+                session.commit()
+        return pushed
+
+    def delete(self, plan: JobPlan, id: int | None, *, commit: bool) -> bool:
+        """Without an id, by the unique key of the plan."""
+        with Session(self.engine) as session:
+            deleted = self.queue.delete(session, id) if id else self._jobs[plan.handler].delete(session, unique=Key(str(plan.unique)))
+            if commit:
+                session.commit()
+        return bool(deleted)
+
+    def repair(self) -> None:
+        """A drain that finds nothing does what idle workers do."""
+        assert not self.queue.drain(queues=["empty"])
 
     # --- deliveries
 
@@ -163,10 +227,12 @@ class System:
 
     def snapshot(self) -> Snapshot:
         jobs, failed, batches = self.queue.find(limit=ALL), self.queue.failed.list(limit=ALL), self.queue.batches.list(limit=ALL)
+        follow_ups, jobs = [job for job in jobs if job.queue == FOLLOW_UPS], [job for job in jobs if job.queue != FOLLOW_UPS]
         seen = Snapshot(
             {job.headers["label"]: job for job in jobs},
             {json.loads(job.payload)["label"]: job for job in failed},
             {one.name: one for one in batches},
+            follow_ups,
         )
         assert len({*seen.jobs, *seen.failed, *seen.batches}) == len([*jobs, *failed, *batches]), "B2 C8 a job or batch exists twice"
         return seen

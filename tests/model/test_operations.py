@@ -16,6 +16,7 @@ from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
 from tests.model.checkpoints import Checkpoints
+from tests.model.follow_ups import FollowUps
 from tests.model.kept_jobs import KeptJobs
 from tests.model.operators import Operators
 from tests.model.system import System
@@ -31,7 +32,7 @@ SETTINGS = settings(
 )
 
 
-class Everything(Checkpoints, KeptJobs, Operators):
+class Everything(Checkpoints, FollowUps, KeptJobs, Operators):
     """Inherits from each class of operations."""
 
 
