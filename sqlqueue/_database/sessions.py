@@ -36,8 +36,7 @@ def producer_connection(session: object, tables: Tables, method: str) -> sa.Conn
     check_session(own, method)
     # The bind is passed on, as a router that is asked again may answer at random.
     connection: sa.Connection = own if isinstance(own, sa.Connection) else own.connection(bind_arguments={"bind": jobs_bind(own, tables)})
-    if own is not connection:
-        zope.mark_changed(own)
+    zope.mark_changed(own)
     if connection.in_transaction():
         database_of(connection.dialect).check_transactional(connection)
         return connection

@@ -6,23 +6,35 @@ from __future__ import annotations
 
 import sys
 from typing import Any
+from weakref import WeakKeyDictionary, ref
 
+import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from ..errors import NotTransactional
 
 __all__ = ["is_loaded", "mark_changed", "refuse_managed", "roll_back"]
 
+_sessions: WeakKeyDictionary[sa.Connection, ref[Session]] = WeakKeyDictionary()
+"""For a push on `session.connection()`."""
+
 
 def is_loaded() -> bool:
     return "zope.sqlalchemy" in sys.modules
 
 
-def mark_changed(session: Session) -> None:
+@sa.event.listens_for(Session, "after_begin")
+def _remember(session: Session, transaction: object, connection: sa.Connection) -> None:
+    if _events_of(session) is not None:
+        _sessions[connection] = ref(session)
+
+
+def mark_changed(writer: Session | sa.Connection) -> None:
     """
     The manager notices only the ORM's writes. It would roll back a transaction with nothing but a push, and report a commit.
     """
-    if (events := _events_of(session)) is not None:
+    session = writer if isinstance(writer, Session) else _sessions[writer]() if writer in _sessions else None
+    if session is not None and session.in_transaction() and (events := _events_of(session)) is not None:
         events.mark_changed(session)
 
 

@@ -313,7 +313,7 @@ class _Run:
                     raise JobTimeout("the handler has returned after its timeout, so what it has written is rolled back")
                 return result
             finally:
-                self._running.commit_page = self._running.in_greenlet = self._running.sessions.handler = None
+                self._running.commit_page = self._running.in_greenlet = None
                 # A thread may be interrupted in the middle of an exchange with the database, and the next answer could be an earlier one.
                 # A task is cancelled only where it awaits, and SQLAlchemy handles that.
                 if self._timed_out and not is_async:
@@ -323,7 +323,10 @@ class _Run:
         self._running.complete = partial(
             complete_in_handler, tables=self._database.tables, registry=self._registry, deliveries=self._deliveries
         )
-        result = in_session(self._database, self._running, kind, work)
+        try:
+            result = in_session(self._database, self._running, kind, work)
+        finally:  # not before: listeners of the session may enqueue at its last flush
+            sessions_of(self._running).handler = None
         self._is_committed = True
         return result
 

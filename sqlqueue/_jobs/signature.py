@@ -202,6 +202,9 @@ class Signature:
         source.resolve()
         if missing := self._required - source._required:
             raise RegistrationError(f"{self._name}: parameter {min(missing)!r} needs a default, as a job of {source._name} may lack it")
+        for name in sorted(source._defaults.keys() & self._defaults.keys()):  # a default is not stored
+            if source._defaults[name] is not self._defaults[name] and source._defaults[name] != self._defaults[name]:
+                raise RegistrationError(f"{self._name}: parameter {name!r} needs the same default as in {source._name}")
         pairs = [(name, source._serializer_of(name), self._serializer_of(name)) for name in source._serializers | self._serializers]
         for name, theirs, ours in (*pairs, ("**kwargs", source._keywords, self._keywords)):
             if theirs is None:

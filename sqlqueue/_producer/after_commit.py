@@ -20,6 +20,7 @@ from sqlalchemy.orm import Session, SessionTransaction
 
 from .._database.schema import Tables
 from .._jobs.logs import log
+from .._jobs.outcomes import Discard
 
 __all__ = ["LocalWakeups", "OpenTransaction", "follow_transaction", "following", "open_transaction"]
 
@@ -51,6 +52,7 @@ class OpenTransaction:
         self.ending: finalize[Any, Any]
         """Calls `forgotten`, unless it is detached before."""
         self._first = self._place = ""
+        self._error_at_push: int | None = None
 
     def add(self, name: str, after_commit: Action | None = None) -> None:
         """
@@ -58,6 +60,7 @@ class OpenTransaction:
         """
         if not self.pushes:
             self._first, self._place = name, _calling_line()
+            self._error_at_push = id(sys.exception())
         self.pushes.append(after_commit)
 
     def committed(self) -> None:
@@ -73,8 +76,9 @@ class OpenTransaction:
         """
         Warn of pushes that were neither committed nor rolled back.
         """
-        if not self.pushes or sys.exc_info()[1] is not None:  # an error is the reason, and it says more
-            return
+        error = sys.exception()
+        if not self.pushes or not (error is None or id(error) == self._error_at_push or issubclass(type(error), Discard)):
+            return  # an error since the push is the reason, and it says more
         others = len(self.pushes) - 1
         log.warning(
             "job %s was pushed at %s%s, but never committed, so it will not run: its session has ended without session.commit()",

@@ -150,10 +150,8 @@ class Enqueuer:
         """
         Whether the caller is known to have locked the whole database. Otherwise that shows after the wait for the lock.
         """
-        if self._handler_session(sessions) is not None:
-            return True
         with suppress(NotTransactional, sa.exc.SQLAlchemyError):
-            session = self._current("enqueue")
+            session = sessions.handler[2] if sessions is not None and sessions.handler is not None else self._current("enqueue")
             if isinstance(session, Session) and session.in_transaction():
                 bind = jobs_bind(session, self._database.tables)
                 # Asked for its connection, a session may begin, and a BEGIN recipe may take the lock.
@@ -172,7 +170,7 @@ class Enqueuer:
         except DBAPIError as error:
             if kind_of(error) is not ErrorKind.CONFLICT:
                 raise
-            locked = "its unique key" if locks_rows else "the SQLite database"
+            locked = "what it needs, such as its unique key" if locks_rows else "the SQLite database"
             raise LockTimeout(OWN_LOCK.format(f"an open transaction, perhaps your own, has locked {locked}")) from error
         opened.committed()
         return pushed

@@ -171,7 +171,8 @@ class Pusher:
         opened = open_transaction(session)
         connection = opened.connection() if opened is not None and opened.tables is self._tables else None
         # Checked at the first push of the transaction. A savepoint only exists once the session was asked for the connection in it.
-        if opened is not None and connection is not None and not cast(Session, session).in_nested_transaction():
+        # A listener of the commit may push before ours has forgotten the transaction.
+        if opened and connection and connection.in_transaction() and not cast(Session, session).in_nested_transaction():
             wakes = opened.wakes
         else:
             connection = producer_connection(session, self._tables, "push")

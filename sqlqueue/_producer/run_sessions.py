@@ -22,7 +22,7 @@ from .._jobs.context import RunningJob
 from .._jobs.job import Pushed
 from .._jobs.outcomes import Discard
 from ..errors import NotTransactional
-from .after_commit import open_transaction
+from .after_commit import OpenTransaction, open_transaction
 
 __all__ = ["RunSessions", "sessions_of"]
 
@@ -36,14 +36,28 @@ class _Transaction:
     session: Session | sa.Connection
     connection: sa.Connection | None
     root: object
-    has_pushes: Callable[[], bool]
-    """False after the rollback of a savepoint around all of them."""
+    opened: OpenTransaction | None = None
+    """None for a Connection."""
     is_committed: bool = False
     outlasts_handler: bool = False
 
     @property
     def is_open(self) -> bool:
         return self.session.get_transaction() is self.root
+
+    @property
+    def has_pushes(self) -> bool:
+        """
+        False after the rollback of a savepoint around all of them.
+        """
+        return self.opened is None or bool(self.opened.pushes)
+
+    def roll_back(self) -> None:
+        # Async handlers may share the session of their thread, and then lose their jobs too.
+        for tell in self.opened.if_forgotten if self.opened is not None and self.has_pushes else ():
+            tell()
+        with suppress(Exception):  # a broken connection commits nothing either
+            zope.roll_back(self.session) if isinstance(self.session, Session) else self.session.rollback()
 
     def committed(self, *event_arguments: object) -> None:
         self.is_committed = True
@@ -73,10 +87,10 @@ class RunSessions:
             return
         self._forget([one for one in self._transactions if not (one.is_open or one.outlasts_handler)])
         if isinstance(session, sa.Connection):
-            self._transactions.append(transaction := _Transaction(session, session, root, lambda: True))
+            self._transactions.append(transaction := _Transaction(session, session, root))
             event.listen(session, "commit", transaction.committed)
         elif (opened := open_transaction(session)) is not None:  # else it was a duplicate, and nothing was written
-            self._transactions.append(transaction := _Transaction(session, opened.connection(), root, lambda: bool(opened.pushes)))
+            self._transactions.append(transaction := _Transaction(session, opened.connection(), root, opened))
             opened.on_commit.append(transaction.committed)
             opened.if_forgotten.append(partial(setattr, self, "_has_lost_jobs", True))
 
@@ -99,10 +113,9 @@ class RunSessions:
         Roll back what is still open. Call it after the last middleware.
         """
         for one in self._transactions:
-            self._has_lost_jobs |= (one.is_open or one.outlasts_handler) and not one.is_committed and one.has_pushes()
+            self._has_lost_jobs |= (one.is_open or one.outlasts_handler) and not one.is_committed and one.has_pushes
             if one.is_open and (self.test_connection is None or one.connection is not self.test_connection):
-                with suppress(Exception):  # a broken connection commits nothing either
-                    zope.roll_back(one.session) if isinstance(one.session, Session) else one.session.rollback()
+                one.roll_back()
         self._forget(self._transactions[:])
 
     def checked_ending(self, error: BaseException | None) -> BaseException | None:

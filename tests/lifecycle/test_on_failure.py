@@ -157,6 +157,14 @@ def test_a_target_that_could_not_take_the_failure_is_refused(target, options, wh
         queue.job(name="pay", on_failure=queue.job(name="mark", **options)(target))(source)
 
 
+def test_a_default_must_be_the_same_as_it_is_not_stored():
+    queue = Queue()
+    mark = queue.job(name="mark")(lambda copies=0: None)
+    queue.job(name="same", on_failure=mark)(lambda copies=0: None)
+    with pytest.raises(RegistrationError, match="'copies' needs the same default"):
+        queue.job(name="other", on_failure=mark)(lambda copies=7: None)
+
+
 def test_a_route_cannot_make_it_unique_or_endless():
     queue = Queue()
     mark = queue.job(name="mark")(source)

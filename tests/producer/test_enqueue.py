@@ -3,7 +3,9 @@ Pushing without passing a session: `enqueue` in the current one, `enqueue_now` i
 """
 
 import asyncio
+import threading
 import time
+from contextlib import suppress
 from contextvars import ContextVar
 
 import pytest
@@ -12,7 +14,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_ses
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import Discard, LockTimeout, NotConfigured, NotTransactional, OptionError, Queue, batch, chain
-from sqlqueue.events import JobCommitted, JobPushing
+from sqlqueue.events import JobCommitted, JobFailed, JobPushing
 from sqlqueue.relay import RedisStreams
 from tests.support.internals import shorten_lock_waits
 from tests.support.producers import Order, job_ids, make_orders, order_ids, use_begin_recipe
@@ -135,6 +137,35 @@ def test_a_transactional_handler_enqueues_in_its_own_transaction(queue, observer
     assert ran == [1]
 
 
+def test_what_a_listener_enqueues_at_the_workers_flush_commits_with_the_handler(queue, engine, scoped, mail, ran):
+    make_orders(engine)
+
+    @queue.job(name="handle")
+    def handle(session: Session):
+        sa.event.listen(session, "before_flush", lambda *_: mail.enqueue(1))
+        sa.event.listen(session, "after_commit", lambda *_: mail.enqueue_now(2))
+        session.add(Order())
+
+    handle.enqueue_now()
+    assert work_off(queue).counts == {"done": 3}
+    assert sorted(ran) == [1, 2]
+
+
+@pytest.mark.databases("sqlite")
+def test_an_enqueue_after_the_commit_is_refused_by_a_listener_that_runs_before_ours(queue, observer, scoped, mail):
+    def too_late(session):
+        mail.enqueue(2)
+
+    sa.event.listen(Session, "after_commit", too_late, insert=True)
+    try:
+        mail.enqueue(1)
+        with pytest.raises(sa.exc.InvalidRequestError, match="committed"):
+            scoped.commit()
+    finally:
+        sa.event.remove(Session, "after_commit", too_late)
+    assert len(job_ids(observer, queue)) == 1
+
+
 @pytest.mark.drivers(ASYNC_DRIVERS)
 async def test_an_async_transactional_handler_enqueues_in_its_own_transaction(queue, async_engine, ran):
     with Queue(async_engine) as own:
@@ -188,6 +219,53 @@ def test_a_plain_handler_that_does_not_commit_fails_its_attempt(queue, observer,
     assert ran == [2], "the next job of the thread commits nothing of the first"
     [failed] = failures(observer, queue)
     assert "nobody has committed the current session" in failed.error_message
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(("how", "status"), [("discards", "retrying"), ("in_except", "retrying"), ("handles_an_error", "done")])
+def test_a_session_that_is_closed_during_an_exception(queue, scoped, mail, how, status):
+    def discards():
+        with scoped():
+            mail.enqueue(1)
+            raise Discard
+
+    def in_except():
+        try:
+            raise ValueError
+        except ValueError:
+            with scoped():
+                mail.enqueue(1)
+
+    def handles_an_error():
+        with suppress(ValueError), scoped():
+            mail.enqueue(1)
+            raise ValueError
+
+    queue.job(name="handle")(locals()[how]).enqueue_now()
+    assert queue.drain().counts == {status: 1}
+
+
+@pytest.mark.databases("postgresql")
+def test_an_async_handler_fails_if_the_rollback_for_another_took_its_job_along(queue, scoped, mail):
+    has_enqueued, has_failed = asyncio.Event(), threading.Event()
+    queue.on(JobFailed)(lambda event: has_failed.set())
+
+    @queue.job(name="commits", max_attempts=1)
+    async def commits():
+        mail.enqueue(1)
+        has_enqueued.set()
+        await asyncio.to_thread(has_failed.wait, 60)
+        scoped.commit()
+
+    @queue.job(name="raises", max_attempts=1)
+    async def raises():
+        await has_enqueued.wait()
+        mail.enqueue(2)  # in the same session: that of the loop's thread
+        raise ValueError
+
+    commits.enqueue_now()
+    raises.enqueue_now()
+    assert work_off(queue).counts == {"failed": 2}
 
 
 def test_what_a_failed_handler_has_enqueued_is_not_committed_by_the_next_job(queue, scoped, mail, ran):

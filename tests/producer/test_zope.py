@@ -57,6 +57,12 @@ def test_every_kind_of_write_is_committed(queue, observer, managed, mail):
         assert not queue.once(managed, "welcome")
 
 
+def test_a_push_on_the_connection_of_a_managed_session_is_committed(queue, observer, managed, mail):
+    with transaction.manager:
+        pushed = mail.push(managed.connection())
+    assert job_ids(observer, queue) == [pushed.id]
+
+
 @pytest.mark.databases("sqlite")
 def test_a_session_that_is_not_registered_stays_out_of_the_manager(queue, engine, observer, mail):
     with Session(engine) as session:
