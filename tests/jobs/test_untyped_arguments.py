@@ -264,7 +264,7 @@ def test_a_job_takes_the_arguments_of_another_if_they_come_back_the_same(source:
     ("source", "target", "name"),
     [
         (lambda a, b=1: 0, lambda a, b=1, c=3: 0, None),
-        (lambda a, b=1: 0, lambda a, b=2: 0, "'b' needs the same default"),
+        (lambda a, b=1: 0, lambda a, b=2: 0, "b"),
         (lambda a, *args, **kwargs: 0, lambda *rest, **more: 0, None),
         (lambda a, b: 0, lambda a: 0, "b"),
         (lambda a=1: 0, lambda a: 0, "a"),
