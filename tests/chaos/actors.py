@@ -32,10 +32,10 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import BoundJob, Chain, Discard, Fail, Fixed, Job, JobContext, Key, LockTimeout, Queue, Release, Worker, batch, chain
+from sqlqueue import BoundJob, Chain, Discard, Fail, Fixed, Job, JobContext, Key, LockTimeout, Queue, Release, Retry, Worker, batch, chain
 from sqlqueue.middleware import WithoutOverlapping
 from tests.chaos import chunks
-from tests.chaos.operators import Operator
+from tests.chaos.operators import FOLLOW_UP, Operator
 from tests.support.internals import ErrorKind, is_failover, kind_of, maintenance, running_job, tables_of
 
 for driver in ("psycopg", "pymysql", "asyncpg", "asyncmy", "aiomysql", "aiosqlite"):
@@ -91,6 +91,13 @@ effects = sa.Table(
     sa.Column("push", sa.String(32), nullable=False),
     sa.Column("attempt", sa.Integer(), nullable=False),
 )
+follow_ups = sa.Table(
+    "chaos_follow_ups",  # in the transaction of the on_failure job: a row here is one such job
+    metadata,
+    sa.Column("id", sa.String(32), primary_key=True),
+    sa.Column("push", sa.String(32), nullable=False),
+    sa.Column("failure_of", sa.BigInteger()),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +147,8 @@ JOBS = {"plain": 32, "transactional": 13, "async-transactional": 13, "async": 13
 
 KEPT = ("transactional", "async", "once", "limited", "limited-exclusive")
 """Jobs with `keep`. Their result is the id of their run."""
+
+WITH_ON_FAILURE = ("plain", "once", "transactional", "async", "limited-exclusive")
 
 SHAPES = {"plain": 74, "chain": 14, "batch": 12}
 """How the jobs of a transaction belong together."""
@@ -191,19 +200,23 @@ def build_queue(source: Any) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
     queue = Queue(source, prefix=PREFIX)
     backoff = Fixed(0.1)
 
-    @queue.job(name="plain", backoff=backoff)
+    @queue.job(name=FOLLOW_UP, backoff=backoff, max_attempts=100)
+    def follow_up(context: JobContext, session: Session, push: str, kind: str) -> None:
+        session.execute(sa.insert(follow_ups).values(id=uuid.uuid4().hex, push=push, failure_of=context.failure_of))
+
+    @queue.job(name="plain", backoff=backoff, on_failure=follow_up)
     def run(context: JobContext, push: str, kind: str) -> str:
         return Handler.here().run(context, push, kind)
 
-    @queue.job(name="once", backoff=backoff, on_worker_lost="fail")
+    @queue.job(name="once", backoff=backoff, on_failure=follow_up, on_worker_lost="fail")
     def run_once(context: JobContext, push: str, kind: str) -> str:
         return Handler.here().run(context, push, kind)
 
-    @queue.job(name="transactional", backoff=backoff)
+    @queue.job(name="transactional", backoff=backoff, on_failure=follow_up)
     def run_in_session(context: JobContext, session: Session, push: str, kind: str) -> str:
         return Handler.here().run(context, push, kind, session)
 
-    @queue.job(name="async", backoff=backoff)
+    @queue.job(name="async", backoff=backoff, on_failure=follow_up)
     async def run_async(context: JobContext, push: str, kind: str) -> str:
         return await Handler.here().run_async(context, push, kind)
 
@@ -221,7 +234,7 @@ def build_queue(source: Any) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
     async def run_exclusive(context: JobContext, push: str, kind: str) -> str:
         return await Handler.here().run_async(context, push, kind)
 
-    @queue.job(name="limited-exclusive", backoff=backoff, limit=LIMIT, limit_key=Key("shared"), middleware=[lock])
+    @queue.job(name="limited-exclusive", backoff=backoff, limit=LIMIT, limit_key=Key("shared"), middleware=[lock], on_failure=follow_up)
     def run_with_both(context: JobContext, session: Session, push: str, kind: str) -> str:
         return Handler.here().run(context, push, kind, session)
 
@@ -394,6 +407,8 @@ class Handler:
             os._exit(POISONED)
         self._journal.note("left", run=fate.run, outcome=fate.end, ended=time.time())
         match fate.end:
+            case "raise" if kind == "flaky":
+                raise Retry(delay=fate.delay) from RuntimeError(f"the temper of {kind}")
             case "raise":
                 raise RuntimeError(f"the temper of {kind}")
             case "release":

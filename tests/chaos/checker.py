@@ -20,7 +20,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from tests.chaos import chunks
-from tests.chaos.actors import CLEARED, KEPT, LEASE, LIMITS, account_of, effects, metadata, pushes
+from tests.chaos.actors import CLEARED, KEPT, LEASE, LIMITS, WITH_ON_FAILURE, account_of, effects, follow_ups, metadata, pushes
 from tests.chaos.operators import push_of
 from tests.support.internals import Tables
 
@@ -88,6 +88,10 @@ class Journals:
     """Pushes that the operator has cancelled, or may have because the answer was lost."""
     cancelled_batches: set[str] = field(default_factory=set)
     forgotten: set[str] = field(default_factory=set)
+    past_failures: Counter[str] = field(default_factory=Counter)
+    """By push, the failures that the operator has retried or forgotten. Cancellations do not count."""
+    deleted: dict[str, float | None] = field(default_factory=dict)
+    """When a `delete` had committed, by push. None if the answer was lost."""
     cleared: float = 0
     """How many jobs `clear` has deleted at most: infinite once an answer was lost."""
     others: Counter[str] = field(default_factory=Counter)
@@ -136,10 +140,11 @@ class Evidence:
     turns: Sequence[Row] = ()
     chunked: chunks.ChunkEvidence | None = None
     finished: Sequence[Row] | None = None
+    follow_ups: Sequence[Row] | None = None
 
     def may_be_skipped(self, push: str) -> bool:
         row = self.pushes[push]
-        return row["part"] == "member" and row["batch"] in self.journals.cancelled_batches
+        return push in self.journals.deleted or (row["part"] == "member" and row["batch"] in self.journals.cancelled_batches)
 
     def may_be_removed(self, push: str) -> bool:
         """
@@ -243,6 +248,8 @@ class Evidence:
                 "cancelled": len(self.journals.cancelled),
                 "batches cancelled": len(self.journals.cancelled_batches),
                 "forgotten": len(self.journals.forgotten),
+                "deleted": len(self.journals.deleted),
+                "on_failure jobs": len(self.follow_ups or ()),
                 "calls of chunked handlers": len(self.journals.calls),
                 "effects": len(self.effects),
                 "failed": len(self.failed),
@@ -267,7 +274,7 @@ class Evidence:
             for run in life:
                 ended = "never ended" if run.ended is None else f"{run.outcome} at {run.ended:.3f}"
                 yield f"run  job {run.job_id} attempt {run.attempt} {run.worker} entered at {run.entered:.3f}, {ended}"
-        yield from (f"{what} by the operator" for what in ("cancelled", "forgotten") if push in getattr(self.journals, what))
+        yield from (f"{what} by the operator" for what in ("cancelled", "forgotten", "deleted") if push in getattr(self.journals, what))
         yield from (f"effect {dict(row)}" for row in self.effects if row["push"] == push)
         for name, rows in (("job", self.jobs_of), ("failed", self.failed_of)):
             if push in rows:
@@ -290,8 +297,12 @@ def read_journals(folder: Path) -> Journals:
                 runs[note["run"]]["refused"] = True
             case "retried":
                 journals.retries.setdefault(note["push"], []).append(note["began"])
+                journals.past_failures[note["push"]] += note["reason"] != "cancelled"
+            case "deleted":
+                journals.deleted[note["push"]] = note["confirmed"]
             case "cancelled" | "cancelled_batches" | "forgotten" as what:
                 getattr(journals, what).add(note["which"])
+                journals.past_failures[note["which"]] += what == "forgotten" and note["reason"] != "cancelled"
             case "cleared":
                 journals.cleared += math.inf if note["count"] is None else note["count"]
                 journals.others["cleared"] += note["count"] or 0
@@ -344,6 +355,7 @@ def collect(connection: sa.Connection, tables: Tables, journals: Journals, incid
         batches=rows(tables.batches),
         turns=rows(tables.turns),
         finished=rows(tables.finished),
+        follow_ups=rows(follow_ups),
     )
 
 
@@ -706,6 +718,37 @@ def _fits(reason: str, row: Row, run: Run | None, evidence: Evidence) -> bool:
     return False
 
 
+def check_follow_ups(evidence: Evidence) -> Iterator[Violation]:
+    """
+    Each failure but a cancellation has pushed one `on_failure` job, which knows the id of the failed one.
+    """
+    if evidence.follow_ups is None:
+        return
+    failures = evidence.journals.past_failures + Counter(push for push, row in evidence.failed_of.items() if row["reason"] != "cancelled")
+    found = Counter(row["push"] for row in evidence.follow_ups)
+    for push in failures.keys() | found.keys():
+        if found[push] != (wanted := failures[push] if evidence.name(push) in WITH_ON_FAILURE else 0):
+            yield Violation("on_failure", f"{found[push]} on_failure jobs ran, not {wanted}", push)
+    ids = {run.push: run.job_id for run in evidence.journals.runs} | {push: row["id"] for push, row in evidence.failed_of.items()}
+    for row in evidence.follow_ups:
+        if row["failure_of"] != ids.get(row["push"], row["failure_of"]):
+            yield Violation("on_failure", f"its on_failure job names job {row['failure_of']}", row["push"])
+
+
+def check_deleted(evidence: Evidence) -> Iterator[Violation]:
+    """
+    A deleted job is gone, and nobody held it: only a worker that had lost it earlier may still be running it.
+    """
+    for push, moment in evidence.journals.deleted.items():
+        if moment is not None and (push in evidence.jobs_of or push in evidence.failed_of):
+            yield Violation("deleted", "it was deleted and still has a row", push)
+    for run in evidence.journals.runs:
+        moment = evidence.journals.deleted.get(run.push)
+        held_until = min(run.ended or run.entered, run.entered + run.lease_left) - CLOCK_SLACK
+        if moment is not None and held_until > moment and not _may_be_lost(run, evidence):
+            yield Violation("deleted", f"attempt {run.attempt} ran after it was deleted", run.push)
+
+
 def check_nothing_is_left(evidence: Evidence) -> Iterator[Violation]:
     for push, row in evidence.jobs_of.items():
         held = f"held by {row['reserved_by']} until {row['reserved_until']}" if row["reserved_until"] else "not held"
@@ -748,6 +791,8 @@ CHECKS: Sequence[Callable[[Evidence], Iterator[Violation]]] = (
     check_effects,
     check_kept,
     check_failed,
+    check_follow_ups,
+    check_deleted,
     check_nothing_is_left,
     check_keys,
     check_delays,

@@ -15,8 +15,12 @@ from typing import TypeVar
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import FailedJob, LockTimeout, Queue
+from tests.chaos import chunks
 
 T = TypeVar("T")
+
+FOLLOW_UP = "follow-up"
+"""The `on_failure` job. It has the `push` of the job that failed, so the operator leaves it alone."""
 
 
 def push_of(payload: str) -> str:
@@ -52,16 +56,36 @@ class Operator:
 
     def act(self) -> None:
         weights = {self.retry: 6, self.cancel: 6, self.forget: 1, self.clear: 2, self.cancel_batch: 1, self.pause: 1, self.resume: 3}
+        weights[self.delete] = 6
         attempt(self.dice.choices(list(weights), list(weights.values()))[0])
 
     def cancel(self) -> None:
         jobs = self.queue.find(state=self.dice.choice(("running", "running", "waiting", None)))
+        jobs = [job for job in jobs if job.name != FOLLOW_UP]
         if not jobs or (arguments := self.queue.arguments(id := self.dice.choice(jobs).id)) is None:
             return
         if attempt(lambda: self.queue.cancel(id)) is not False:
             self.note("cancelled", which=push_of(json.dumps(arguments)))
         if self.dice.random() < 0.3 and (failed := self.queue.failed.get(id)):  # while its handler may still run
             self._retry(failed)
+
+    def delete(self) -> None:
+        jobs = self.queue.find(state=self.dice.choice(("waiting", "waiting", None)))
+        jobs = [job for job in jobs if job.name not in (FOLLOW_UP, *chunks.NAMES)]
+        if not jobs or (arguments := self.queue.arguments(id := self.dice.choice(jobs).id)) is None:
+            return
+        commit = self.dice.random() < 0.75
+        deleted = attempt(lambda: self._delete(id, commit=commit))
+        if commit and deleted is not False:
+            self.note("deleted", push=push_of(json.dumps(arguments)), confirmed=time.time() if deleted else None)
+
+    def _delete(self, id: int, *, commit: bool) -> bool:
+        with self.queue.begin() as session:
+            deleted = self.queue.delete(session, id)
+            time.sleep(self.dice.uniform(0, 0.05))  # claims and handovers meet the locked row
+            if not commit:
+                session.rollback()
+        return deleted
 
     def cancel_batch(self) -> None:
         if batches := self.queue.batches.list(unfinished=True, limit=5):
@@ -86,13 +110,13 @@ class Operator:
     def _retry(self, job: FailedJob) -> None:
         began = time.time()
         if attempt(lambda: self.queue.failed.retry(id=job.id)) or insist(lambda: self._has_left(job)):
-            self.note("retried", push=push_of(job.payload), began=began)
+            self.note("retried", push=push_of(job.payload), began=began, reason=job.reason)
 
     def forget(self) -> None:
         if failed := self.queue.failed.list(limit=20):
             job = self.dice.choice(failed)
             if attempt(lambda: self.queue.failed.forget(id=job.id)) or insist(lambda: self._has_left(job)):
-                self.note("forgotten", which=push_of(job.payload))
+                self.note("forgotten", which=push_of(job.payload), reason=job.reason)
 
     def _has_left(self, job: FailedJob) -> bool:
         still = self.queue.failed.get(job.id)

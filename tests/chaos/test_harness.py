@@ -203,6 +203,24 @@ def test_the_checker_excuses_only_what_the_operator_has_done() -> None:
     assert violations({"p": {}}, failed=failed) == [("failed", "p")]
 
 
+def test_the_checker_wants_one_on_failure_job_for_each_failure() -> None:
+    def is_accepted(*failures_of: int, reason: str = "exception", earlier: int = 0) -> bool:
+        rows, operator = [{"push": "p", "failure_of": id} for id in failures_of], Journals(past_failures=Counter(p=earlier))
+        return ("on_failure", "p") not in violations({"p": {}}, operator=operator, failed=[ROW | {"reason": reason}], follow_ups=rows)
+
+    assert [is_accepted(), is_accepted(1), is_accepted(1, 1), is_accepted(2)] == [False, True, False, False]
+    assert [is_accepted(1, earlier=1), is_accepted(1, 1, earlier=1)] == [False, True]
+    assert [is_accepted(reason="cancelled"), is_accepted(1, reason="cancelled")] == [True, False]
+
+
+def test_the_checker_knows_that_a_deleted_job_never_runs_again() -> None:
+    deleted = Journals(deleted={"p": 101})
+    assert violations({"p": {}, "q": {}}, ended("p", 100, "raise"), operator=deleted) == [("lost", "q")]
+    assert violations({"p": {}}, ended("p", 102), operator=deleted) == [("deleted", "p")]
+    assert ("deleted", "p") in violations({"p": {}}, operator=deleted, failed=[ROW])
+    assert not violations({"p": {}}, ended("p", 102), operator=Journals(deleted={"p": None}))
+
+
 @pytest.mark.parametrize("wrong", [{"pending": 1}, {"failed": 1}, {"skipped": 1}, {"total": 2}, {"finished_at": None}])
 def test_the_checker_compares_the_counts_of_a_batch_with_its_members(wrong: dict[str, Any]) -> None:
     row = {"id": 1, "name": "x", "batch_id": None, "total": 1, "pending": 0, "failed": 0, "skipped": 0, "finished_at": 101}
