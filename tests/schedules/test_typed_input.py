@@ -65,6 +65,7 @@ def test_cron_expressions_that_are_refused(typed, cause):
     {
         "0 3 * * * *": "00:03:00.*01:03:00.*the first is the second",
         "*/90 * * * *": "every hour.*not every 90 minutes",
+        "0 9 1-7 * 2": "Jan 01.*Jan 02.*and also on each such weekday",
         "*/45 * * * *": "00:45:00.*01:00:00",
     }.items(),
 )
