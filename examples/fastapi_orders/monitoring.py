@@ -16,8 +16,7 @@ handler.setFormatter(JSONFormatter())  # a line from a job has its id and name
 logging.basicConfig(level=logging.INFO, handlers=[handler])
 
 if dsn := os.environ.get("SENTRY_DSN"):
-    sentry_sdk.init(
-        dsn, integrations=[SqlQueueIntegration()], traces_sample_rate=0.1, max_request_body_size="never"
-    )  # bodies have card tokens
+    # Request bodies have card tokens.
+    sentry_sdk.init(dsn, integrations=[SqlQueueIntegration()], traces_sample_rate=0.1, max_request_body_size="never")
 
 shipments = Counter("orders_shipments", "Runs that have prepared a shipment.")
