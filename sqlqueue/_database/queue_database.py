@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
-from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from ..errors import NotConfigured, NotTransactional, OptionError
 from . import consumer_url, producer_engine, zope
@@ -163,12 +163,9 @@ class QueueDatabase:
         Raises:
             NotTransactional: transactional handlers could not commit the sessions of `session_factory`.
         """
-        if zope.is_loaded():
-            try:
-                session = self.new_session()
-            except Exception:  # it may need a running job, or what middleware provides
-                return
-            zope.refuse_managed(session)
+        factory = getattr(self.session_factory, "session_factory", self.session_factory)  # a scoped_session has one inside
+        if zope.is_loaded() and isinstance(factory, sessionmaker):  # a function may need a running job, so it is not called here
+            zope.refuse_managed(factory())
 
     def new_connection(self) -> sa.Connection:
         """

@@ -113,3 +113,20 @@ def test_a_registered_session_factory_is_refused_at_the_start_with_the_fix(queue
     assert [row.attempts for row in jobs(observer, queue)] == [0]
     with pytest.raises(NotTransactional, match="leave session_factory out"), queue.begin():
         pass
+
+
+@pytest.mark.databases("sqlite")
+def test_a_function_is_not_called_at_the_start_and_its_registered_session_never_reaches_a_handler(queue, engine, managed):
+    calls = []
+    queue.configure(engine, session_factory=lambda: calls.append("factory") or managed())
+
+    @queue.job(name="in_session")
+    def in_session(session: Session):
+        calls.append("handler")
+
+    work_off(queue)
+    assert calls == []
+    in_session.enqueue_now()
+    [run] = queue.drain()
+    assert (run.status, calls) == ("retrying", ["factory"])
+    assert "leave session_factory out" in str(run.error)
