@@ -77,7 +77,7 @@ class Serializer:
             NameError: the annotation uses a name that is not defined yet.
         """
         self._place = place
-        self.annotation = annotation
+        self.annotation: Any = annotation
         self.is_sensitive: bool = False
         for part in parts_of(annotation, []):
             if is_row(part):
