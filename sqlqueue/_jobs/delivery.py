@@ -70,9 +70,6 @@ class Delivery:
     due: datetime | str | None = field(default=None, repr=False, compare=False)
     """Since when it could be claimed, as the driver reads a timestamp."""
     callback_of: int | None = field(default=None, repr=False, compare=False)
-    failure_of: int | None = field(default=None, repr=False, compare=False)
-    timeout: float | None = field(default=None, repr=False, compare=False)
-    """That of its push."""
     limits: tuple[Limit, ...] = field(default=(), repr=False, compare=False)
     """Those of which it holds a slot."""
     blocked_by: Limit | None = field(default=None, repr=False, compare=False)
@@ -87,13 +84,16 @@ class Delivery:
     """If a settlement has leased it: when the first of its predecessors was claimed."""
     started: float | None = field(default=None, repr=False, compare=False)
     """When its run began, if finished jobs are kept."""
+    result: str | None = field(default=None, repr=False, compare=False)
+    """The handler's return value as JSON, if it is kept."""
+    result_error: str | None = field(default=None, repr=False, compare=False)
     ended: float | None = field(default=None, repr=False, compare=False)
     """When its handler ended, if finished jobs are kept."""
     progress: str | None = field(default=None, repr=False, compare=False)
     """Its last progress as JSON, likewise."""
-    result: str | None = field(default=None, repr=False, compare=False)
-    """The handler's return value as JSON, if it is kept."""
-    result_error: str | None = field(default=None, repr=False, compare=False)
+    failure_of: int | None = field(default=None, repr=False, compare=False)
+    timeout: float | None = field(default=None, repr=False, compare=False)
+    """That of its push."""
 
     @property
     def is_gated(self) -> bool:

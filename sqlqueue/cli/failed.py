@@ -144,11 +144,11 @@ def show(id: int, with_arguments: bool) -> None:
 def retry(
     ids: Sequence[int],
     more_ids: Sequence[int],
-    *,
     everything: bool,
     rate: float | None,
-    skip_cancelled: bool,
     dry_run: bool,
+    *,
+    skip_cancelled: bool = False,
     **filters: Any,
 ) -> None:
     """
