@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from ._admin.job_queries import JobInfo, QueueStats
     from ._admin.records import JobRecord
     from ._admin.workers import WorkerInfo
+    from ._arguments.serialization import Sensitive
     from ._finished.attempts import AttemptError
     from ._finished.statistics import JobStats
     from ._jobs.backoff import Exponential, Fixed, Steps
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
     from ._jobs.job import BoundJob, Job, Pushed
     from ._jobs.options import Key
     from ._jobs.outcomes import Discard, Fail, Release, Retry
-    from ._jobs.serialization import Sensitive
     from ._jobs.signature import supplies
     from ._jobs.workflows import Batch, Chain, batch, chain
     from ._queue import Queue
@@ -120,7 +120,7 @@ _HOMES = {
     "._jobs.job": ("BoundJob", "Job", "Pushed"),
     "._jobs.options": ("Key",),
     "._jobs.outcomes": ("Discard", "Fail", "Release", "Retry"),
-    "._jobs.serialization": ("Sensitive",),
+    "._arguments.serialization": ("Sensitive",),
     "._jobs.signature": ("supplies",),
     "._jobs.workflows": ("Batch", "Chain", "batch", "chain"),
     "._queue": ("Queue",),

@@ -18,9 +18,9 @@ from typing import Annotated
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 
+from ._arguments.serialization import Sensitive
 from ._jobs.backoff import Fixed
 from ._jobs.context import JobContext
-from ._jobs.serialization import Sensitive
 from ._jobs.workflows import batch, chain
 from ._queue import Queue
 from ._worker import Worker

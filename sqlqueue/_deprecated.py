@@ -125,7 +125,7 @@ class HeadersNames:
 
         def read(self, function: F) -> F:
             warn("queue.headers.read", "a middleware that reads context.headers")
-            _module("_jobs.event_bus").plain_function(function, "headers.read")
+            _module("_telemetry.event_bus").plain_function(function, "headers.read")
             self._readers.append(_module("_jobs.middleware").Around(lambda context: _reading(function, dict(context.headers))))
             return function
 
@@ -140,7 +140,7 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
         entering.__enter__()
         manager = entering
     except BaseException as error:
-        _module("_jobs.event_bus").complain("headers.read", function, error)
+        _module("_telemetry.event_bus").complain("headers.read", function, error)
     try:
         yield
     except BaseException as error:
@@ -152,7 +152,7 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
                 manager.__exit__(*((None, None, None) if failure is None else (type(failure), failure, failure.__traceback__)))
         except BaseException as error:
             if error is not failure:  # only its class is logged: it may quote the job's error, and so a sensitive argument
-                _module("_jobs.logs").log.error(
+                _module("_telemetry.logs").log.error(
                     "headers.read, %s, raised %s", getattr(function, "__qualname__", "it"), type(error).__name__
                 )
 

@@ -25,6 +25,7 @@ from ._admin.records import JobRecord
 from ._admin.reports import Reports
 from ._admin.results import Results
 from ._admin.workers import WorkerInfo
+from ._arguments.json_codecs import JSON
 from ._consumer.consumer import Consumer
 from ._consumer.deliveries import Deliveries
 from ._database import zope
@@ -48,10 +49,8 @@ from ._jobs.decorators import (
     V_contra,
 )
 from ._jobs.delivery import Delivery
-from ._jobs.event_bus import Listeners, plain_function
 from ._jobs.headers import Headers
 from ._jobs.job import BoundJob, Job, JobFunction, Pushed, default_name
-from ._jobs.json_codecs import JSON
 from ._jobs.options import (
     DEFAULT_ATTEMPTS,
     DEFAULT_BACKOFF,
@@ -75,6 +74,7 @@ from ._schedules.declared import DeclaredSchedules
 from ._schedules.rules import cron_rule, interval_rule
 from ._schedules.schedules import Schedules
 from ._schedules.values import Schedule, make_schedule
+from ._telemetry.event_bus import Listeners, plain_function
 from .errors import OptionError, RegistrationError
 from .events import Event
 from .relay import Destination, Relay

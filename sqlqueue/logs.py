@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from ._jobs.context import current_job
-from ._jobs.logs import JOB_FIELDS, fields_of
+from ._telemetry.logs import JOB_FIELDS, fields_of
 
 __all__ = ["JSONFormatter", "JobFilter"]
 

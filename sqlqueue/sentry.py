@@ -21,11 +21,11 @@ from sentry_sdk.integrations import logging as sentry_logging
 from sentry_sdk.scope import add_global_event_processor
 from sentry_sdk.utils import event_from_exception
 
-from ._jobs import tracing
 from ._jobs.delivery import Delivery
 from ._jobs.failure import LOGGED_MESSAGE_LENGTH, NOT_RECORDED, clean_text
-from ._jobs.logs import JOB_FIELDS, fields_of
 from ._jobs.outcomes import Outcome, Status
+from ._telemetry import tracing
+from ._telemetry.logs import JOB_FIELDS, fields_of
 
 __all__ = ["SqlQueueIntegration"]
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
-from .._jobs.json_codecs import JSON
+from .._arguments.json_codecs import JSON
 from .records import JobRecord
 
 __all__ = [

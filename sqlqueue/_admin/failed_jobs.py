@@ -15,9 +15,9 @@ from .._database import in_groups
 from .._database.queue_database import QueueDatabase
 from .._database.reporting import reporting
 from .._jobs.failure import Reason
-from .._jobs.logs import log
 from .._jobs.options import check_integer
 from .._lifecycle.retries import forget_failed, retry_failed
+from .._telemetry.logs import log
 from ..errors import OptionError
 from . import failed_queries as driver
 from .failed_queries import FailedGroup, FailedJob

@@ -12,11 +12,11 @@ from typing import Any, TypeAlias
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import from_json, to_json
 from .._database import in_groups
 from .._database.schema import Query, Tables, built_once
 from .._jobs.failure import Reason
 from .._jobs.own_headers import without_own_headers
-from .._jobs.serialization import from_json, to_json
 from ..errors import ArgumentError
 
 __all__ = [

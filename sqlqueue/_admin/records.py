@@ -12,15 +12,15 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from .._arguments.json_codecs import JSON
+from .._arguments.serialization import from_json, without_reserved
 from .._database.schema import FAR, Query, Tables
 from .._database.versions import has_v2, missing_job_columns
 from .._finished.attempts import AttemptError, read_errors
 from .._finished.recording import redacted
 from .._jobs.context import Progress
-from .._jobs.json_codecs import JSON
 from .._jobs.own_headers import without_own_headers
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json, without_reserved
 from .._jobs.workflows import jobs_in, unpack
 from .._workflows.nesting import RETRIED
 from ..errors import ArgumentError, SqlQueueError

@@ -9,14 +9,14 @@ from datetime import UTC, datetime, timedelta
 
 import sqlalchemy as sa
 
+from .._arguments.json_codecs import JSON
+from .._arguments.serialization import from_json, read_value
 from .._database.queue_database import QueueDatabase
 from .._database.reporting import reporting
 from .._finished.statistics import JobStats, read_job_stats
 from .._jobs.backoff import seconds
-from .._jobs.json_codecs import JSON
 from .._jobs.options import Key, check_id, check_integer, check_queue_name
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json, read_value
 from ..errors import ArgumentError
 from . import job_queries as reports
 from .job_queries import JobInfo, QueueStats, info_of

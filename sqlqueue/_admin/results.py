@@ -14,15 +14,15 @@ from typing import Any, TypeVar
 
 import sqlalchemy as sa
 
+from .._arguments.annotations import UnsupportedAnnotation
+from .._arguments.serialization import read_value
 from .._database.queue_database import QueueDatabase
 from .._database.versions import require_v2
 from .._finished.expiry import TOMBSTONE
-from .._jobs.annotations import UnsupportedAnnotation
 from .._jobs.backoff import seconds
 from .._jobs.context import RunningJob, current_job, running_job
 from .._jobs.options import check_id, check_job_name
 from .._jobs.registry import Registry
-from .._jobs.serialization import read_value
 from ..errors import ArgumentError, JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
 from .batch_queries import get_batch
 from .records import read_job, record_of

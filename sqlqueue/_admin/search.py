@@ -16,16 +16,16 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from .._arguments.json_codecs import JSON
+from .._arguments.serialization import from_json, without_reserved
 from .._consumer.leases import find_lanes, in_lane
 from .._database import by_primary_key, by_ready_index, now
 from .._database.schema import Query, Tables
 from .._database.transactions import Run
 from .._database.versions import require_v2
 from .._jobs.failure import Reason
-from .._jobs.json_codecs import JSON
 from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json, without_reserved
 from .._jobs.stored_keys import stored_key
 from ..errors import ArgumentError, OptionError
 from .records import JobRecord, job_tables, record_of, select_records, start_of, visible_arguments

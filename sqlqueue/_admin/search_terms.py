@@ -12,11 +12,11 @@ from dataclasses import dataclass
 
 import sqlalchemy as sa
 
-from .._jobs.annotations import UnsupportedAnnotation
-from .._jobs.json_codecs import JSON
+from .._arguments.annotations import UnsupportedAnnotation
+from .._arguments.json_codecs import JSON
+from .._arguments.serialization import Serializer, from_json
+from .._arguments.untyped import split
 from .._jobs.options import JOB_NAME
-from .._jobs.serialization import Serializer, from_json
-from .._jobs.untyped import split
 from ..errors import ArgumentError, OptionError
 
 __all__ = ["Term", "argument_terms", "check_search_text", "name_contains", "parse_search"]

@@ -12,8 +12,8 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import Any
 
+from .._arguments.serialization import from_json
 from .._jobs.chunked import significant_headers
-from .._jobs.serialization import from_json
 from .._lifecycle.transition import Transition
 from .._waiting.lines import read_line, read_lines
 from ..errors import ArgumentError

@@ -26,12 +26,12 @@ from .._database.schema import in_utc
 from .._database.transactions import Run
 from .._jobs.context import Progress
 from .._jobs.delivery import Delivery
-from .._jobs.event_bus import Listeners
-from .._jobs.logs import log
 from .._jobs.outcomes import RETURNED
 from .._jobs.registry import Registry
 from .._lifecycle.follow_up import Stall, find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp, Transition
+from .._telemetry.event_bus import Listeners
+from .._telemetry.logs import log
 from .._unique.freeing import LONGEST_AGO, SWEPT, delete_expired, expired_keys
 from .._waiting.cancelled import renew_cancelled_leases
 from ..errors import SqlQueueError

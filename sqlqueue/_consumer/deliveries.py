@@ -13,12 +13,12 @@ from .._database import database_of
 from .._database.queue_database import QueueDatabase
 from .._jobs.backoff import seconds
 from .._jobs.delivery import Delivery
-from .._jobs.event_bus import Listeners
 from .._jobs.failure import NOT_RECORDED, Failure
 from .._jobs.options import check_integer, check_queue_name
 from .._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp
+from .._telemetry.event_bus import Listeners
 from ..errors import LockTimeout, OptionError, SqlQueueError, StaleDelivery
 from .consumer import Consumer, host_name
 from .leases import lease_end

@@ -11,12 +11,12 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Any
 
+from .._arguments.serialization import from_json
 from .._database.claim_filter import ABANDONED, SMALL
 from .._database.schema import in_utc
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
 from .._jobs.own_headers import take_own_headers
-from .._jobs.serialization import from_json
 from ..errors import ArgumentError
 from .leases import ClaimedRow, Lane, Lease
 

@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import to_json
 from .._database import ClaimFilter, Database, after, by_primary_key, by_ready_index, database_of, now
 from .._database.expressions import microseconds
 from .._database.schema import EARLIEST, Query, Tables, built_once, in_utc
 from .._jobs.context import Progress
-from .._jobs.serialization import to_json
 
 __all__ = [
     "ClaimedRow",

@@ -14,14 +14,14 @@ from .._database.schema import in_utc
 from .._finished.attempts import WORKER_LOST, append_errors
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
-from .._jobs.event_bus import Listeners
 from .._jobs.failure import Failure, Reason, one_line
-from .._jobs.logs import log, log_ended
 from .._jobs.outcomes import Outcome, Status
 from .._jobs.own_headers import without_own_headers
-from .._jobs.tracing import report_failure
 from .._lifecycle.cancelling import ending_of
 from .._lifecycle.transition import Transition
+from .._telemetry.event_bus import Listeners
+from .._telemetry.logs import log, log_ended
+from .._telemetry.tracing import report_failure
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
 from .._workflows.nesting import Stop, stopped_batches
 from ..errors import ArgumentError

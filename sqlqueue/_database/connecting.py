@@ -17,7 +17,7 @@ from sqlalchemy import event
 from sqlalchemy.engine import Engine
 from sqlalchemy.exc import MissingGreenlet
 
-from .._jobs.logs import log
+from .._telemetry.logs import log
 from ..errors import NotConfigured
 from .base import Connect, Database, Untranslatable
 

@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import from_json, to_json
 from .._database import after, database_of, is_temporary
 from .._database.expressions import microseconds
 from .._database.schema import Tables, built_once
@@ -20,7 +21,6 @@ from .._jobs.context import RunningJob
 from .._jobs.failure import chain
 from .._jobs.outcomes import NotStarted, Release
 from .._jobs.own_headers import CHECKPOINT_HEADER
-from .._jobs.serialization import from_json, to_json
 from ..errors import StaleDelivery
 
 __all__ = ["Halted", "load_cursor", "raise_if_halted", "refuse_in_chunk", "save_checkpoint"]

@@ -11,13 +11,13 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby
 
+from .._arguments.serialization import from_json
 from .._jobs.chunked import ItemOutcomes, significant_headers
 from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason, one_line
 from .._jobs.outcomes import RETURNED, Discard, Fail, Outcome, Release, Status, fail_if_too_late
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json
 from .errors import retry_or_fail
 
 __all__ = ["into_runs", "run_chunk"]

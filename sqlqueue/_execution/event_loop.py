@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, TypeAlias
 
-from .._jobs.logs import log
+from .._telemetry.logs import log
 from .blocking_calls import BlockingCalls
 from .lifespan import Lifespan, LifespanFactory
 from .loop_pools import use_separate_pools

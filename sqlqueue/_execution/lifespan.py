@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import TypeAlias
 
-from .._jobs.logs import log
+from .._telemetry.logs import log
 
 __all__ = ["REOPEN_PAUSE", "Lifespan", "LifespanFactory"]
 

@@ -18,25 +18,25 @@ from typing import Any, Protocol
 
 from sqlalchemy import Pool, event
 
+from .._arguments.serialization import to_json
 from .._database import zope
 from .._database.invalidation import release_locks
 from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
-from .._jobs import tracing
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import CallNext, CommitPage, Layer, RunningJob, make_current
 from .._jobs.delivery import Delivery
-from .._jobs.event_bus import Listeners
 from .._jobs.failure import forget_variables, shortened
-from .._jobs.logs import log
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
 from .._jobs.own_headers import CHECKPOINT_HEADER
 from .._jobs.registry import Registry
-from .._jobs.serialization import to_json
 from .._jobs.signature import Signature
 from .._lifecycle.in_handler import complete_in_handler
 from .._producer.run_sessions import sessions_of
+from .._telemetry import tracing
+from .._telemetry.event_bus import Listeners
+from .._telemetry.logs import log
 from ..errors import JobTimeout
 from ..events import JobAttempted, JobTimedOut
 from ..middleware.concurrency import ConcurrencyLimit

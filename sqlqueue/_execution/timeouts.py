@@ -17,8 +17,8 @@ from itertools import islice
 from types import FrameType
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from .._jobs.logs import log
-from .._jobs.tracing import untraced
+from .._telemetry.logs import log
+from .._telemetry.tracing import untraced
 from ..errors import JobTimeout
 
 if TYPE_CHECKING:

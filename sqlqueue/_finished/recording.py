@@ -11,16 +11,16 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from .._arguments.json_codecs import JSON
+from .._arguments.serialization import from_json, to_json, without_reserved, write_value
 from .._database import Database, after, database_of, joined_by_id, json_rows, microseconds
 from .._database.schema import Tables, built_once
 from .._database.versions import HOW_TO_MIGRATE, has_v2
 from .._jobs.endings import Ending
-from .._jobs.json_codecs import JSON
-from .._jobs.logs import log
 from .._jobs.outcomes import Status
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json, to_json, without_reserved, write_value
 from .._jobs.signature import Signature
+from .._telemetry.logs import log
 from ..errors import ArgumentError, SqlQueueError
 
 __all__ = ["encode_result", "record_finished", "redacted"]

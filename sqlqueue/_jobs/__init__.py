@@ -1,3 +1,3 @@
 """
-Values that need no database: jobs, options, arguments, contexts, outcomes and the registry.
+Values that need no database: jobs, options, contexts, outcomes and the registry.
 """

@@ -8,12 +8,12 @@ from collections.abc import Callable, Mapping, Sequence
 from inspect import Parameter
 from typing import Annotated, Any, Self, Unpack, get_args, get_origin
 
+from .._arguments.annotations import UnsupportedAnnotation, unwrap
+from .._arguments.serialization import Sensitive, Serializer
 from ..errors import OptionError, RegistrationError
-from .annotations import UnsupportedAnnotation, unwrap
 from .job import JobFunction, PushTarget
 from .options import HandlerOptions, PushOptions, PushOptionValues, check_integer
 from .outcomes import Discard, Fail, Release
-from .serialization import Sensitive, Serializer
 from .signature import Signature
 
 __all__ = ["ITEM", "ChunkedJob", "ItemOutcomes", "significant_headers"]

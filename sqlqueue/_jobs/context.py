@@ -15,10 +15,10 @@ from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
+from .._arguments.serialization import Serializer, read_value, write_value
+from .._telemetry.logs import log
 from ..errors import ArgumentError
-from .logs import log
 from .outcomes import Discard, Fail, Outcome, Release
-from .serialization import Serializer, read_value, write_value
 
 if TYPE_CHECKING:
     from .delivery import Delivery

@@ -10,9 +10,9 @@ from contextvars import ContextVar
 from typing import TypeVar
 
 from .._deprecated import HeadersNames
-from . import tracing
+from .._telemetry import tracing
+from .._telemetry.event_bus import complain, plain_function
 from .context import Layer
-from .event_bus import complain, plain_function
 from .options import PushOptions
 
 __all__ = ["Headers", "destination"]

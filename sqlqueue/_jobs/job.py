@@ -10,11 +10,11 @@ from dataclasses import dataclass, field, replace
 from functools import update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeVar
 
+from .._arguments.serialization import to_json
 from ..errors import ArgumentError, RegistrationError
 from .context import JobContext
 from .options import NO_PUSH_OPTIONS, HandlerOptions, Key, PushOptions, PushOptionValues, check_text
 from .own_headers import CHECKPOINT_HEADER, FAILURE_HEADER, without_own_headers
-from .serialization import to_json
 from .signature import Signature
 from .stored_keys import stored_key
 

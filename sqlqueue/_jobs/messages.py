@@ -6,9 +6,9 @@ from __future__ import annotations
 
 import uuid
 
+from .._arguments.serialization import to_json
 from .chunked import ITEM
 from .job import BoundJob
-from .serialization import to_json
 
 __all__ = ["NO_ID", "BoundMessage"]
 

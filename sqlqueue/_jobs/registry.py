@@ -11,16 +11,16 @@ from contextlib import AbstractAsyncContextManager
 from functools import lru_cache, partial
 from typing import Any, Protocol
 
+from .._arguments.annotations import UnsupportedAnnotation, is_event_class
+from .._arguments.argument_keys import arguments_key
+from .._arguments.serialization import Serializer, from_json, to_json
 from ..errors import OptionError, RegistrationError, UnknownJob
-from .annotations import UnsupportedAnnotation, is_event_class
-from .argument_keys import arguments_key
 from .backoff import Backoff
 from .chunked import ChunkedJob
 from .context import Layer
 from .job import Job
 from .middleware import is_async_layer
 from .options import DEFAULT_BACKOFF, JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
-from .serialization import Serializer, from_json, to_json
 
 __all__ = ["Registry", "check_event"]
 

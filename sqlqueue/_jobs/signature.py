@@ -13,12 +13,12 @@ from threading import RLock
 from types import GenericAlias, UnionType
 from typing import Annotated, Any, Optional, ParamSpecArgs, ParamSpecKwargs, TypeVar, Union, get_args, get_origin
 
+from .._arguments.annotation_fit import fits
+from .._arguments.annotations import UnsupportedAnnotation, evaluate, unwrap
+from .._arguments.argument_keys import arguments_key
+from .._arguments.json_codecs import JSON, type_name
+from .._arguments.serialization import RESERVED, Serializer, shown_name, with_types
 from ..errors import ArgumentError, RegistrationError
-from .annotation_fit import fits
-from .annotations import UnsupportedAnnotation, evaluate, unwrap
-from .argument_keys import arguments_key
-from .json_codecs import JSON, type_name
-from .serialization import RESERVED, Serializer, shown_name, with_types
 
 __all__ = ["Signature", "signature_of", "supplies"]
 

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from .._database import MAX_IDS_PER_STATEMENT, first_line
 from .._database.schema import Query, Tables, built_once
 from .._database.transactions import Run
-from .._jobs.logs import log
+from .._telemetry.logs import log
 from .._waiting.admission import Admission
 from .._waiting.cancelled import cancelled_leases
 from .._waiting.limit_rows import limits_in_use

@@ -9,13 +9,13 @@ from contextlib import suppress
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import from_json
 from .._database import database_of
 from .._database.schema import Tables
 from .._jobs.endings import Ending
 from .._jobs.failure import Reason
 from .._jobs.job import BoundJob
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json
 from ..errors import ArgumentError
 
 __all__ = ["failure_jobs"]

@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import to_json
 from .._database import after, insert_rows, now, now_read, wake_row_of, wake_sleepers
 from .._database.expressions import microseconds
 from .._database.schema import Query, Tables, built_once
 from .._jobs.job import BoundJob
-from .._jobs.serialization import to_json
 from .._jobs.stored_keys import stored_order
 from .._jobs.workflows import STANDALONE, Membership
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from .._arguments.argument_keys import literal_arguments_key
 from .._database import database_of, insert_with_key, wake_row_of
 from .._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
 from .._database.versions import missing_job_columns
-from .._jobs.argument_keys import literal_arguments_key
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.stored_keys import stored_key
 from .._jobs.workflows import STANDALONE, Membership

@@ -19,8 +19,8 @@ from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
 from .._database.schema import Tables
-from .._jobs.logs import log
 from .._jobs.outcomes import Discard
+from .._telemetry.logs import log
 
 __all__ = ["LocalWakeups", "OpenTransaction", "follow_transaction", "following", "open_transaction"]
 

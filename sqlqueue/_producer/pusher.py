@@ -16,24 +16,24 @@ import sqlalchemy as sa
 from sqlalchemy.exc import StatementError
 from sqlalchemy.orm import Session, scoped_session
 
+from .._arguments.annotations import is_event_class
+from .._arguments.serialization import encode_untyped, to_json
 from .._database import database_of
 from .._database.expressions import microseconds
 from .._database.queue_database import QueueDatabase
 from .._database.sessions import check_async, check_session, producer_connection
-from .._jobs import tracing
-from .._jobs.annotations import is_event_class
 from .._jobs.backoff import seconds
-from .._jobs.event_bus import Listeners
 from .._jobs.headers import Headers
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name
 from .._jobs.registry import Registry
-from .._jobs.serialization import encode_untyped, to_json
 from .._jobs.session_types import AnySession
 from .._jobs.stored_keys import former_once_key, stored_once_key
 from .._jobs.workflows import Workflow, jobs_in, replace_jobs, starting
 from .._lifecycle.deleting import delete_job
 from .._lifecycle.enqueue import Written, enqueue
+from .._telemetry import tracing
+from .._telemetry.event_bus import Listeners
 from .._unique.taking import is_taken, take_once
 from .._workflows.chains import check_stored_size
 from .._workflows.counts import Change, append_changes

@@ -17,8 +17,8 @@ import sqlalchemy as sa
 
 from .._database import first_line, kind_of
 from .._database.queue_database import QueueDatabase
-from .._jobs.logs import log
 from .._producer.pusher import Pusher
+from .._telemetry.logs import log
 from .declared import DeclaredSchedules
 from .declared_rows import LIVE, announce, declare, find_conflicts, fire_declared, lock_row, read_clock, set_seen, write_notes
 from .firing import RETRY_AFTER, log_error, log_skips

@@ -11,7 +11,7 @@ from .._consumer.claims import WAITING_LEASE
 from .._consumer.consumer import Consumer
 from .._database import MAX_IDS_PER_STATEMENT
 from .._jobs.context import RunningJob
-from .._jobs.logs import log
+from .._telemetry.logs import log
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor, first_line
 from .settings import Settings

@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from .._jobs.logs import log
+from .._telemetry.logs import log
 
 __all__ = ["exiting_in_time"]
 

@@ -17,9 +17,9 @@ from .._consumer.consumer import Consumer
 from .._database.controls import delete_old_controls
 from .._database.queue_database import QueueDatabase
 from .._finished.statistics import write_tallies
-from .._jobs.logs import log
-from .._jobs.tracing import untraced
 from .._schedules.declared_rows import delete_old_schedules
+from .._telemetry.logs import log
+from .._telemetry.tracing import untraced
 from .._unique.freeing import LONGEST_AGO
 from .._waiting.cancelled import delete_ended_leases
 from .._workflows.batches import delete_old_batches

@@ -15,7 +15,7 @@ from sqlalchemy.exc import TimeoutError as PoolTimeout
 
 from .._database import ErrorKind, first_line, kind_of
 from .._database.versions import HOW_TO_MIGRATE
-from .._jobs.logs import log
+from .._telemetry.logs import log
 from ..errors import UnusableDatabase
 
 __all__ = ["DATABASE_ERRORS", "LONGEST_OUTAGE", "REMINDER", "OutageMonitor", "error_kind", "first_line", "unusable"]

@@ -20,12 +20,12 @@ from .._consumer.settlements import Results, Settlement
 from .._database import MAX_IDS_PER_STATEMENT, ErrorKind
 from .._jobs.context import CANCELLED, RunningJob
 from .._jobs.delivery import Delivery
-from .._jobs.event_bus import Listeners
 from .._jobs.failure import one_line
-from .._jobs.logs import fields_of, job_log, log, log_ended
 from .._jobs.outcomes import RETURNED, Outcome, Status
-from .._jobs.tracing import report_failure
 from .._lifecycle.transition import FollowUp
+from .._telemetry.event_bus import Listeners
+from .._telemetry.logs import fields_of, job_log, log, log_ended
+from .._telemetry.tracing import report_failure
 from ..events import SettlementFailed
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor, error_kind, first_line

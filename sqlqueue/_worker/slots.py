@@ -18,9 +18,9 @@ from .._execution.loop_pools import use_separate_pools
 from .._execution.runner import Application, emit_attempted, run_delivery
 from .._execution.timeouts import Timeouts
 from .._jobs.context import RunningJob
-from .._jobs.event_bus import Listeners
-from .._jobs.logs import log
 from .._jobs.outcomes import RETURNED, Outcome
+from .._telemetry.event_bus import Listeners
+from .._telemetry.logs import log
 from ..events import JobProcessing, JobProgressed
 from .async_jobs import AsyncJobs
 from .in_flight import InFlight

@@ -18,8 +18,8 @@ from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._jobs.job import Job
-from .._jobs.logs import log
 from .._jobs.registry import Registry
+from .._telemetry.logs import log
 from .._version import __version__
 from ..errors import UnusableDatabase
 from ..events import WorkerStarting

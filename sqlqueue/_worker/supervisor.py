@@ -25,11 +25,11 @@ from .._execution.event_loop import HandlerLoop
 from .._execution.timeouts import Timeouts
 from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
-from .._jobs.logs import log
 from .._jobs.outcomes import Outcome, Status
-from .._jobs.tracing import untraced
 from .._queue import QueueParts
 from .._schedules.scheduler import Scheduler
+from .._telemetry.logs import log
+from .._telemetry.tracing import untraced
 from ..events import WorkerInterrupted, WorkerStopping
 from .claimer import MAX_JOBS, Claimer
 from .in_flight import InFlight

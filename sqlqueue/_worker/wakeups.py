@@ -15,7 +15,7 @@ from .._consumer.requests import ClaimRequest
 from .._database import CannotListen, Listener, database_of
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
-from .._jobs.logs import log
+from .._telemetry.logs import log
 from .outages import OutageMonitor, first_line
 from .settings import Settings
 

@@ -21,11 +21,11 @@ from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_lease, check_queues
 from .._execution.blocking_calls import BlockingCalls
 from .._jobs.backoff import seconds
-from .._jobs.logs import log
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
-from .._jobs.tracing import untraced
 from .._queue import Queue, parts_of
+from .._telemetry.logs import log
+from .._telemetry.tracing import untraced
 from ..errors import OptionError, RegistrationError
 from .isolation.loading import QueueLoader, check_factory
 from .settings import Settings

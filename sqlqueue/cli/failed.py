@@ -14,8 +14,8 @@ from typing import Any
 import click
 
 from .._admin.failed_jobs import FailedJobs
+from .._arguments.serialization import from_json, without_reserved
 from .._jobs.failure import Reason
-from .._jobs.serialization import from_json, without_reserved
 from ..errors import ArgumentError
 from ._types import TIMESTAMP, choice
 from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, with_options

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 import click
 
-from .._jobs.json_codecs import JSON
+from .._arguments.json_codecs import JSON
 from ..errors import LockTimeout
 from .app import Decorator, Failure, open_queue
 from .output import plural

@@ -18,7 +18,7 @@ from .._admin.records import JobRecord, record_of
 from .._admin.search import JobFilter
 from .._admin.search_terms import parse_search
 from .._admin.states import QUEUED, STATE_FILTERS, STATES
-from .._jobs.serialization import from_json
+from .._arguments.serialization import from_json
 from .._queue import Queue, parts_of
 from ..errors import ArgumentError, UnknownJob
 from ._types import DURATION, TIMESTAMP, choice

@@ -17,9 +17,9 @@ from prometheus_client.core import Metric
 from prometheus_client.multiprocess import MultiProcessCollector
 from prometheus_client.registry import Collector
 
-from .._jobs.logs import log
-from .._jobs.tracing import untraced
 from .._queue import Queue
+from .._telemetry.logs import log
+from .._telemetry.tracing import untraced
 from ..prometheus import Metrics
 from .app import WrongUsage
 

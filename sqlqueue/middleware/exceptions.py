@@ -14,10 +14,10 @@ from typing import Any
 from .._jobs.backoff import seconds
 from .._jobs.context import JobContext, RunningJob, Store
 from .._jobs.failure import words_of
-from .._jobs.logs import log
 from .._jobs.middleware import Around
 from .._jobs.options import Key, check_integer, check_key
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, cause_of
+from .._telemetry.logs import log
 from ..errors import OptionError
 from ._rates import closed_for, forget_exceptions, note_exception
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble

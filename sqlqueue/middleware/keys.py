@@ -16,11 +16,11 @@ from sqlalchemy.exc import TimeoutError as PoolTimeout
 
 from .._database import ErrorKind, kind_of
 from .._jobs.context import JobContext, RunningJob, Store, running_job
-from .._jobs.logs import log
 from .._jobs.middleware import Around
 from .._jobs.options import Key
 from .._jobs.outcomes import Release
 from .._jobs.stored_keys import shared_key
+from .._telemetry.logs import log
 from .._unique.freeing import LOCKED_KEY_PAUSE, start
 
 __all__ = ["LONGEST", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "note_wait", "released_in_trouble"]

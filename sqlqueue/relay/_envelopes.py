@@ -14,14 +14,25 @@ from enum import Enum
 from functools import lru_cache
 from typing import Any
 
-from .._jobs.annotations import UnsupportedAnnotation, is_event_class, is_row
+from .._arguments.annotations import UnsupportedAnnotation, is_event_class, is_row
+from .._arguments.class_codecs import BUILTIN_CODECS
+from .._arguments.codec_choice import codec_for
+from .._arguments.json_codecs import (
+    ANY_CODEC,
+    MAX_LEVELS,
+    STR_CODEC,
+    Codec,
+    Misfit,
+    WrongType,
+    any_json,
+    dict_codec,
+    sequence_codec,
+    type_name,
+)
+from .._arguments.serialization import to_json
 from .._jobs.chunked import ITEM
-from .._jobs.class_codecs import BUILTIN_CODECS
-from .._jobs.codec_choice import codec_for
-from .._jobs.json_codecs import ANY_CODEC, MAX_LEVELS, STR_CODEC, Codec, Misfit, WrongType, any_json, dict_codec, sequence_codec, type_name
 from .._jobs.messages import NO_ID
 from .._jobs.options import SURROGATE
-from .._jobs.serialization import to_json
 from ..errors import ArgumentError
 from ._destination import Message
 

@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from .._jobs.logs import log
 from .._jobs.outcomes import Release
+from .._telemetry.logs import log
 
 __all__ = ["Throttle"]
 

@@ -11,12 +11,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
+from .._arguments.serialization import from_json
 from .._database import zope
 from .._database.sessions import sync_session
 from .._jobs.job import BoundJob, Job, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions
 from .._jobs.registry import Registry
-from .._jobs.serialization import from_json
 from .._jobs.workflows import Batch, Chain, Workflow, jobs_in, replace_jobs, starting
 from .._producer.after_commit import OpenTransaction, follow_transaction
 from .._queue import Queue, parts_of

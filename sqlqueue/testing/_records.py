@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, ClassVar, TypeVar, overload
 
+from .._arguments.serialization import read_value, without_reserved
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Reason
 from .._jobs.options import Key
 from .._jobs.outcomes import Status
 from .._jobs.registry import Registry
-from .._jobs.serialization import read_value, without_reserved
 from ..errors import SqlQueueError
 
 __all__ = ["Arguments", "JobRun", "PushedJob", "Recorded", "arguments_of", "result_of"]

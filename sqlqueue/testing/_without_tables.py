@@ -10,6 +10,7 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
+from .._arguments.serialization import from_json
 from .._consumer.consumer import host_name
 from .._database.queue_database import QueueDatabase
 from .._database.sessions import producer_connection
@@ -21,7 +22,6 @@ from .._jobs.delivery import Delivery
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.outcomes import Status
 from .._jobs.own_headers import take_own_headers
-from .._jobs.serialization import from_json
 from .._jobs.workflows import Workflow
 from .._queue import Queue, parts_of
 from ..errors import NotConfigured

@@ -28,8 +28,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from .._admin.report_cache import Cache
 from .._admin.search import MAX_ID
 from .._database.reporting import OutOfTime
-from .._jobs.logs import log
 from .._queue import Queue
+from .._telemetry.logs import log
 from .._version import __version__
 from ..errors import OptionError, SqlQueueError
 from . import changes, pages

@@ -20,8 +20,8 @@ from .._admin.failed_queries import cancelled_among
 from .._admin.search import MAX_ID, JobFilter
 from .._database.reporting import OutOfTime
 from .._jobs.failure import Reason
-from .._jobs.logs import log
 from .._queue import Queue
+from .._telemetry.logs import log
 from ..errors import LockTimeout, OptionError, SqlQueueError
 from .format import describe_error, plural
 from .view import FILTER_FIELDS, Rendering, View

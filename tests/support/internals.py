@@ -18,6 +18,9 @@ from sqlqueue import Delivery, JobContext, Queue, Worker
 from sqlqueue._admin import failed_queries as failed_jobs
 from sqlqueue._admin import report_cache
 from sqlqueue._admin.workers import register_worker
+from sqlqueue._arguments import serialization as _serialization
+from sqlqueue._arguments.json_codecs import JSON
+from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
 from sqlqueue._consumer import claims as consumer_claims
 from sqlqueue._consumer import consumer, lanes, leases
 from sqlqueue._consumer import deliveries as operations
@@ -62,17 +65,13 @@ from sqlqueue._execution.runner import run_delivery
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
 from sqlqueue._jobs import parsing
-from sqlqueue._jobs import serialization as _serialization
 from sqlqueue._jobs.backoff import Backoff, delay_after, seconds
 from sqlqueue._jobs.context import RunningJob, running_job
 from sqlqueue._jobs.delivery import Limit
-from sqlqueue._jobs.event_bus import Listeners
 from sqlqueue._jobs.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
-from sqlqueue._jobs.json_codecs import JSON
 from sqlqueue._jobs.options import DEFAULT_ATTEMPTS, PushOptions
 from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status
 from sqlqueue._jobs.registry import Registry
-from sqlqueue._jobs.serialization import encode_untyped, from_json, to_json
 from sqlqueue._jobs.signature import Signature
 from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
@@ -80,6 +79,7 @@ from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
 from sqlqueue._schedules.rules import cron_rule
 from sqlqueue._schedules.scheduler import Scheduler
+from sqlqueue._telemetry.event_bus import Listeners
 from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from multiprocessing.connection import wait
 from queue import SimpleQueue
 
-from ..._jobs.logs import log
+from ..._telemetry.logs import log
 from ...events import Event
 from ..channel import Channel
 from ..child_process import ChildProcess, describe_exit

@@ -8,7 +8,7 @@ import math
 import time
 from collections.abc import Callable
 
-from ..._jobs.logs import log
+from ..._telemetry.logs import log
 from ...events import Event
 from ..child_process import ChildProcess
 from ..stacks import summarize

@@ -8,7 +8,7 @@ import threading
 from collections import deque
 from collections.abc import Iterable
 
-from ..._jobs.event_bus import Listeners
+from ..._telemetry.event_bus import Listeners
 from ...events import Event, WorkerStarting
 from ..channel import Channel
 from ..child_process import die_with_subprocesses

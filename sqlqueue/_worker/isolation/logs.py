@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from ..._jobs import tracing
+from ..._telemetry import tracing
 from ...logs import JobFilter
 from .exceptions import PackedError, pack
 

@@ -15,9 +15,9 @@ from ..._database import database_of, first_line
 from ..._database.orphans import end_marked
 from ..._execution.runner import Application
 from ..._jobs.context import RunningJob
-from ..._jobs.event_bus import Listeners
-from ..._jobs.logs import log
 from ..._jobs.outcomes import RETURNED, Outcome, Status
+from ..._telemetry.event_bus import Listeners
+from ..._telemetry.logs import log
 from ...errors import OptionError, RegistrationError
 from ...events import JobProgressed
 from ..child_process import ChildProcess, describe_exit

@@ -15,8 +15,8 @@ from ..._execution.runner import Application
 from ..._execution.transactional import was_committed
 from ..._jobs.context import CANCELLED, Progress, RunningJob
 from ..._jobs.failure import Failure, Reason
-from ..._jobs.logs import log
 from ..._jobs.outcomes import DONE, Outcome, Status
+from ..._telemetry.logs import log
 from ...errors import JobTimeout
 from ..child_process import ChildProcess, describe_exit
 from ..stacks import handler_stacks

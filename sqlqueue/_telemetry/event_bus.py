@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from .. import events
+from .._jobs.context import Progress
+from .._jobs.delivery import Delivery
+from .._jobs.failure import LONGEST_CHAIN, Failure, one_line
+from .._jobs.outcomes import Outcome, Status
 from ..errors import RegistrationError
 from ..events import Event, JobDiscarded, JobFailed, JobProcessed, JobProgressed, JobReleased, JobRetrying, JobSettlementLost
-from .context import Progress
-from .delivery import Delivery
-from .failure import LONGEST_CHAIN, Failure, one_line
 from .logs import log
-from .outcomes import Outcome, Status
 
 __all__ = ["Listeners", "complain", "plain_function"]
 

@@ -17,18 +17,9 @@ from contextlib import suppress
 from typing import Any, NoReturn
 
 from ..errors import ArgumentError
-from .annotations import (
-    UnsupportedAnnotation,
-    is_row,
-    parts_of,
-)
+from .annotations import UnsupportedAnnotation, is_row, parts_of
 from .codec_choice import codec_for
-from .json_codecs import (
-    JSON,
-    MAX_LEVELS,
-    Misfit,
-    type_name,
-)
+from .json_codecs import JSON, MAX_LEVELS, Misfit, type_name
 from .untyped import UNTYPED_CODEC, restore, split
 
 __all__ = [

@@ -20,18 +20,7 @@ from typing import Any
 from uuid import UUID
 
 from .annotations import UnsupportedAnnotation, is_row
-from .json_codecs import (
-    JSON,
-    JSON_TYPES,
-    STR_CODEC,
-    Codec,
-    Misfit,
-    WrongType,
-    any_json,
-    checked_container,
-    scalar_codec,
-    type_name,
-)
+from .json_codecs import JSON, JSON_TYPES, STR_CODEC, Codec, Misfit, WrongType, any_json, checked_container, scalar_codec, type_name
 
 __all__ = ["BUILTIN_CODECS", "enum_codec", "exact_seconds", "pydantic_codec", "record_codec"]
 

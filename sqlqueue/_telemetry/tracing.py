@@ -9,10 +9,10 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from dataclasses import replace
 from typing import Any, Protocol
 
-from .delivery import Delivery
-from .failure import shortened
+from .._jobs.delivery import Delivery
+from .._jobs.failure import shortened
+from .._jobs.outcomes import Outcome
 from .logs import fields_of
-from .outcomes import Outcome
 
 __all__ = ["RunTrace", "Tracer", "report_failure", "tracer", "untraced"]
 
