@@ -28,10 +28,10 @@ from ._admin.workers import WorkerInfo
 from ._arguments.json_codecs import JSON
 from ._consumer.consumer import Consumer
 from ._consumer.deliveries import Deliveries
-from ._database import zope
+from ._database.connections import zope
+from ._database.connections.sessions import session_first
 from ._database.queue_database import QueueDatabase, SessionFactory
 from ._database.schema import build_tables
-from ._database.sessions import session_first
 from ._deprecated import QueueNames
 from ._finished.statistics import JobStats
 from ._jobs.backoff import Backoff, seconds

@@ -23,7 +23,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from ._admin.failed_queries import count_failed
 from ._admin.job_queries import QueueStats, oldest_unfinished, queue_stats
 from ._admin.report_cache import Cache
-from ._database.reporting import OutOfTime, reporting
+from ._database.connections.reporting import OutOfTime, reporting
 from ._jobs.registry import Registry
 from ._queue import Queue, parts_of
 from .errors import SqlQueueError

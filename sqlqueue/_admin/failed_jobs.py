@@ -12,8 +12,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypedDict
 
 from .._database import in_groups
+from .._database.connections.reporting import reporting
 from .._database.queue_database import QueueDatabase
-from .._database.reporting import reporting
 from .._jobs.failure import Reason
 from .._jobs.options import check_integer
 from .._lifecycle.retries import forget_failed, retry_failed

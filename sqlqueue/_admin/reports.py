@@ -11,8 +11,8 @@ import sqlalchemy as sa
 
 from .._arguments.json_codecs import JSON
 from .._arguments.serialization import from_json, read_value
+from .._database.connections.reporting import reporting
 from .._database.queue_database import QueueDatabase
-from .._database.reporting import reporting
 from .._finished.statistics import JobStats, read_job_stats
 from .._jobs.backoff import seconds
 from .._jobs.options import Key, check_id, check_integer, check_queue_name

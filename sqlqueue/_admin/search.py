@@ -20,8 +20,8 @@ from .._arguments.json_codecs import JSON
 from .._arguments.serialization import from_json, without_reserved
 from .._consumer.leases import find_lanes, in_lane
 from .._database import by_primary_key, by_ready_index, now
+from .._database.connections.transactions import Run
 from .._database.schema import Query, Tables
-from .._database.transactions import Run
 from .._database.versions import require_v2
 from .._jobs.failure import Reason
 from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from .._database import ClaimFilter
-from .._database.claim_filter import SMALL
+from .._database.dialects.claim_filter import SMALL
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start

@@ -20,10 +20,10 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from .._database import MAX_IDS_PER_STATEMENT, ClaimFilter, ErrorKind, database_of, first_line, is_failover, kind_of
+from .._database.connections.transactions import Run
 from .._database.controls import list_controls, paused_queues
 from .._database.queue_database import QueueDatabase
 from .._database.schema import in_utc
-from .._database.transactions import Run
 from .._jobs.context import Progress
 from .._jobs.delivery import Delivery
 from .._jobs.outcomes import RETURNED

@@ -12,7 +12,7 @@ from functools import lru_cache
 from typing import Any
 
 from .._arguments.serialization import from_json
-from .._database.claim_filter import ABANDONED, SMALL
+from .._database.dialects.claim_filter import ABANDONED, SMALL
 from .._database.schema import in_utc
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason

@@ -6,17 +6,17 @@ All that knows one database from another, apart from the column types in the sch
 
 from __future__ import annotations
 
-from .base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, ListenerLost, in_groups, schema_of, table_name, text
-from .claim_filter import ClaimFilter
-from .connecting import SLOW_CONNECT
-from .engines import consumer_engine, consumer_url, database_label, database_of, missing_file, producer_engine
+from .connections.connecting import SLOW_CONNECT
+from .connections.engines import consumer_engine, consumer_url, database_label, database_of, missing_file, producer_engine
+from .dialects.base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, ListenerLost, in_groups, schema_of, table_name, text
+from .dialects.claim_filter import ClaimFilter
+from .dialects.mysql import by_ordered_index, by_primary_key, by_ready_index, joined_by_id
+from .dialects.notifications import queue_list, wake_row_of, wake_sleepers
+from .dialects.postgresql import insert_with_key
+from .dialects.sqlite import READS
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of
 from .expressions import after, before, insert_rows, json_rows, microseconds, now, now_read, rows_as_json
 from .failover import failover_during, follow_failovers
-from .mysql import by_ordered_index, by_primary_key, by_ready_index, joined_by_id
-from .notifications import queue_list, wake_row_of, wake_sleepers
-from .postgresql import insert_with_key
-from .sqlite import READS
 from .statements import lock_or_insert, wake_workers
 
 __all__ = [

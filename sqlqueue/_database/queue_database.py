@@ -14,12 +14,13 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from ..errors import NotConfigured, NotTransactional, OptionError
-from . import consumer_url, producer_engine, zope
-from .async_engines import OwnAsyncEngines, pool_capacity
+from . import consumer_url, producer_engine
+from .connections import zope
+from .connections.async_engines import OwnAsyncEngines, pool_capacity
+from .connections.sessions import jobs_bind
+from .connections.transactions import TRIES, OwnEngine, Run, Transactions
 from .expressions import now
 from .schema import Tables
-from .sessions import jobs_bind
-from .transactions import TRIES, OwnEngine, Run, Transactions
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession

@@ -9,9 +9,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .base import in_groups
-from .engines import database_of
-from .notifications import wake_sleepers
+from .connections.engines import database_of
+from .dialects.base import in_groups
+from .dialects.notifications import wake_sleepers
 from .schema import Query, Tables, built_once
 
 __all__ = ["lock_or_insert", "wake_workers"]

@@ -8,7 +8,7 @@ import sys
 
 from sqlalchemy.util.concurrency import greenlet_spawn, in_greenlet
 
-from .._database.awaiting import await_only
+from .._database.connections.awaiting import await_only
 
 __all__ = ["await_only", "can_await", "greenlet_spawn"]
 

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 from sqlalchemy.pool import Pool, QueuePool
 
-from .._database.async_engines import pool_capacity
+from .._database.connections.async_engines import pool_capacity
 from .._database.schema import Tables
 from .greenlets import await_only
 from .loop_pools import has_separate_pools

@@ -19,8 +19,8 @@ from typing import Any, Protocol
 from sqlalchemy import Pool, event
 
 from .._arguments.serialization import to_json
-from .._database import zope
-from .._database.invalidation import release_locks
+from .._database.connections import zope
+from .._database.connections.invalidation import release_locks
 from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
 from .._jobs.chunked import ChunkedJob, ItemOutcomes

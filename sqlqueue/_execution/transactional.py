@@ -18,10 +18,10 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from .._database import database_of, failover_during, is_temporary
-from .._database.orphans import mark, unmark
+from .._database.connections.sessions import producer_connection
+from .._database.dialects.orphans import mark, unmark
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
-from .._database.sessions import producer_connection
 from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED

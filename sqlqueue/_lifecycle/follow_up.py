@@ -15,8 +15,8 @@ from typing import Any, Literal, NamedTuple
 import sqlalchemy as sa
 
 from .._database import MAX_IDS_PER_STATEMENT, first_line
+from .._database.connections.transactions import Run
 from .._database.schema import Query, Tables, built_once
-from .._database.transactions import Run
 from .._telemetry.logs import log
 from .._waiting.admission import Admission
 from .._waiting.cancelled import cancelled_leases

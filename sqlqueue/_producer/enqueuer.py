@@ -15,9 +15,9 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from .._database import ErrorKind, database_of, kind_of
-from .._database.addresses import is_same_database
+from .._database.connections.addresses import is_same_database
+from .._database.connections.sessions import check_session, jobs_bind, sync_session
 from .._database.queue_database import QueueDatabase, is_async_instance
-from .._database.sessions import check_session, jobs_bind, sync_session
 from .._jobs.context import current_run
 from .._jobs.job import Pushable, Pushed
 from ..errors import LockTimeout, NotTransactional, OptionError

@@ -19,9 +19,9 @@ from sqlalchemy.orm import Session, scoped_session
 from .._arguments.annotations import is_event_class
 from .._arguments.serialization import encode_untyped, to_json
 from .._database import database_of
+from .._database.connections.sessions import check_async, check_session, producer_connection
 from .._database.expressions import microseconds
 from .._database.queue_database import QueueDatabase
-from .._database.sessions import check_async, check_session, producer_connection
 from .._jobs.backoff import seconds
 from .._jobs.headers import Headers
 from .._jobs.job import BoundJob, Pushed

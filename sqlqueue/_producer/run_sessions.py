@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session
 
-from .._database import zope
+from .._database.connections import zope
 from .._database.queue_database import QueueDatabase
 from .._jobs.context import RunningJob
 from .._jobs.job import Pushed

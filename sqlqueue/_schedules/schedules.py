@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 
 from .._database import database_of
+from .._database.connections.sessions import producer_connection
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Query
-from .._database.sessions import producer_connection
 from .._database.versions import has_v2, require_v2
 from .._jobs.job import Pushed
 from .._jobs.options import JOB_NAME, check_integer, check_job_name

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, now, wake_workers
-from .._database.claim_filter import ABANDONED
+from .._database.dialects.claim_filter import ABANDONED
 from .._database.schema import FAR, Query, Tables, built_once
 
 __all__ = ["PARKED", "is_parked", "mark_abandoned", "park", "unpark"]

@@ -20,7 +20,7 @@ from queue import Empty
 from sqlalchemy import Engine
 
 from .._database import database_of
-from .._database.connecting import check_copying
+from .._database.connections.connecting import check_copying
 from .._execution.event_loop import HandlerLoop
 from .._execution.timeouts import Timeouts
 from .._jobs.context import RunningJob

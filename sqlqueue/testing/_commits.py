@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
-from .._database.sessions import sync_session
+from .._database.connections.sessions import sync_session
 
 __all__ = ["Commits"]
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from .._arguments.serialization import from_json
-from .._database import zope
-from .._database.sessions import sync_session
+from .._database.connections import zope
+from .._database.connections.sessions import sync_session
 from .._jobs.job import BoundJob, Job, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions
 from .._jobs.registry import Registry

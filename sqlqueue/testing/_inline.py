@@ -18,8 +18,8 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from .._database import now
-from .._database.addresses import is_same_database
-from .._database.sessions import jobs_bind, producer_connection
+from .._database.connections.addresses import is_same_database
+from .._database.connections.sessions import jobs_bind, producer_connection
 from .._execution.greenlets import await_only, can_await
 from .._jobs.stored_keys import stored_once_key
 from .._producer.pusher import Recipient

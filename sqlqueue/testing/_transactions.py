@@ -14,8 +14,8 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.orm import Session, scoped_session
 
 from .._database import database_of
+from .._database.connections.sessions import check_async, producer_connection
 from .._database.queue_database import QueueDatabase
-from .._database.sessions import check_async, producer_connection
 from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._jobs.session_types import AnySession
 from .._queue import Queue, parts_of

@@ -12,8 +12,8 @@ from functools import partial
 
 from .._arguments.serialization import from_json
 from .._consumer.consumer import host_name
+from .._database.connections.sessions import producer_connection
 from .._database.queue_database import QueueDatabase
-from .._database.sessions import producer_connection
 from .._execution.handler_sessions import SessionType, open_session
 from .._execution.runner import emit_attempted, run_delivery
 from .._execution.transactional import Work

@@ -27,7 +27,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from .._admin.report_cache import Cache
 from .._admin.search import MAX_ID
-from .._database.reporting import OutOfTime
+from .._database.connections.reporting import OutOfTime
 from .._queue import Queue
 from .._telemetry.logs import log
 from .._version import __version__

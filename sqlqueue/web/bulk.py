@@ -18,7 +18,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from .._admin.failed_queries import cancelled_among
 from .._admin.search import MAX_ID, JobFilter
-from .._database.reporting import OutOfTime
+from .._database.connections.reporting import OutOfTime
 from .._jobs.failure import Reason
 from .._queue import Queue
 from .._telemetry.logs import log

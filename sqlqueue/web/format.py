@@ -13,7 +13,7 @@ from typing import Any
 from markupsafe import Markup
 
 from .._admin.display import format_age, format_arguments, format_duration, format_relative, format_share, run_seconds, timestamp_of
-from .._database.reporting import OutOfTime
+from .._database.connections.reporting import OutOfTime
 from ..errors import SqlQueueError
 
 __all__ = ["FILTERS", "describe_error", "plural"]

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from .._admin.report_cache import Cache
 from .._admin.search import MAX_ID, JobFilter, Search
 from .._admin.search_terms import check_search_text, parse_search
-from .._database.reporting import OutOfTime, reporting
+from .._database.connections.reporting import OutOfTime, reporting
 from .._database.schema import Tables
 from .._jobs.options import Key
 from .._jobs.parsing import parse_timestamp

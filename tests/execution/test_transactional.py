@@ -1058,7 +1058,7 @@ def test_handlers_that_are_the_first_on_an_engine_together_do_not_fail(queue: Qu
 
     push(queue, "write", 2)
     assert consumer_of(queue).engine  # which gets its listeners here
-    monkeypatch.setattr("sqlqueue._database.mysql.event.listen", listen_alone)
+    monkeypatch.setattr("sqlqueue._database.dialects.mysql.event.listen", listen_alone)
     assert work_off(queue, concurrency=2).counts == {"done": 2}
 
 

@@ -294,7 +294,7 @@ def test_a_job_that_cannot_ask_the_database_is_released(queue: Queue, engine: En
 
     for module, name in ((concurrency, "acquire_slot"), (rate_limit, "take_permits"), (exceptions, "closed_for")):
         monkeypatch.setattr(module, name, fail)
-    monkeypatch.setattr("sqlqueue._database.transactions.PAUSE", 0.0)
+    monkeypatch.setattr("sqlqueue._database.connections.transactions.PAUSE", 0.0)
     monkeypatch.setattr("sqlqueue.middleware.keys.TROUBLE_DELAY", 3600.0)  # or they may be due again before a slow worker stops
     for number, middleware in enumerate([WithoutOverlapping(release_after=1), RateLimited(1, per=1), ThrottlesExceptions(1, per=1)]):
         register(queue, lambda context: None, f"job-{number}", middleware=[middleware])

@@ -44,18 +44,16 @@ from sqlqueue._database import (
     database_of,
     is_failover,
     kind_of,
-    mysql,
     now,
-    postgresql,
-    sqlite,
-    transactions,
 )
 from sqlqueue._database import Database as ServerKind
-from sqlqueue._database import engines as database_engines
-from sqlqueue._database.base import LOCK_WAIT
+from sqlqueue._database.connections import engines as database_engines
+from sqlqueue._database.connections import transactions
+from sqlqueue._database.connections.transactions import TRIES
+from sqlqueue._database.dialects import mysql, postgresql, sqlite
+from sqlqueue._database.dialects.base import LOCK_WAIT
 from sqlqueue._database.queue_database import KeyStore
 from sqlqueue._database.schema import INNODB, POSTGRESQL_STORAGE, Instant, Tables, build_tables
-from sqlqueue._database.transactions import TRIES
 from sqlqueue._database.versions import has_v2
 from sqlqueue._execution import timeouts
 from sqlqueue._execution.blocking_calls import MAX_THREADS, BlockingCalls

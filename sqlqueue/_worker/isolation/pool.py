@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import cache, partial
 
 from ..._database import database_of, first_line
-from ..._database.orphans import end_marked
+from ..._database.dialects.orphans import end_marked
 from ..._execution.runner import Application
 from ..._jobs.context import RunningJob
 from ..._jobs.outcomes import RETURNED, Outcome, Status

@@ -8,8 +8,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from ..schema import EARLIEST, INNODB, Instant
 from .base import table_name
-from .schema import EARLIEST, INNODB, Instant
 
 __all__ = ["last_id", "raise_last_id"]
 

@@ -11,7 +11,7 @@ import hashlib
 
 import sqlalchemy as sa
 
-from . import database_of
+from .. import database_of
 
 __all__ = ["end_marked", "mark", "unmark"]
 

@@ -22,6 +22,9 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.dml import ReturningInsert
 from sqlalchemy.sql.functions import FunctionElement
 
+from ..expressions import json_rows, on_conflict, rows_as_json
+from ..failover import follow_failovers
+from ..schema import EARLIEST, LATEST, POSTGRESQL_STORAGE, Query, Tables, built_for
 from .base import (
     CONNECT_TIMEOUT,
     LOCK_WAIT,
@@ -36,11 +39,8 @@ from .base import (
     text,
 )
 from .claim_filter import CLAIMED, ClaimFilter
-from .expressions import json_rows, on_conflict, rows_as_json
-from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener, channel_of
-from .schema import EARLIEST, LATEST, POSTGRESQL_STORAGE, Query, Tables, built_for
 
 if TYPE_CHECKING:
     import socket

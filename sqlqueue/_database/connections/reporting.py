@@ -13,8 +13,8 @@ from typing import TypeVar
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .base import driver_connection
-from .errors import ErrorKind, kind_of
+from ..dialects.base import driver_connection
+from ..errors import ErrorKind, kind_of
 from .transactions import Run
 
 __all__ = ["OutOfTime", "reporting"]

@@ -17,10 +17,10 @@ from typing import Any, ClassVar, Protocol, TypeAlias, TypeVar
 import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
-from ..errors import NotTransactional
+from ...errors import NotTransactional
+from ..failover import follow_failovers
+from ..schema import Query, Tables, built_for, built_once
 from .claim_filter import ClaimFilter
-from .failover import follow_failovers
-from .schema import Query, Tables, built_for, built_once
 
 __all__ = [
     "CONNECT_TIMEOUT",

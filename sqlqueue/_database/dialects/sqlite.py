@@ -17,11 +17,11 @@ from sqlalchemy import event
 from sqlalchemy.dialects import sqlite
 from sqlalchemy.engine import Engine
 
-from ..errors import NotTransactional
+from ...errors import NotTransactional
+from ..expressions import on_conflict
+from ..schema import Query, Tables, built_for
 from .base import LOCK_WAIT, Database, Listener, driver_connection, find_lanes_by_recursion, table_name, text
 from .claim_filter import CLAIMED, ClaimFilter
-from .expressions import on_conflict
-from .schema import Query, Tables, built_for
 
 __all__ = ["READS", "SQLite"]
 

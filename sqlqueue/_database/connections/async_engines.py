@@ -13,14 +13,14 @@ from sqlalchemy import Dialect, event, util
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.pool import AsyncAdaptedQueuePool, QueuePool
 
-from ..errors import NotConfigured
+from ...errors import NotConfigured
+from ..dialects.base import CONNECT_TIMEOUT
+from ..dialects.libpq_arguments import OF_OTHER_CLIENTS
+from ..dialects.postgresql import prepare_nothing_behind_a_pooler
+from ..failover import follow_failovers
 from .awaiting import await_only
-from .base import CONNECT_TIMEOUT
 from .connecting import connect_to_url
 from .engines import PRODUCER_WAIT, consumer_url, database_of, read_url
-from .failover import follow_failovers
-from .libpq_arguments import OF_OTHER_CLIENTS
-from .postgresql import prepare_nothing_behind_a_pooler
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine

@@ -17,9 +17,9 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
+from ..expressions import after
+from ..schema import Tables
 from .base import CannotListen, ListenerLost
-from .expressions import after
-from .schema import Tables
 
 __all__ = ["HEARTBEAT_VALID", "NotificationListener", "channel_of", "queue_list", "wake_row_of", "wake_sleepers"]
 

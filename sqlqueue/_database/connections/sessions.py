@@ -14,9 +14,10 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.mapper import _all_registries
 
-from ..errors import NotTransactional
-from . import database_of, zope
-from .schema import Tables, built_once
+from ...errors import NotTransactional
+from .. import database_of
+from ..schema import Tables, built_once
+from . import zope
 
 __all__ = ["check_async", "check_session", "jobs_bind", "producer_connection", "session_first", "sync_session"]
 

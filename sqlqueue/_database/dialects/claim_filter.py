@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from .schema import FAR
+from ..schema import FAR
 
 __all__ = ["ABANDONED", "CLAIMED", "SMALL", "ClaimFilter"]
 

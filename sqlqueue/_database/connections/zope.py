@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary, ref
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from ..errors import NotTransactional
+from ...errors import NotTransactional
 
 __all__ = ["is_loaded", "mark_changed", "refuse_managed", "roll_back"]
 

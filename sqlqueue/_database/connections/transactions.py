@@ -17,8 +17,8 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import QueuePool
 
-from ..errors import UnusableDatabase
-from . import READS, SLOW_CONNECT, ErrorKind, consumer_engine, database_of, follow_failovers, is_failover, kind_of
+from ...errors import UnusableDatabase
+from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, database_of, follow_failovers, is_failover, kind_of
 
 __all__ = ["TRIES", "OwnEngine", "Run", "Transactions"]
 

@@ -17,9 +17,9 @@ from sqlalchemy import event
 from sqlalchemy.engine import Engine
 from sqlalchemy.exc import MissingGreenlet
 
-from .._telemetry.logs import log
-from ..errors import NotConfigured
-from .base import Connect, Database, Untranslatable
+from ..._telemetry.logs import log
+from ...errors import NotConfigured
+from ..dialects.base import Connect, Database, Untranslatable
 
 __all__ = ["SLOW_CONNECT", "check_copying", "connect_like", "connect_through", "connect_to_url"]
 

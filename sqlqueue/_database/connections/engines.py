@@ -18,14 +18,14 @@ from sqlalchemy.engine import URL, Engine, make_url
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import AssertionPool, Pool, SingletonThreadPool, StaticPool
 
-from ..errors import NotConfigured, OptionError
-from .base import Database, Untranslatable
+from ...errors import NotConfigured, OptionError
+from ..dialects.base import Database, Untranslatable
+from ..dialects.mysql import MySQL
+from ..dialects.postgresql import PostgreSQL, prepare_nothing_behind_a_pooler
+from ..dialects.sqlite import SQLite
+from ..errors import ErrorKind, kind_of
+from ..failover import follow_failovers
 from .connecting import connect_like, connect_through, connect_to_url
-from .errors import ErrorKind, kind_of
-from .failover import follow_failovers
-from .mysql import MySQL
-from .postgresql import PostgreSQL, prepare_nothing_behind_a_pooler
-from .sqlite import SQLite
 
 __all__ = [
     "PRODUCER_WAIT",

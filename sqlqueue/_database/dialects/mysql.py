@@ -22,14 +22,14 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator
 
+from ..errors import ErrorKind, kind_of
+from ..expressions import json_table_problem
+from ..failover import follow_failovers
+from ..listening import listen_once
+from ..schema import INNODB, Query, Tables, built_for
 from .base import CONNECT_TIMEOUT, LOCK_WAIT, SILENCE, Connect, Database, give_up_when_silent, table_name, text
 from .claim_filter import CLAIMED, ClaimFilter
-from .errors import ErrorKind, kind_of
-from .expressions import json_table_problem
-from .failover import follow_failovers
-from .listening import listen_once
 from .pymysql_arguments import for_pymysql, query_for_pymysql
-from .schema import INNODB, Query, Tables, built_for
 from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
 
 __all__ = ["MySQL", "by_ordered_index", "by_primary_key", "by_ready_index", "joined_by_id"]

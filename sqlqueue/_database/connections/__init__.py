@@ -1,0 +1,3 @@
+"""
+Engines, connections and transactions: the queue's own, and the application's.
+"""
