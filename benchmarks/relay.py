@@ -22,7 +22,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import Queue, Worker
-from sqlqueue._worker.claimer import memory_in_use
+from sqlqueue._worker.memory import memory_in_use
 from sqlqueue.relay import RabbitMQ
 from tests.support import brokers
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from ._finished.attempts import AttemptError
     from ._finished.statistics import JobStats
     from ._jobs.backoff import Exponential, Fixed, Steps
-    from ._jobs.context import JobContext, Progress, current_job
+    from ._jobs.context import JobContext, current_job
     from ._jobs.delivery import Delivery
     from ._jobs.failure import Reason
     from ._jobs.job import BoundJob, Job, Pushed
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from ._jobs.signature import supplies
     from ._jobs.workflows import Batch, Chain, batch, chain
     from ._queue import Queue
+    from ._runs.held_job import Progress
     from ._schedules.values import ScheduleInfo
     from ._worker import Worker
     from .errors import (
@@ -114,7 +115,8 @@ _HOMES = {
     "._finished.attempts": ("AttemptError",),
     "._finished.statistics": ("JobStats",),
     "._jobs.backoff": ("Exponential", "Fixed", "Steps"),
-    "._jobs.context": ("JobContext", "Progress", "current_job"),
+    "._jobs.context": ("JobContext", "current_job"),
+    "._runs.held_job": ("Progress",),
     "._jobs.delivery": ("Delivery",),
     "._jobs.failure": ("Reason",),
     "._jobs.job": ("BoundJob", "Job", "Pushed"),

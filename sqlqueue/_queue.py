@@ -26,7 +26,6 @@ from ._admin.reports import Reports
 from ._admin.results import Results
 from ._admin.workers import WorkerInfo
 from ._arguments.json_codecs import JSON
-from ._consumer.consumer import Consumer
 from ._consumer.deliveries import Deliveries
 from ._database.connections import zope
 from ._database.connections.sessions import session_first
@@ -112,7 +111,6 @@ class QueueParts:
     registry: Registry
     listeners: Listeners
     pusher: Pusher
-    consumer: Consumer
     reports: Reports
     schedules: DeclaredSchedules
     keep_failed: float | None
@@ -199,13 +197,12 @@ class Queue(QueueNames):
         )
         self._registry.lifespan = lifespan
         self._database = QueueDatabase(tables, session_factory)
-        self._consumer = Consumer(self._database, self._registry, self._listeners)
         self._pusher = Pusher(self._database, self._registry, self._listeners, max_payload=max_payload)
         self._pusher.enqueuer.current_session = check_current_session(current_session)
         self._declared = DeclaredSchedules(self._pusher, parse_timezone(timezone))
-        self._deliveries = Deliveries(self._database, self._consumer, self._registry, self._listeners)
+        self._deliveries = Deliveries(self._database, self._registry, self._listeners)
         self._reports = Reports(self._database, self._registry)
-        self._controls = Controls(self._database, self._registry, self._consumer.follow_up)
+        self._controls = Controls(self._database, self._registry, self._deliveries.follow_up)
         self.failed: FailedJobs = FailedJobs(self._database)
         self.finished: FinishedJobs = FinishedJobs(self._reports)
         self._results = Results(self._database, self._registry)
@@ -217,7 +214,6 @@ class Queue(QueueNames):
             self._registry,
             self._listeners,
             self._pusher,
-            self._consumer,
             self._reports,
             self._declared,
             keep_failed=None if keep_failed is None else seconds(keep_failed, "keep_failed", minimum=1),
@@ -259,7 +255,7 @@ class Queue(QueueNames):
         Change the database of the queue while it is not in use: for programs that take a database URL from their command line.
         """
         self._database.reconfigure(engine)
-        self._consumer.reset()
+        self._deliveries.reset()
 
     def close(self) -> None:
         """

@@ -23,7 +23,6 @@ import pytest
 from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
-from tests.support.internals import consumer_of
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
 
 if TYPE_CHECKING:
@@ -249,4 +248,4 @@ def queue(engine: Engine, observer: Engine, server: Server, file_with_tables: Pa
             for table in reversed(queue.metadata.sorted_tables):
                 connection.execute(table.delete())
     yield queue
-    consumer_of(queue).close()
+    queue.close()

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from .._consumer.leases import Lane, find_lanes, in_lane
 from .._database import by_primary_key, by_ready_index, now
 from .._database.schema import FAR, Query, Tables
-from .._jobs.context import Progress
+from .._runs.held_job import Progress
 from .records import JobRecord
 from .states import in_state
 

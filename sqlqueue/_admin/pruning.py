@@ -5,6 +5,7 @@ Deleting what has outlived its retention. Each call is one short step, and retur
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from datetime import datetime
 from functools import partial
 from typing import Any
 
@@ -17,10 +18,21 @@ from .._database.versions import has_v2
 from .._finished.expiry import delete_expired
 from .._finished.statistics import KEPT_SECONDS
 from .._lifecycle.retries import forget_failed
+from .._unique.freeing import LONGEST_AGO, SWEPT, expired_keys
+from .._unique.freeing import delete_expired as delete_expired_keys
 
-__all__ = ["prune_failed", "prune_finished", "prune_statistics"]
+__all__ = ["prune_failed", "prune_finished", "prune_keys", "prune_statistics"]
 
 ROWS_PER_STEP = 4000  # eight groups of settlements, so that pruning outruns a drain
+
+
+def prune_keys(database: QueueDatabase, since: datetime = LONGEST_AGO) -> tuple[bool, datetime]:
+    """
+    Keys that expired after `since` and that no job holds. Also returns the `since` for the next call.
+    """
+    keys, next_since = database.read(lambda connection: expired_keys(connection, database.tables, since))
+    deleted = database.write(lambda connection: delete_expired_keys(connection, database.tables, keys)) if keys else 0
+    return deleted >= SWEPT, next_since
 
 
 def prune_finished(database: QueueDatabase) -> bool:

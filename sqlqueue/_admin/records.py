@@ -18,10 +18,10 @@ from .._database.schema import FAR, Query, Tables
 from .._database.versions import has_v2, missing_job_columns
 from .._finished.attempts import AttemptError, read_errors
 from .._finished.recording import redacted
-from .._jobs.context import Progress
 from .._jobs.own_headers import without_own_headers
 from .._jobs.registry import Registry
 from .._jobs.workflows import jobs_in, unpack
+from .._runs.held_job import Progress
 from .._workflows.nesting import RETRIED
 from ..errors import ArgumentError, SqlQueueError
 from .states import FINISHED, is_kept, state_of

@@ -20,7 +20,7 @@ from .._database.queue_database import QueueDatabase
 from .._database.versions import require_v2
 from .._finished.expiry import TOMBSTONE
 from .._jobs.backoff import seconds
-from .._jobs.context import RunningJob, current_job, running_job
+from .._jobs.context import current_run
 from .._jobs.options import check_id, check_job_name
 from .._jobs.registry import Registry
 from ..errors import ArgumentError, JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
@@ -146,9 +146,8 @@ class Results:
         """
         Read where the current job runs: under `drain(session)` only the test's transaction sees the members of a callback's batch.
         """
-        job = _current()
-        if job is not None and job.store is not None and job.store is not self._database.store:
-            answers: list[T] = job.store.read(lambda connection, tables: [operation(connection)] if tables is self._tables else [])
+        if (run := current_run()) is not None and (store := run.host.store) is not None and store is not self._database.store:
+            answers: list[T] = store.read(lambda connection, tables: [operation(connection)] if tables is self._tables else [])
             if answers:  # else the job is another queue's
                 return answers[0]
         return self._database.read(operation)
@@ -172,13 +171,9 @@ class Results:
             raise ResultNotKept(f"{prefix} does not fit the return annotation of {row['name']}: {error}") from None
 
 
-def _current() -> RunningJob | None:
-    return None if (context := current_job()) is None else running_job(context)
-
-
 async def _off_loop(call: Callable[[], T]) -> T:
-    job = _current()
-    value: T = await (job.in_thread(call) if job is not None and job.in_thread is not None else asyncio.to_thread(call))
+    run = current_run()
+    value: T = await (run.in_thread(call) if run is not None and run.in_thread is not None else asyncio.to_thread(call))
     return value
 
 

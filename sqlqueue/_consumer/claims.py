@@ -6,33 +6,28 @@ from __future__ import annotations
 
 import itertools
 import secrets
-import time
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from .._database import ClaimFilter
 from .._database.dialects.claim_filter import SMALL
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
+from .._telemetry.event_bus import Listeners
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
 from .chunking import Chunker
 from .lanes import KnownLanes
 from .leases import ClaimedRow, Lane, Lease, lease_due, put_back
 from .requests import ClaimRequest
-from .screening import Candidate, Screening
+from .screening import Candidate, Screening, report
 
-__all__ = ["MAX_ROWS_PER_STATEMENT", "WAITING_LEASE", "Claim"]
+__all__ = ["MAX_ROWS_PER_STATEMENT", "Claim"]
 
 
 MAX_JOBS_PER_CLAIM = 1000
 MAX_ROWS_PER_STATEMENT = 999  # MariaDB makes a table of a longer list of ids, and reads all jobs for it.
 ROUNDS = 20  # a lane full of jobs that must not run does not keep a claim from the other lanes
-WAITING_LEASE = 15.0
-"""
-Seconds that the lease of a prefetched job lasts, at most, until it is renewed after the job's start. When the worker is killed, others
-get the job after that, not after the whole lease. Not less: a server that restarts is away for as long.
-"""
 
 
 class Claim:
@@ -43,7 +38,7 @@ class Claim:
         lookahead: how many more small rows to lease than were asked for, because many are expected to be blocked.
     """
 
-    def __init__(self, transition: Transition, request: ClaimRequest, lookahead: int = 0) -> None:
+    def __init__(self, transition: Transition, request: ClaimRequest, clock: Callable[[], float], lookahead: int = 0) -> None:
         self.screening = Screening(transition, request)
         self.deliveries: list[Delivery] = []
         """In order of precedence."""
@@ -52,6 +47,7 @@ class Claim:
         self._token = secrets.token_hex(16)
         self._transition = transition
         self._request = request
+        self._clock = clock
         self._has_lookahead = lookahead > 0
         self._wanted = request.limit + request.prefetch + lookahead
         self._candidates: list[Candidate] = []
@@ -102,7 +98,7 @@ class Claim:
             return False
         count = min((self._wanted if is_extra else self._request.limit) - taken, MAX_ROWS_PER_STATEMENT)
         fresh_only = screening.takes_no_abandoned
-        began = time.monotonic()
+        began = self._clock()
         rows, lease = self._lease(
             lane, count, after=known.mark(lane, prefetch), fresh_only=fresh_only, prefetch=prefetch, small=looks_ahead
         )
@@ -143,9 +139,7 @@ class Claim:
     def _lease(self, lane: Lane, count: int, **filters: Any) -> tuple[list[ClaimedRow], Lease]:
         request, skip = self._request, (*self._request.skip, *self.screening.postponed)
         wanted = ClaimFilter(lane.queue, lane.priority, count, never_rerun=request.never_rerun, skip=skip, **filters)
-        lease = Lease(
-            self._token, request.worker, min(request.lease, WAITING_LEASE) if wanted.prefetch else request.lease, time.monotonic()
-        )
+        lease = Lease(self._token, request.worker, request.lease, self._clock(), self._clock)
         return lease_due(self._transition.connection, self._transition.tables, lease, wanted), lease
 
     def admit(self) -> None:
@@ -169,6 +163,15 @@ class Claim:
             self._parked_unread = admission.park_backlog()
         if request.starting:
             self._free_keys_at_start()
+
+    def report(self, listeners: Listeners) -> None:
+        """
+        Count, log and emit the jobs that were failed or skipped, once that is committed.
+        """
+        if self.screening.rejected and self._request.count_failed is not None:
+            self._request.count_failed([(queue, row.name) for queue, row, _ in self.screening.rejected])
+        if self.may_have_more:
+            report(listeners, self.screening, self._request.worker)
 
     def _choose(self) -> None:
         """

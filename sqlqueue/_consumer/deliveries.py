@@ -22,6 +22,7 @@ from .._telemetry.event_bus import Listeners
 from ..errors import LockTimeout, OptionError, SqlQueueError, StaleDelivery
 from .consumer import Consumer, host_name
 from .leases import lease_end
+from .renewals import renew_leases
 from .requests import ClaimRequest
 from .settlements import Settlement
 
@@ -40,12 +41,21 @@ class Deliveries:
     Claims jobs and settles them for a loop of the application's own.
     """
 
-    def __init__(self, database: QueueDatabase, consumer: Consumer, registry: Registry, listeners: Listeners) -> None:
+    def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners) -> None:
         self._database = database
-        self._consumer = consumer
         self._registry = registry
         self._repair_at = time.monotonic() + REPAIR_INTERVAL
         self._listeners = listeners
+        self.reset()
+
+    def reset(self) -> None:
+        """
+        Forget what is known about the rows, for another database.
+        """
+        self.consumer = Consumer(self._database, self._registry, self._listeners)
+
+    def follow_up(self, work: FollowUp) -> bool:
+        return self.consumer.repairs.follow_up(work)
 
     def claim(
         self,
@@ -79,9 +89,9 @@ class Deliveries:
         """
         if time.monotonic() > self._repair_at:
             self._repair_at = time.monotonic() + REPAIR_INTERVAL
-            self._consumer.repair()
-        deliveries = self._consumer.claim(request)
-        return self._consumer.claim(request) if not deliveries and self._consumer.repair() else deliveries
+            self.consumer.repairs.repair()
+        deliveries = self.consumer.source.claim(request)
+        return self.consumer.source.claim(request) if not deliveries and self.consumer.repairs.repair() else deliveries
 
     def complete(self, delivery: Delivery) -> None:
         """
@@ -111,7 +121,7 @@ class Deliveries:
         length = check_lease(lease)
         until = time.monotonic() + length / 6
         while True:
-            renewed, lost = self._consumer.renew([(delivery.id, delivery.token)], length)
+            renewed, lost = renew_leases(self._database, [(delivery.id, delivery.token)], length)
             if renewed:
                 end = self._database.read(lambda connection: lease_end(connection, self._database.tables, delivery.id, delivery.token))
                 return replace(delivery, lease_until=end or delivery.lease_until)
@@ -124,9 +134,9 @@ class Deliveries:
     def _settle(self, operation: str, delivery: Delivery, outcome: Outcome) -> None:
         until = time.monotonic() + DEFAULT_LEASE / 6
         while True:
-            results = self._consumer.settle([Settlement(delivery, outcome)], worker=host_name())
+            results = self.consumer.writer.settle([Settlement(delivery, outcome)], worker=host_name())
             if results.settled:
-                self._consumer.follow_up(FollowUp(results.batches))
+                self.follow_up(FollowUp(results.batches))
                 self._listeners.emit_outcome(delivery, host_name(), outcome)
                 return
             if results.stale:

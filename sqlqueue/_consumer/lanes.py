@@ -8,8 +8,7 @@ them. So searches take at most a tenth of the time, and claims go on in the know
 from __future__ import annotations
 
 import math
-import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence, Set
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any
@@ -36,6 +35,7 @@ class KnownLanes:
     The lanes that one search has found.
     """
 
+    clock: Callable[[], float]
     searched_at: float
     took: float
     lanes: list[Lane]
@@ -58,7 +58,7 @@ class KnownLanes:
 
     @property
     def age(self) -> float:
-        return time.monotonic() - self.searched_at
+        return self.clock() - self.searched_at
 
     @property
     def next_search(self) -> float:
@@ -89,12 +89,12 @@ class KnownLanes:
         """
         Note that a search for jobs to prefetch has found too few. If it took long, the next one has to wait.
         """
-        now = time.monotonic()
+        now = self.clock()
         if now - began > SLOW_PREFETCH:
             self.no_prefetch[lane.queue, lane.priority] = now + SHARE * (now - began)
 
     def may_prefetch(self, lane: Lane) -> bool:
-        return self.no_prefetch.get((lane.queue, lane.priority), 0.0) < time.monotonic()
+        return self.no_prefetch.get((lane.queue, lane.priority), 0.0) < self.clock()
 
     def soonest(self) -> float | None:
         """
@@ -102,14 +102,14 @@ class KnownLanes:
         """
         waits = [lane.due_in - self.age for lane in self.lanes if lane.due_in > 0]
         if self._back_at is not None:  # also if it has passed: the claim that set it may have taken longer
-            waits.append(self._back_at - time.monotonic())
+            waits.append(self._back_at - self.clock())
         return min(waits, default=None)
 
     def come_back(self, pause: float) -> None:
         """
         Note that there is a reason to claim again in so many seconds.
         """
-        self._back_at = time.monotonic() + pause
+        self._back_at = self.clock() + pause
 
     def mark(self, lane: Lane, prefetch: bool) -> tuple[Any, int] | None:
         """
@@ -124,10 +124,17 @@ class KnownLanes:
 
 class LaneCache:
     """
-    The last search of each selection of queues.
+    The last search of each selection of queues, and which queues are closed to claims.
+
+    Args:
+        held_queues: returns those that a relay holds during an outage of its broker.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, tables: Tables, held_queues: Callable[[], Set[str]], clock: Callable[[], float]) -> None:
+        self._tables = tables
+        self._held_queues = held_queues
+        self._clock = clock
+        self._paused: frozenset[str] = frozenset()
         self._known: dict[tuple[str, ...], KnownLanes] = {}
 
     def __len__(self) -> int:
@@ -136,6 +143,31 @@ class LaneCache:
     def get(self, queues: Sequence[str]) -> KnownLanes | None:
         return self._known.get(tuple(queues))
 
+    @property
+    def paused(self) -> frozenset[str]:
+        return self._paused
+
+    def pause(self, queues: frozenset[str]) -> bool:
+        """
+        Close these queues in place of the earlier ones. Returns whether any was resumed.
+        """
+        before, self._paused = self._paused, queues
+        return not before <= queues
+
+    def open(self, lanes: list[Lane]) -> list[Lane]:
+        """
+        The lanes of queues that are neither paused nor held.
+        """
+        closed = self._paused | self._held_queues()
+        return [lane for lane in lanes if lane.queue not in closed] if closed else lanes
+
+    def soonest(self, queues: Sequence[str]) -> float | None:
+        """
+        Seconds until the next job may be claimed, as far as the last search knows.
+        """
+        known = self.get(queues)
+        return None if known is None else known.soonest()
+
     def invalidate(self) -> None:
         """
         Make claims search again as soon as they may.
@@ -143,13 +175,13 @@ class LaneCache:
         for known in list(self._known.values()):
             known.is_outdated = True
 
-    def search(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> KnownLanes:
+    def search(self, connection: sa.Connection, queues: Sequence[str]) -> KnownLanes:
         """
         Search for the lanes of these queues, and remember them.
         """
-        began = time.monotonic()
-        lanes = find_lanes(connection, tables, queues)
-        found = KnownLanes(began, time.monotonic() - began, lanes, lanes[0].searched if lanes else None)
+        began = self._clock()
+        lanes = find_lanes(connection, self._tables, queues)
+        found = KnownLanes(self._clock, began, self._clock() - began, lanes, lanes[0].searched if lanes else None)
         if before := self.get(queues):
             found.no_prefetch = {lane: until for lane, until in before.no_prefetch.items() if until > began}
             names = {(lane.queue, lane.priority) for lane in lanes}

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
@@ -17,12 +17,14 @@ from .._arguments.serialization import to_json
 from .._database import ClaimFilter, Database, after, by_primary_key, by_ready_index, database_of, now
 from .._database.expressions import microseconds
 from .._database.schema import EARLIEST, Query, Tables, built_once, in_utc
-from .._jobs.context import Progress
+from .._runs.held_job import Progress
 
 __all__ = [
+    "NO_NOTES",
     "ClaimedRow",
     "Lane",
     "Lease",
+    "Notes",
     "find_lanes",
     "first_due",
     "in_lane",
@@ -127,7 +129,8 @@ class Lease(NamedTuple):
     worker: str
     seconds: float
     began: float
-    """A moment before, by this process's monotonic clock."""
+    """Just before the statement, by `clock`."""
+    clock: Callable[[], float] = time.monotonic
 
 
 class ClaimedRow(NamedTuple):
@@ -208,36 +211,40 @@ def look_at_leases(connection: sa.Connection, tables: Tables, ids: Iterable[int]
     return connection.execute(_looking(tables, database_of(connection.dialect)), {"ids": sorted(ids)}).all()
 
 
+class Notes(NamedTuple):
+    """
+    What a renewal writes for operators, by job id.
+    """
+
+    progress: Mapping[int, Progress]
+    started: Mapping[int, float]
+    """By `clock`. A start is stored with the progress, and replaces it."""
+    clock: Callable[[], float] = time.monotonic
+
+
+NO_NOTES = Notes({}, {})
+
+
 def renew(
-    connection: sa.Connection,
-    tables: Tables,
-    leases: Iterable[tuple[int, str]],
-    seconds: float,
-    *,
-    progress: Mapping[int, Progress],
-    started: Mapping[int, float] | None = None,
+    connection: sa.Connection, tables: Tables, leases: Iterable[tuple[int, str]], seconds: float, notes: Notes = NO_NOTES
 ) -> set[int]:
     """
     Extend leases (id, token) that are ours, also those that have ended if the job has not been claimed since. Never shortens one. Returns
     the ids of those that were extended.
-
-    Args:
-        progress: how far some of the jobs are, by their ids.
-        started: when some of the runs began, by the monotonic clock. That is stored with the progress, and replaces it.
     """
-    tokens, started = dict(leases), started or {}
+    tokens, progress, started = dict(leases), notes.progress, notes.started
     database = database_of(connection.dialect)
     ids = [row.id for row in lock_leases(connection, tables, tokens) if row.held and row.reserved_token == tokens[row.id]]
     if ids:
         lengths = {"lease": microseconds(seconds), "reach": microseconds(seconds * (1 + database.lease_grace))}
         connection.execute(_extending(tables, database), lengths | {"ids": ids})
-        notes = {id: asdict(progress[id]) for id in ids if id in progress}
+        said = {id: asdict(progress[id]) for id in ids if id in progress}
         if running := [id for id in ids if id in started]:
-            moment, clock = connection.execute(sa.select(now())).scalar_one(), time.monotonic()
+            moment, clock = connection.execute(sa.select(now())).scalar_one(), notes.clock()
             for id in running:  # with a part of the token, as the note stays when another claim takes the job from a dead worker
-                notes.setdefault(id, {})["run"] = [tokens[id][:8], (moment - timedelta(seconds=clock - started[id])).isoformat()]
-        if notes:
-            connection.execute(_noting_progress(tables), [{"row": id, "said": to_json(note)} for id, note in notes.items()])
+                said.setdefault(id, {})["run"] = [tokens[id][:8], (moment - timedelta(seconds=clock - started[id])).isoformat()]
+        if said:
+            connection.execute(_noting_progress(tables), [{"row": id, "said": to_json(note)} for id, note in said.items()])
     return set(ids)
 
 

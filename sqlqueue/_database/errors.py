@@ -7,10 +7,12 @@ from __future__ import annotations
 from enum import Enum
 from typing import Any
 
-from sqlalchemy.exc import DBAPIError, InterfaceError, InternalError, OperationalError
+from sqlalchemy.exc import DBAPIError, InterfaceError, InternalError, OperationalError, SQLAlchemyError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
-__all__ = ["DATABASE_ERRORS", "ErrorKind", "first_line", "is_failover", "is_temporary", "kind_of"]
+from ..errors import SqlQueueError
+
+__all__ = ["DATABASE_ERRORS", "ErrorKind", "first_line", "is_failover", "is_temporary", "kind_of", "may_be_of_one_row"]
 
 DATABASE_ERRORS = (DBAPIError, PoolTimeout)
 """What operations on the database raise. PoolTimeout: all connections of the pool were in use."""
@@ -186,3 +188,12 @@ def first_line(error: Exception) -> str:
     text = str(arguments[1]) if len(arguments) > 1 and isinstance(arguments[0], int) else str(origin)
     line = next((line.strip() for line in text.splitlines() if line.strip()), type(origin).__name__)
     return line if len(line) <= MAX_LINE else f"{line[:MAX_LINE]}…"
+
+
+def may_be_of_one_row(error: Exception) -> bool:
+    """
+    Whether a single row can be the reason why a claim has failed: a constraint, a trigger, an unexpected value.
+    """
+    if isinstance(error, DBAPIError):
+        return kind_of(error) in (ErrorKind.OTHER, ErrorKind.DUPLICATE)
+    return not isinstance(error, SQLAlchemyError | SqlQueueError | OSError)

@@ -13,11 +13,12 @@ from itertools import groupby
 
 from .._arguments.serialization import from_json
 from .._jobs.chunked import ItemOutcomes, significant_headers
-from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason, one_line
 from .._jobs.outcomes import RETURNED, Discard, Fail, Outcome, Release, Status, fail_if_too_late
 from .._jobs.registry import Registry
+from .._runs.handler_run import HandlerRun, Host
+from .._runs.held_job import HeldJob
 from .errors import retry_or_fail
 
 __all__ = ["into_runs", "run_chunk"]
@@ -25,30 +26,30 @@ __all__ = ["into_runs", "run_chunk"]
 BLOCKED_DELAY = 1.0
 
 
-def into_runs(jobs: Sequence[RunningJob]) -> list[list[RunningJob]]:
+def into_runs(jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:
     """
     Claimed jobs as chunks and single jobs, in order.
     """
-    runs: dict[int, list[RunningJob]] = {}
+    runs: dict[int, list[HeldJob]] = {}
     for job in jobs:
         runs.setdefault(job.delivery.chunk or job.delivery.id, []).append(job)
     return list(runs.values())
 
 
-def run_chunk(registry: Registry, jobs: Sequence[RunningJob], call: Callable[[RunningJob], Outcome]) -> list[Outcome]:
+def run_chunk(registry: Registry, jobs: Sequence[HeldJob], host: Host, call: Callable[[HandlerRun], Outcome]) -> list[Outcome]:
     """
     Returns the outcomes in the order of the jobs.
 
     Args:
-        call: runs the handler once, for the `members` of the job that it is given.
+        call: runs the handler once, for the `members` of the run that it is given.
     """
-    run = _ChunkRun(registry, call)
+    run = _ChunkRun(registry, host, call)
     for part in _by_headers(registry, jobs):
         run.resolve(part)
     return [run.outcomes.get(job, RETURNED) for job in jobs]
 
 
-def _by_headers(registry: Registry, jobs: Sequence[RunningJob]) -> Iterator[Sequence[RunningJob]]:
+def _by_headers(registry: Registry, jobs: Sequence[HeldJob]) -> Iterator[Sequence[HeldJob]]:
     """
     The context is that of a call's first job. If any code can read it, one tenant's items must not run under another's headers.
     """
@@ -57,7 +58,7 @@ def _by_headers(registry: Registry, jobs: Sequence[RunningJob]) -> Iterator[Sequ
         yield jobs
         return
 
-    def headers_of(job: RunningJob) -> list[tuple[str, str]]:
+    def headers_of(job: HeldJob) -> list[tuple[str, str]]:
         return significant_headers(job.delivery.headers)
 
     is_ordered = any(job.delivery.ordered_by is not None for job in jobs)
@@ -66,21 +67,22 @@ def _by_headers(registry: Registry, jobs: Sequence[RunningJob]) -> Iterator[Sequ
 
 
 class _ChunkRun:
-    def __init__(self, registry: Registry, call: Callable[[RunningJob], Outcome]) -> None:
-        self.outcomes: dict[RunningJob, Outcome] = {}
+    def __init__(self, registry: Registry, host: Host, call: Callable[[HandlerRun], Outcome]) -> None:
+        self.outcomes: dict[HeldJob, Outcome] = {}
         """A job that gets none is returned to the queue."""
         self._registry = registry
+        self._host = host
         self._call = call
         self._answers = 0
         """How many calls have shown that there is no outage."""
         self._held_up: set[str] = set()
         """Order keys whose remaining jobs must not run."""
 
-    def resolve(self, jobs: Sequence[RunningJob]) -> None:
+    def resolve(self, jobs: Sequence[HeldJob]) -> None:
         if (error := self._try(jobs)) is not None:
             self._narrow(jobs, error)
 
-    def _narrow(self, jobs: Sequence[RunningJob], error: Outcome) -> None:
+    def _narrow(self, jobs: Sequence[HeldJob], error: Outcome) -> None:
         """
         Find the bad items of a call that has failed.
         """
@@ -100,17 +102,17 @@ class _ChunkRun:
         for half, outcome in failed:
             self._narrow(half, outcome)
 
-    def _try(self, jobs: Sequence[RunningJob]) -> Outcome | None:
+    def _try(self, jobs: Sequence[HeldJob]) -> Outcome | None:
         """
         Call the handler with those of the jobs that may run. Returns the outcome if it is not known which of several has caused it.
         """
         if not (members := self._runnable(jobs)):
             return None
         lead = members[0]
-        if self.outcomes and lead.is_stopping():  # a shutdown does not wait for all remaining calls
+        if self.outcomes and self._host.is_stopping:  # a shutdown does not wait for all remaining calls
             self.outcomes.update(dict.fromkeys(members, RETURNED))
             return None
-        outcome = self._call_with(members)
+        outcome = self._call_with(run := HandlerRun(lead, self._host, members))
         if lead.delivery.blocked_by is not None and not outcome.delay:  # the queue's WithoutOverlapping could park only the first job
             outcome = replace(outcome, delay=BLOCKED_DELAY)
         is_bad = outcome.failure is not None or outcome.status is Status.DISCARDED
@@ -123,31 +125,29 @@ class _ChunkRun:
             self.outcomes.update(dict.fromkeys(members, outcome))
             if outcome.committed:  # the jobs that had the turns are gone, so the rest of their keys has to be claimed again
                 self._held_up.update(key for job in members if (key := job.delivery.ordered_by) is not None)
-            for index, verdict in (lead.item_outcomes or ItemOutcomes()).items():
+            for index, verdict in (run.item_outcomes or ItemOutcomes()).items():
                 self._end(members[index], _outcome_of(members[index].delivery, verdict))
         else:
             for job in members:
                 self._end(job, fail_if_too_late(job.delivery, outcome) if outcome.status is Status.RELEASED else outcome)
         return None
 
-    def _call_with(self, members: Sequence[RunningJob]) -> Outcome:
-        lead = members[0]
-        lead.members, lead.item_outcomes = members, None
-        lead.saw_lost = lead.is_committing = False
+    def _call_with(self, run: HandlerRun) -> Outcome:
+        lead, members = run.held, run.members
+        lead.is_committing = False
 
         def has_lock() -> bool:  # the rows share the transaction of the first
             return lead.has_lock()
 
         for job in members[1:]:
             job.has_lock = has_lock
-        outcome = self._call(lead)
-        lead.members = ()
+        outcome = self._call(run)
         for job in members:
             job.has_lock = job.has_lock if outcome.committed else lambda: False
             job.delivery.started, job.delivery.ended = lead.delivery.started, lead.delivery.ended
         return outcome
 
-    def _give_up(self, jobs: Sequence[RunningJob], error: Outcome) -> None:
+    def _give_up(self, jobs: Sequence[HeldJob], error: Outcome) -> None:
         """
         Nothing works. If nothing has worked before either, that is a failed attempt of all. Otherwise they start over in a new chunk.
         """
@@ -163,16 +163,16 @@ class _ChunkRun:
                 outcome = retries.setdefault(job.delivery.attempt, outcome)
             self._end(job, outcome)
 
-    def _runs(self, jobs: Sequence[RunningJob]) -> list[list[RunningJob]]:
+    def _runs(self, jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:
         """
         The jobs that may run, in groups that are independent of each other.
         """
-        runs: dict[Hashable, list[RunningJob]] = {}
+        runs: dict[Hashable, list[HeldJob]] = {}
         for job in self._runnable(jobs):
             runs.setdefault(job.delivery.ordered_by or job, []).append(job)
         return list(runs.values())
 
-    def _runnable(self, jobs: Sequence[RunningJob]) -> list[RunningJob]:
+    def _runnable(self, jobs: Sequence[HeldJob]) -> list[HeldJob]:
         found = []
         for job in jobs:
             if job in self.outcomes:
@@ -183,7 +183,7 @@ class _ChunkRun:
                 self._end(job, RETURNED)
         return found
 
-    def _end(self, job: RunningJob, outcome: Outcome) -> None:
+    def _end(self, job: HeldJob, outcome: Outcome) -> None:
         self.outcomes[job] = outcome
         if outcome.status is not Status.DISCARDED and job.delivery.ordered_by is not None:
             self._held_up.add(job.delivery.ordered_by)

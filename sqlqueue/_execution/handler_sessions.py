@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 
 from .._database.queue_database import QueueDatabase
-from .._jobs.context import CommitPage
+from .._runs.handler_run import CommitPage
 from .greenlets import await_only
 from .pool_shares import take_share
 from .session_scopes import registered

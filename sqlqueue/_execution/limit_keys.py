@@ -6,13 +6,15 @@ from __future__ import annotations
 
 import contextvars
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from .._jobs.context import RunningJob, make_current
+from .._jobs.context import context_of, make_current
 from .._jobs.delivery import Delivery
 from .._jobs.registry import Registry
+from .._runs.handler_run import HandlerRun, Host
+from .._runs.held_job import HeldJob
 from ..middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
 
 __all__ = ["find_limits"]
@@ -20,14 +22,20 @@ __all__ = ["find_limits"]
 MAX_SECONDS = 0.5  # key functions are the application's, and the claim's transaction is open
 
 
-def find_limits(registry: Registry, deliveries: Sequence[Delivery]) -> None:
+class _NoHost(Host):
+    """
+    A key function may read its context. The job is not running yet.
+    """
+
+
+def find_limits(registry: Registry, deliveries: Sequence[Delivery], clock: Callable[[], float] = time.monotonic) -> None:
     """
     Set `limits` of each job. A limit that is left out here is checked when the job starts.
     """
     layers = {kind: found for kind in {(one.name, one.queue) for one in deliveries} if (found := _limiting_layers(registry, *kind))}
-    until = time.monotonic() + MAX_SECONDS
+    until = clock() + MAX_SECONDS
     for delivery in deliveries if layers else ():
-        if (delivery.name, delivery.queue) in layers and time.monotonic() < until:
+        if (delivery.name, delivery.queue) in layers and clock() < until:
             with suppress(BaseException):  # it is raised again in the run, where it is the job's failure
                 contextvars.copy_context().run(_set_limits, registry, delivery, layers[delivery.name, delivery.queue])
 
@@ -45,7 +53,7 @@ def _limiting_layers(registry: Registry, name: str, queue: str) -> list[Concurre
 def _set_limits(registry: Registry, delivery: Delivery, layers: Sequence[ConcurrencyLimit]) -> None:
     job = registry.find(delivery.name)
     arguments = partial(job.signature.complete, job.signature.decode(delivery.payload))
-    context = RunningJob(delivery, delivery.claimed_at, arguments=arguments).make_context()
+    context = context_of(HandlerRun(HeldJob(delivery, delivery.claimed_at), _NoHost(), arguments=arguments))
     context.name = job.name
     make_current(context)
     delivery.limits = tuple({limit.key: limit for layer in layers for limit in [layer.limit_of(context)]}.values())

@@ -24,8 +24,7 @@ from .._database.connections.invalidation import release_locks
 from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
-from .._jobs.context import CallNext, CommitPage, Layer, RunningJob, make_current
-from .._jobs.delivery import Delivery
+from .._jobs.context import CallNext, Layer, context_of, make_current
 from .._jobs.failure import forget_variables, shortened
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
@@ -34,16 +33,15 @@ from .._jobs.registry import Registry
 from .._jobs.signature import Signature
 from .._lifecycle.in_handler import complete_in_handler
 from .._producer.run_sessions import sessions_of
+from .._runs.handler_run import CommitPage, HandlerRun
 from .._telemetry import tracing
-from .._telemetry.event_bus import Listeners
 from .._telemetry.logs import log
 from ..errors import JobTimeout
-from ..events import JobAttempted, JobTimedOut
 from ..middleware.concurrency import ConcurrencyLimit
 from ..middleware.keys import free_key_at_start
 from .adapters import adapted, await_on
 from .blocking_calls import BlockingCalls
-from .checkpoints import Halted, load_cursor, raise_if_halted, refuse_in_chunk, save_checkpoint
+from .checkpoints import Halted, load_cursor, raise_if_halted
 from .errors import judge_error
 from .event_loop import HandlerLoop, is_cancelled_with_host
 from .greenlets import await_only, can_await, greenlet_spawn
@@ -52,7 +50,7 @@ from .lifespan import REOPEN_PAUSE, Lifespan
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts, Watch
 from .transactional import InSession, run_in_session
 
-__all__ = ["Application", "emit_attempted", "run_delivery", "run_delivery_async"]
+__all__ = ["Application", "run_delivery", "run_delivery_async"]
 
 # A timeout invalidates the handler's connection. On all pools, because SQLAlchemy does so for any engine whose statement is interrupted.
 event.listen(Pool, "invalidate", release_locks)
@@ -71,7 +69,7 @@ class Application(Protocol):
 
 def run_delivery(
     app: Application,
-    running: RunningJob,
+    run: HandlerRun,
     *,
     caught: Callable[[BaseException], None] | None = None,
     timeouts: Timeouts | None = None,
@@ -91,25 +89,25 @@ def run_delivery(
     """
     if timeouts is None:
         with closing(Timeouts()) as own:
-            return run_delivery(app, running, caught=caught, timeouts=own, in_session=in_session, loop=loop)
-    if running.delivery.name in app.registry.async_names:
+            return run_delivery(app, run, caught=caught, timeouts=own, in_session=in_session, loop=loop)
+    if run.delivery.name in app.registry.async_names:
         options = {"caught": caught, "timeouts": timeouts, "in_session": in_session}
-        return await_only(_run_on_this_loop(app, running, **options)) if can_await() else _run_on_own_loop(app, running, **options)
-    run = _Run(app, running, timeouts, caught)
+        return await_only(_run_on_this_loop(app, run, **options)) if can_await() else _run_on_own_loop(app, run, **options)
+    call = _Call(app, run, timeouts, caught)
     # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
     variables = contextvars.copy_context()
     try:
-        if CHECKPOINT_HEADER in running.delivery.headers:
-            load_cursor(running)
-        variables.run(variables.run(run.prepare, in_session, loop))
+        if CHECKPOINT_HEADER in run.delivery.headers:
+            load_cursor(run)
+        variables.run(variables.run(call.prepare, in_session, loop))
     except BaseException as error:  # sys.exit() and KeyboardInterrupt of a handler end the job, not the worker
-        return variables.run(run.judge, error)
-    return variables.run(run.judge)
+        return variables.run(call.judge, error)
+    return variables.run(call.judge)
 
 
 async def run_delivery_async(
     app: Application,
-    running: RunningJob,
+    run: HandlerRun,
     *,
     ended: Callable[[Outcome], object],
     lifespan: Lifespan,
@@ -125,39 +123,39 @@ async def run_delivery_async(
         ended: called with the outcome. The result of the task may be lost if the handler has cancelled it.
         in_thread: makes a blocking call without blocking the loop.
     """
-    running.in_thread = in_thread
-    run = _Run(app, running, timeouts, caught)
+    run.in_thread = in_thread
+    call = _Call(app, run, timeouts, caught)
     try:
         if not lifespan.is_open:
             await lifespan.open()
     except BaseException:  # logged there. The job has not run, so it has used no attempt
         ended(Outcome(Status.RELEASED, REOPEN_PAUSE))
         return
-    if not running.may_start:  # the lifespan may have taken long to open
+    if not run.held.may_start:  # the lifespan may have taken long to open
         ended(RETURNED)
         return
     try:
-        if CHECKPOINT_HEADER in running.delivery.headers:
-            await in_thread(partial(load_cursor, running))
+        if CHECKPOINT_HEADER in run.delivery.headers:
+            await in_thread(partial(load_cursor, run))
         try:
-            await run.prepare(in_session)()
+            await call.prepare(in_session)()
         finally:
-            if running.sessions is not None and running.sessions.needs_await:
-                await greenlet_spawn(running.sessions.close)
+            if run.sessions is not None and run.sessions.needs_await:
+                await greenlet_spawn(run.sessions.close)
     except BaseException as error:  # a SystemExit would end the loop
         is_cut_off = type(error) is asyncio.CancelledError and is_cancelled_with_host()
-        ended(run.judge_cut_off(error) if is_cut_off else run.judge(error))
+        ended(call.judge_cut_off(error) if is_cut_off else call.judge(error))
     else:
-        ended(run.judge())
+        ended(call.judge())
 
 
-async def _run_on_this_loop(app: Application, running: RunningJob, **options: Any) -> Outcome:
+async def _run_on_this_loop(app: Application, run: HandlerRun, **options: Any) -> Outcome:
     """
     Run an async job in a task, so that its context variables and cancellations do not reach the caller.
     """
     outcomes: list[Outcome] = []
     lifespan = Lifespan(app.registry.lifespan)
-    work = run_delivery_async(app, running, ended=outcomes.append, lifespan=lifespan, in_thread=greenlet_spawn, **options)
+    work = run_delivery_async(app, run, ended=outcomes.append, lifespan=lifespan, in_thread=greenlet_spawn, **options)
     try:
         async with asyncio.TaskGroup() as group:
             group.create_task(work)
@@ -166,38 +164,36 @@ async def _run_on_this_loop(app: Application, running: RunningJob, **options: An
     return outcomes[0]
 
 
-def _run_on_own_loop(app: Application, running: RunningJob, **options: Any) -> Outcome:
+def _run_on_own_loop(app: Application, run: HandlerRun, **options: Any) -> Outcome:
     """
     Run an async job on a loop in another thread, as this one may have a loop already. The blocking calls of its middleware are made in
     this thread: the database connection may be a test's own.
     """
     outcomes: list[Outcome] = []
     loop, calls = HandlerLoop(lifespan=app.registry.lifespan), BlockingCalls(0)
-    work = partial(run_delivery_async, app, running, ended=outcomes.append, lifespan=loop.lifespan, in_thread=calls.run, **options)
+    work = partial(run_delivery_async, app, run, ended=outcomes.append, lifespan=loop.lifespan, in_thread=calls.run, **options)
     loop.start(work, lambda task: calls.close())
     calls.serve()
     loop.close()
     return outcomes[0]
 
 
-class _Run:
+class _Call:
     """
-    One run of a handler, and what is needed to judge how it ended.
+    Calls the handler of a run, and judges how it ended.
     """
 
-    def __init__(self, app: Application, running: RunningJob, timeouts: Timeouts, caught: Callable[[BaseException], None] | None) -> None:
+    def __init__(self, app: Application, run: HandlerRun, timeouts: Timeouts, caught: Callable[[BaseException], None] | None) -> None:
         self._database = app.database
         self._registry = app.registry
-        self._running = running
-        running.store = running.store or app.database.store
-        running.save_checkpoint = running.save_checkpoint or save_checkpoint
-        self._delivery = running.delivery
-        self._options = app.registry.code(running.delivery.name)
-        self._timeout = running.delivery.timeout or self._options.timeout
+        self._run = run
+        self._delivery = run.delivery
+        self._options = app.registry.code(run.delivery.name)
+        self._timeout = run.delivery.timeout or self._options.timeout
         self._timeouts = timeouts
         self._caught = caught
         self._chunked: ChunkedJob | None = None
-        self._deliveries = [running.delivery]
+        self._deliveries = [run.delivery]
         self._watch: Watch | None = None
         self._trace: tracing.RunTrace | None = None
         self._is_sensitive = self._has_raised = False
@@ -208,30 +204,31 @@ class _Run:
         """
         Find the job, restore its arguments, and wrap its handler in middleware. Returns the function to call, or to await for an async job.
         """
-        running = self._running
+        run = self._run
         job = self._registry.find(self._delivery.name)
         signature = job.signature
         if tracing.tracer is not None:
             self._trace = tracing.RunTrace(tracing.tracer, self._delivery, is_sensitive=bool(signature.sensitive))
         if isinstance(job, ChunkedJob):
-            self._chunked, self._deliveries = job, [member.delivery for member in running.members or [running]]
-            running.save_checkpoint, self._timeout = refuse_in_chunk, self._options.timeout  # a push by name may have had its own
+            run.members = run.members or [run.held]
+            self._chunked, self._deliveries = job, [member.delivery for member in run.members]
+            self._timeout = self._options.timeout  # a push by name may have had its own
             arguments = job.decode_items([delivery.payload for delivery in self._deliveries])
         else:
             arguments = signature.decode(self._delivery.payload)
         # Not before: an error about arguments that do not fit may be recorded, as it quotes no values.
         self._is_sensitive = bool(signature.sensitive)
-        running.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
+        run.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
         if self._registry.keeps_jobs and self._registry.retention(self._delivery.name):
-            self._delivery.started = time.monotonic()
+            self._delivery.started = self._delivery.clock()
         layers = self._layers()
         if not (layers or signature.takes_context) and job.name == self._delivery.name:
-            make_current(running)
+            make_current(run)
             return self._caller(signature, in_session, signature.bind(job.function, arguments))
-        context = running.make_context()
+        context = context_of(run)
         context.name = job.name  # the row may have an old name, by which middleware would count and lock apart from the others
         make_current(context)
-        running.on_loop = partial(await_on, loop)
+        run.on_loop = partial(await_on, loop)
         call = self._caller(
             signature, in_session, signature.bind(job.function, arguments, *((context,) if signature.takes_context else ()))
         )
@@ -266,24 +263,21 @@ class _Run:
         )
 
     def _call(self, handler: Callable[..., Any]) -> Any:
-        running = self._running
-        if running.on_change is not None:
-            running.on_change()
+        run = self._run
+        run.host.report_state()
         try:
             if self._timeout is None:
                 return self._checked(handler())
             self._watch = watch = ThreadWatch(self._timeouts, self._timeout, self._delivery)
-            running.renew, sessions_of(running).shielded = watch.shielded(running.renew), watch.shielded
-            running.save_checkpoint = watch.shielded(running.save_checkpoint or save_checkpoint)
+            run.shielded = watch.shielded
             return self._checked(watch.run(handler))
         except BaseException as error:
             self._has_raised = not issubclass(type(error), Discard)
-            raise_if_halted(running, error)
+            raise_if_halted(run, error)
             raise
 
     async def _call_async(self, handler: Callable[..., Any]) -> Any:
-        if self._running.on_change is not None:
-            self._running.on_change()
+        self._run.host.report_state()
         try:
             if self._timeout is None:
                 return self._checked(await handler())
@@ -291,7 +285,7 @@ class _Run:
             return self._checked(await watch.run(handler()))
         except BaseException as error:
             self._has_raised = not issubclass(type(error), Discard | asyncio.CancelledError)
-            raise_if_halted(self._running, error)
+            raise_if_halted(self._run, error)
             raise
 
     def _commit_page(self, commit: CommitPage, operation: Callable[[Any, Any], object]) -> None:
@@ -304,29 +298,27 @@ class _Run:
         def work(session: HandlerSession) -> Any:
             zope.refuse_managed(session.sync)
             call = partial(handler, session.argument)
-            sessions_of(self._running).handler = self._database, session.argument, session.sync
-            self._running.commit_page = partial(self._commit_page, session.commit_page)
-            self._running.in_greenlet = greenlet_spawn if is_async else None
+            sessions_of(self._run).handler = self._database, session.argument, session.sync
+            self._run.commit_page = partial(self._commit_page, session.commit_page)
+            self._run.in_greenlet = greenlet_spawn if is_async else None
             try:
                 result = await_only(self._call_async(call)) if is_async else self._call(call)
                 if self._timed_out:
                     raise JobTimeout("the handler has returned after its timeout, so what it has written is rolled back")
                 return result
             finally:
-                self._running.commit_page = self._running.in_greenlet = None
+                self._run.commit_page = self._run.in_greenlet = None
                 # A thread may be interrupted in the middle of an exchange with the database, and the next answer could be an earlier one.
                 # A task is cancelled only where it awaits, and SQLAlchemy handles that.
                 if self._timed_out and not is_async:
                     with contextlib.suppress(Exception):
                         session.sync.invalidate()
 
-        self._running.complete = partial(
-            complete_in_handler, tables=self._database.tables, registry=self._registry, deliveries=self._deliveries
-        )
+        complete = partial(complete_in_handler, tables=self._database.tables, registry=self._registry, deliveries=self._deliveries)
         try:
-            result = in_session(self._database, self._running, kind, work)
+            result = in_session(self._database, self._run, kind, work, complete)
         finally:  # not before: listeners of the session may enqueue at its last flush
-            sessions_of(self._running).handler = None
+            sessions_of(self._run).handler = None
         self._is_committed = True
         return result
 
@@ -334,21 +326,21 @@ class _Run:
         """
         For the record of a kept job, which is written later.
         """
-        progress = self._running.progress
-        self._delivery.ended, self._delivery.progress = time.monotonic(), None if progress is None else to_json(asdict(progress))
+        progress = self._run.held.progress
+        self._delivery.ended, self._delivery.progress = self._delivery.clock(), None if progress is None else to_json(asdict(progress))
 
     def _checked(self, result: Any) -> Any:
-        if self._running.sessions is not None:
-            self._running.sessions.handler_returned()
+        if self._run.sessions is not None:
+            self._run.sessions.handler_returned()
         if self._delivery.started is not None:
             self._note_end()
-        if self._running.halted_by is not None:  # the handler has swallowed it
+        if self._run.halted_by is not None:  # the handler has swallowed it
             raise Halted
         raise_outcome(result)
-        if self._running.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
+        if self._run.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
             raise Release
         if self._chunked:  # its return value is no result of any one job
-            self._running.item_outcomes = result if type(result) is ItemOutcomes else None
+            self._run.item_outcomes = result if type(result) is ItemOutcomes else None
         elif result is not None and (delivery := self._delivery).started is not None:
             delivery.result, delivery.result_error = encode_result(self._registry.find(delivery.name).signature, result)
         return result
@@ -364,12 +356,12 @@ class _Run:
         Args:
             error: what its handler or a middleware has raised.
         """
-        self._running.arguments = dict  # they may be large, and the job is held until it is settled
-        if self._running.sessions is not None:
-            error = self._running.sessions.checked_ending(error)
+        self._run.arguments = dict  # they may be large, and the job is held until it is settled
+        if self._run.sessions is not None:
+            error = self._run.sessions.checked_ending(error)
         if error is not None and self._is_committed:
             log.warning(
-                "job %d (%s) is done; then its middleware raised %s", *self._running.label, type(error).__name__, job=self._delivery
+                "job %d (%s) is done; then its middleware raised %s", *self._run.held.label, type(error).__name__, job=self._delivery
             )
             error = None
         if error is None:
@@ -379,16 +371,16 @@ class _Run:
         if self._delivery.started is not None:
             self._note_end()
         if type(error) is Halted:  # from a checkpoint in middleware
-            error = self._running.halted_by or error
+            error = self._run.halted_by or error
         if self._caught is not None:
             self._caught(cause_of(error))
-        is_handlers = self._has_raised and self._running.halted_by is None  # a failed checkpoint is not its error
+        is_handlers = self._has_raised and self._run.halted_by is None  # a failed checkpoint is not its error
         outcome = judge_error(self._registry, self._delivery, error, is_handlers=is_handlers, is_sensitive=self._is_sensitive)
         outcome, error = replace(outcome, timed_out=self._timed_out), cause_of(error)
         if self._trace is not None:
             # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.
-            is_own = len(self._deliveries) == 1 and not self._running.lost
-            outcome = self._trace.end(outcome, error if is_own else None, may_be_killed=self._running.on_change is not None)
+            is_own = len(self._deliveries) == 1 and not self._run.held.lost
+            outcome = self._trace.end(outcome, error if is_own else None, may_be_killed=self._run.host.is_child)
         trace = outcome.failure and outcome.failure.traceback  # none after a Release that came too late for the deadline
         if not trace or self._caught is not None or self._is_sensitive:
             return outcome
@@ -404,12 +396,3 @@ class _Run:
         if self._options.on_worker_lost == "fail":
             return self.judge(Fail("the program has cancelled its handler, and it must not be repeated"))
         return self.judge(Release())
-
-
-def emit_attempted(listeners: Listeners, delivery: Delivery, worker: str, outcome: Outcome, seconds: float) -> None:
-    """
-    Emit that a handler has run, and before that whether for too long.
-    """
-    if outcome.timed_out:
-        listeners.emit(JobTimedOut, delivery, worker=worker, seconds=seconds)
-    listeners.emit(JobAttempted, delivery, worker=worker, seconds=seconds, status=str(outcome.status))

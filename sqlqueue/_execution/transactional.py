@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeAlias
 from weakref import WeakKeyDictionary
@@ -22,19 +22,22 @@ from .._database.connections.sessions import producer_connection
 from .._database.dialects.orphans import mark, unmark
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
-from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release
 from .._lifecycle.in_handler import lock_deliveries, lock_delivery, needs_lock
+from .._runs.handler_run import HandlerRun
+from .._runs.held_job import HeldJob
 from ..errors import NotTransactional, StaleDelivery
 from .greenlets import await_only, can_await
 from .handler_sessions import HandlerSession, SessionType, open_within_share
 
-__all__ = ["InSession", "Work", "run_in_session", "was_committed"]
+__all__ = ["Complete", "InSession", "Work", "run_in_session", "was_committed"]
 
 Work: TypeAlias = Callable[[HandlerSession], object]
-InSession: TypeAlias = Callable[[QueueDatabase, RunningJob, SessionType, Work], object]
+Complete: TypeAlias = Callable[[sa.Connection], object]
+"""Completes the job on the connection of its handler, or raises StaleDelivery."""
+InSession: TypeAlias = Callable[[QueueDatabase, HandlerRun, SessionType, Work, Complete], object]
 """
 Runs a transactional handler: `run_in_session`, or another function in its place.
 """
@@ -52,7 +55,7 @@ Parts of error texts: the row had changed since the handler's snapshot, or canno
 """
 
 
-def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
+def run_in_session(database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete) -> object:
     """
     Run `work` and complete the job in one transaction. Returns what `work` returned when that is committed, and raises when it is
     rolled back.
@@ -64,31 +67,31 @@ def run_in_session(database: QueueDatabase, running: RunningJob, kind: SessionTy
         NotStarted: `work` did not run, or a failover has undone it.
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
-    delivery = running.delivery
-    is_in_child = running.on_change is not None
+    delivery = run.delivery
+    is_in_child = run.host.is_child
     opened, connection, is_locked = _begin(database, delivery, kind, is_marked=is_in_child)
     transaction = _Transaction(database.tables, delivery, opened.sync, connection, is_locked=is_locked, is_marked=is_in_child)
-    running.has_lock, opened.commit_page = transaction.has_lock, transaction.commit_page
+    run.held.has_lock, opened.commit_page = transaction.has_lock, transaction.commit_page
     try:
-        if running.lost and not is_locked:
+        if run.held.lost and not is_locked:
             raise NotStarted("its lease ended before there was one")
         if delivery.expires_within(0):
             raise NotStarted("its deadline passed before there was one")
-        if running.is_withdrawn:
+        if run.held.is_withdrawn:
             raise NotStarted("its queue was paused or its batch stopped before there was one")
-        if is_locked and running.members:
-            lock_deliveries(connection, database.tables, [member.delivery for member in running.members[1:]])
-        running.on_connected()
+        if is_locked and run.members:
+            lock_deliveries(connection, database.tables, [member.delivery for member in run.members[1:]])
+        if run.connected is not None:
+            run.connected.set()
         result = work(opened)
-        running.complete(transaction.flush())
-        running.has_lock = lambda: True  # also after the COMMIT: a renewal that finds no row must not take the job for lost
-        running.is_committing = True
-        if running.on_change is not None:
-            running.on_change()
+        complete(transaction.flush())
+        run.held.has_lock = lambda: True  # also after the COMMIT: a renewal that finds no row must not take the job for lost
+        run.held.is_committing = True
+        run.host.report_state()
         transaction.commit()
     except BaseException as error:
         opened.close()
-        if not (running.is_committing and was_committed(database, running)):
+        if not (run.held.is_committing and was_committed(database, run.held, run.in_thread)):
             _retry_after_failover(database.interrupted, delivery, error, failover_during(transaction.on_server))
             raise
     else:
@@ -216,18 +219,18 @@ def _note_end(session: Session) -> None:
         _ended_by_handler[session] = True
 
 
-def was_committed(database: QueueDatabase, running: RunningJob) -> bool:
+def was_committed(database: QueueDatabase, held: HeldJob, in_thread: Callable[[Callable[[], bool]], Awaitable[bool]] | None = None) -> bool:
     """
     Whether a COMMIT that raised was applied: its answer was lost, or a listener of the application raised after it.
 
     While our lease lasts only we can have deleted the row. If that cannot be found out now, the answer is False. Then the error is settled
     like any other: the settlement finds the row if the COMMIT was not applied, and changes nothing if it was.
     """
-    id, token = running.lease
+    id, token = held.lease
     with contextlib.suppress(Exception):
         ask = partial(database.write, lambda connection: lock_delivery(connection, database.tables, id, token))
-        is_ours = ask() if running.in_thread is None else await_only(running.in_thread(ask))
-        return not is_ours and running.lease_left > 0
+        is_ours = ask() if in_thread is None else await_only(in_thread(ask))
+        return not is_ours and held.lease_left > 0
     return False
 
 

@@ -5,7 +5,6 @@ Writes the record of a finished job, in the transaction that ends it.
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -97,9 +96,10 @@ def _redacted_payloads(connection: sa.Connection, tables: Tables, registry: Regi
 
 def _portions(group: Sequence[Ending], payloads: dict[int, str]) -> Iterator[list[tuple[Any, ...]]]:
     rows: list[tuple[Any, ...]] = []
-    size, clock = 0, time.monotonic()
+    size = 0
     for one in group:
         run, payload = one.delivery, payloads.get(one.id)
+        clock = 0.0 if run is None else run.clock()
         started = None if run is None else int(((run.started or run.claimed_at) - clock) * 1e6)
         result, problem = (run.result, run.result_error) if run is not None and one.status is Status.DONE else (None, None)
         ended, progress = (0, None) if run is None else (int(((run.ended or clock) - clock) * 1e6), run.progress)

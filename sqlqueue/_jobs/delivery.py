@@ -5,7 +5,7 @@ A claimed job.
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, NamedTuple
@@ -61,9 +61,9 @@ class Delivery:
     last_error: str | None = field(default=None, repr=False, compare=False)
     """What the last failed attempt said."""
     expires: float | None = field(default=None, repr=False, compare=False)
-    """When its deadline passes, by this process's monotonic clock: reckoned from the database's clock at the claim."""
+    """When its deadline passes, reckoned from the database's clock at the claim."""
     claimed_at: float = field(default=0.0, repr=False, compare=False)
-    """When its lease began at the earliest, by the same clock."""
+    """When its lease began at the earliest."""
     lease_seconds: float = field(default=0.0, repr=False, compare=False)
     """How many seconds it lasts."""
     priority: int = field(default=0, repr=False, compare=False)
@@ -94,6 +94,8 @@ class Delivery:
     failure_of: int | None = field(default=None, repr=False, compare=False)
     timeout: float | None = field(default=None, repr=False, compare=False)
     """That of its push."""
+    clock: Callable[[], float] = field(default=time.monotonic, repr=False, compare=False)
+    """The monotonic clock of whoever has claimed it. All times above that are numbers are by this one."""
 
     @property
     def is_gated(self) -> bool:
@@ -128,4 +130,4 @@ class Delivery:
         """
         Whether its deadline passes in that time.
         """
-        return self.expires is not None and self.expires <= time.monotonic() + seconds
+        return self.expires is not None and self.expires <= self.clock() + seconds

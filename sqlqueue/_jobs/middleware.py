@@ -18,7 +18,7 @@ from functools import partial
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
-from .context import running_job
+from .context import run_of
 from .outcomes import Discard, Fail, Release, Retry
 
 if TYPE_CHECKING:
@@ -56,12 +56,12 @@ class Around:
         return contextmanager(self._function)(context)
 
     def __call__(self, context: JobContext, call_next: CallNext) -> Any:
-        job = running_job(context)
-        if job is not None and _is_awaited.get():
-            return self._call_async(context, call_next, (job.in_thread or asyncio.to_thread) if self.blocks else _call_here)
+        run = run_of(context)
+        if run is not None and _is_awaited.get():
+            return self._call_async(context, call_next, (run.in_thread or asyncio.to_thread) if self.blocks else _call_here)
         with self.around(context) as pause:
             if inspect.isawaitable(pause):
-                (asyncio.run if job is None or job.on_loop is None else job.on_loop)(asyncio.wait_for(pause, None))
+                (asyncio.run if run is None or run.on_loop is None else run.on_loop)(asyncio.wait_for(pause, None))
             elif pause:
                 time.sleep(pause)
             return call_next()

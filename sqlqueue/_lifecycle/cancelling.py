@@ -12,10 +12,10 @@ import sqlalchemy as sa
 from .._database import database_of, now
 from .._database.controls import CANCEL, set_control
 from .._database.schema import Query, Tables
-from .._jobs.context import CANCELLED
 from .._jobs.endings import Ending
 from .._jobs.failure import Failure, Reason
 from .._jobs.outcomes import Status
+from .._runs.held_job import CANCELLED
 from .._waiting.cancelled import keep_lease
 from .._waiting.limit_rows import limit_waited_for
 from ..errors import LockTimeout

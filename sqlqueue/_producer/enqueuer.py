@@ -144,7 +144,7 @@ class Enqueuer:
         if not database_of(self._database.engine.dialect).locks_rows and self._holds_write_lock(sessions):
             raise _own_lock_error()
         push = partial(self._push_and_commit, work)
-        return push if sessions is None else sessions.shielded(push), None
+        return push if (run := current_run()) is None else run.shielded(push), None
 
     def _holds_write_lock(self, sessions: RunSessions | None) -> bool:
         """

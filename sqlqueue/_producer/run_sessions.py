@@ -7,7 +7,6 @@ So the run fails rather than lose the job, and the session is rolled back, or th
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -18,9 +17,8 @@ from sqlalchemy.orm import Session
 
 from .._database.connections import zope
 from .._database.queue_database import QueueDatabase
-from .._jobs.context import RunningJob
-from .._jobs.job import Pushed
 from .._jobs.outcomes import Discard
+from .._runs.handler_run import HandlerRun
 from ..errors import NotTransactional
 from .after_commit import OpenTransaction, open_transaction
 
@@ -73,8 +71,6 @@ class RunSessions:
         """While a transactional handler runs: its queue's database, its argument, and the synchronous session in that."""
         self.test_connection = test_connection
         """That of `queue.drain(connection)`. Its transaction belongs to the test."""
-        self.shielded: Callable[[Callable[[], Pushed]], Callable[[], Pushed]] = lambda call: call
-        """Keeps a timeout from interrupting a call half-way, on a connection that the worker uses next."""
         self._transactions: list[_Transaction] = []
         self._has_lost_jobs = False
 
@@ -138,10 +134,10 @@ class RunSessions:
                 event.remove(transaction.session, "commit", transaction.committed)
 
 
-def sessions_of(running: RunningJob) -> RunSessions:
+def sessions_of(run: HandlerRun) -> RunSessions:
     """
     Made when a run first needs them, as most never do.
     """
-    if not isinstance(sessions := running.sessions, RunSessions):
-        sessions = running.sessions = RunSessions()
+    if not isinstance(sessions := run.sessions, RunSessions):
+        sessions = run.sessions = RunSessions(run.host.test_connection)
     return sessions

@@ -4,11 +4,9 @@ Lets a worker push the jobs of schedules when they are due.
 
 from __future__ import annotations
 
-import random
 import threading
 import time
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import cache, partial
 from typing import Any
@@ -31,7 +29,6 @@ __all__ = ["Scheduler"]
 CONFIRM_EVERY = timedelta(seconds=30)
 HANDOVER = timedelta(seconds=5)
 """After a worker has stopped, the others with its rule have this long to confirm it."""
-MAX_JITTER = 0.2
 LOG_EVERY = 60.0
 
 
@@ -43,7 +40,10 @@ class Scheduler:
     long as any worker has it in its code. Only workers that agree with the database push.
     """
 
-    def __init__(self, database: QueueDatabase, pusher: Pusher, declared: DeclaredSchedules) -> None:
+    def __init__(
+        self, database: QueueDatabase, pusher: Pusher, declared: DeclaredSchedules, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._clock = clock
         self._database = database
         self._tables = database.tables
         self._pusher = pusher
@@ -59,26 +59,19 @@ class Scheduler:
         self._clock_offset = 0.0
         self._quiet_until = 0.0
 
-    def run_until(self, stop: threading.Event) -> None:
+    def try_to_run(self, stop: threading.Event) -> float:
         """
-        Look just after each full second of the database's clock, which is when schedules fall due.
-        """
-        while not stop.wait(1 - (time.monotonic() + self._clock_offset) % 1 + random.random() * MAX_JITTER):
-            self.try_to_run(stop)
-        with suppress(Exception):  # the rules then expire by themselves
-            self.withdraw()
-
-    def try_to_run(self, stop: threading.Event) -> None:
-        """
-        `run`, with errors logged. The claimer reports an outage of the database.
+        `run`, with errors logged: the claimer reports an outage. Returns the seconds until the next full second of the database's clock,
+        which is when schedules fall due.
         """
         try:
             self.run(stop=stop)
         except Exception as error:
-            if time.monotonic() >= self._quiet_until:
-                self._quiet_until = time.monotonic() + LOG_EVERY
+            if (now := self._clock()) >= self._quiet_until:
+                self._quiet_until = now + LOG_EVERY
                 is_outage = isinstance(error, sa.exc.DBAPIError) and kind_of(error).is_transient
                 (log.info if is_outage else log.warning)("schedules cannot be checked: %s", first_line(error))
+        return 1 - (self._clock() + self._clock_offset) % 1
 
     def run(self, moment: datetime | None = None, stop: threading.Event | None = None) -> None:
         """
@@ -91,7 +84,7 @@ class Scheduler:
             self._run_declared(schedules, moment)
         # After the declared ones, which must go on while a worker lacks the privilege for this newer table.
         clock, first_due = self._database.read(lambda connection: clock_and_first_due(connection, self._tables))
-        self._clock_offset, present = clock.timestamp() - time.monotonic(), moment or clock
+        self._clock_offset, present = clock.timestamp() - self._clock(), moment or clock
         self._started = self._started or present
         if first_due is not None and first_due <= present:
             while self._fire_stored(present) == GROUP_SIZE and not (stop and stop.is_set()):

@@ -12,12 +12,23 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from .. import events
-from .._jobs.context import Progress
 from .._jobs.delivery import Delivery
 from .._jobs.failure import LONGEST_CHAIN, Failure, one_line
 from .._jobs.outcomes import Outcome, Status
+from .._runs.held_job import Progress
 from ..errors import RegistrationError
-from ..events import Event, JobDiscarded, JobFailed, JobProcessed, JobProgressed, JobReleased, JobRetrying, JobSettlementLost
+from ..events import (
+    Event,
+    JobAttempted,
+    JobDiscarded,
+    JobFailed,
+    JobProcessed,
+    JobProgressed,
+    JobReleased,
+    JobRetrying,
+    JobSettlementLost,
+    JobTimedOut,
+)
 from .logs import log
 
 __all__ = ["Listeners", "complain", "plain_function"]
@@ -82,11 +93,17 @@ class Listeners:
             if (took := time.monotonic() - began) > LONG:
                 log.warning("%s took %.1f s for a %s: everything else in its thread waited", name_of(listener), took, kind.__name__)
 
-    def progress_of(self, delivery: Delivery, worker: str) -> Callable[[Progress], object]:
+    def emit_progress(self, delivery: Delivery, worker: str, said: Progress | None) -> None:
+        if said is not None:
+            self.emit(JobProgressed, delivery, worker=worker, done=said.done, total=said.total, note=said.note)
+
+    def emit_attempted(self, delivery: Delivery, worker: str, outcome: Outcome, seconds: float) -> None:
         """
-        Return what emits the progress of a delivery.
+        Emit that a handler has run, and before that whether for too long.
         """
-        return lambda said: self.emit(JobProgressed, delivery, worker=worker, done=said.done, total=said.total, note=said.note)
+        if outcome.timed_out:
+            self.emit(JobTimedOut, delivery, worker=worker, seconds=seconds)
+        self.emit(JobAttempted, delivery, worker=worker, seconds=seconds, status=str(outcome.status))
 
     def emit_outcome(self, delivery: Delivery, worker: str, outcome: Outcome, *, lost: bool = False) -> None:
         """

@@ -1,9 +1,7 @@
 """
-The worker: claims for its free slots, runs jobs in threads, renews their leases, settles them in groups.
+The worker: claims for its free slots, runs jobs, renews their leases, and settles them in groups.
 
-Threads, signals and the clock of this process live here and nowhere else. The thread of `run()` only conducts: it listens
-to signals and watches the clock, and never talks to the database, so that it can always be stopped. One thread claims, one
-a slot runs handlers, one settles what has ended, one renews what is held.
+`policy/` decides, the parts in `services.py` carry that out one step at a time, and `supervisor.py` gives each of them a thread.
 """
 
 from __future__ import annotations

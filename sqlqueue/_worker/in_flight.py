@@ -10,8 +10,8 @@ from collections.abc import Iterable, Mapping
 
 from .._consumer.judging import Quarantine, quarantine_of
 from .._finished.statistics import Tally
-from .._jobs.context import RunningJob
 from .._jobs.outcomes import Outcome, Status
+from .._runs.held_job import HeldJob
 
 __all__ = ["InFlight"]
 
@@ -23,8 +23,8 @@ class InFlight:
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
-        self._held: dict[int, RunningJob] = {}
-        self._unended: dict[RunningJob, bool] = {}
+        self._held: dict[int, HeldJob] = {}
+        self._unended: dict[HeldJob, bool] = {}
         """`pop` is atomic. A lock that every slot takes for every job would make the threads queue up behind each other."""
         self.counts: Counter[str] = Counter()
         """How the jobs that are not held any more have ended."""
@@ -40,12 +40,12 @@ class InFlight:
         """
         return isinstance(lease, tuple) and (held := self._held.get(lease[0])) is not None and held.lease == lease
 
-    def add(self, *jobs: RunningJob) -> None:
+    def add(self, *jobs: HeldJob) -> None:
         self._unended.update(dict.fromkeys(jobs, True))
         with self._guard:
             self._held.update({held.delivery.id: held for held in jobs})
 
-    def end(self, held: RunningJob, outcome: Outcome) -> bool:
+    def end(self, held: HeldJob, outcome: Outcome) -> bool:
         """
         Note how a job has ended. Returns False if it had ended before: its worker has handed it back while the handler went on.
         """
@@ -53,7 +53,7 @@ class InFlight:
             held.outcome = outcome
         return is_first
 
-    def remove(self, settled: Iterable[tuple[RunningJob, str]]) -> None:
+    def remove(self, settled: Iterable[tuple[HeldJob, str]]) -> None:
         """
         Forget jobs that are settled, and count the status with which each has ended.
         """
@@ -101,13 +101,13 @@ class InFlight:
         with self._guard:
             self.counts[status] += number
 
-    def get(self, id: int) -> RunningJob | None:
+    def get(self, id: int) -> HeldJob | None:
         return self._held.get(id)
 
-    def all(self) -> list[RunningJob]:
+    def all(self) -> list[HeldJob]:
         return list(self._held.values())
 
-    def running(self) -> list[RunningJob]:
+    def running(self) -> list[HeldJob]:
         """
         The jobs that have not ended, also those that wait for a slot.
         """

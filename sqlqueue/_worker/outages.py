@@ -5,9 +5,7 @@ Errors of the database: which are worth another try, and when a worker gives up.
 from __future__ import annotations
 
 import math
-import threading
-import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from sqlalchemy.exc import DBAPIError
@@ -31,29 +29,29 @@ class OutageMonitor:
     Knows whether the database answers, and gives up when it has been away for too long.
     """
 
-    def __init__(self, patience: float) -> None:
+    def __init__(self, patience: float, clock: Callable[[], float]) -> None:
+        self._clock = clock
         self.patience = patience
         """Seconds that a database may be away before the worker ends; infinite for a worker inside another program."""
         self.trouble: str | None = None
         """What keeps the worker from working at present, and what to do about it."""
         self._failing_since: float | None = None
-        self._answered = time.monotonic()
-        self._asking: dict[int, float] = {}
+        self._answered = self._clock()
+        self._asking: dict[object, float] = {}
         self._logged: dict[ErrorKind, float] = {}
 
     @contextmanager
     def asking(self) -> Iterator[None]:
         """
-        This thread waits for an answer of the database inside the block. Without an error the block counts as an answer.
+        The caller waits for an answer of the database inside the block. Without an error the block counts as an answer.
         """
-        thread = threading.get_ident()
-        self._asking[thread] = time.monotonic()
+        self._asking[caller := object()] = self._clock()
         try:
             yield
         finally:
-            del self._asking[thread]
+            del self._asking[caller]
         self._failing_since = self.trouble = None
-        self._answered = time.monotonic()
+        self._answered = self._clock()
         if self.patience < math.inf:
             self.patience = LONGEST_OUTAGE
 
@@ -62,7 +60,7 @@ class OutageMonitor:
         Give up like any other worker from now on, also inside another program.
         """
         if self.patience == math.inf:
-            self.patience, self._failing_since, self._answered = LONGEST_OUTAGE, None, time.monotonic()
+            self.patience, self._failing_since, self._answered = LONGEST_OUTAGE, None, self._clock()
 
     def failed(self, error: Exception) -> None:
         """
@@ -71,7 +69,7 @@ class OutageMonitor:
         Raises:
             UnusableDatabase: to try again does not help, or no statement has succeeded for too long.
         """
-        now = time.monotonic()
+        now = self._clock()
         if isinstance(error, UnusableDatabase):
             kind, verdict = ErrorKind.UNSUPPORTED, UnusableDatabase(*error.args)
         else:
@@ -96,7 +94,7 @@ class OutageMonitor:
         Raises:
             UnusableDatabase: no thread has had an answer for too long.
         """
-        now = time.monotonic()
+        now = self._clock()
         since = min(list(self._asking.values()), default=now)
         if now - max(since, self._answered) > LONGEST_OUTAGE:
             self.trouble = f"no statement has succeeded for {LONGEST_OUTAGE:g} s: the database does not answer"

@@ -1,17 +1,17 @@
 """
-Ends the stalls that nobody else does.
+Recovers missed handovers and folds.
 """
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
-from .._consumer.consumer import Consumer
+from .._consumer.repairs import Repairs
 from .._lifecycle.follow_up import Stall
 
-__all__ = ["Repairer"]
+__all__ = ["REPAIR_EVERY", "Repairer"]
 
+REPAIR_EVERY = 1.0
 MAX_SHARE = 0.1  # of the time, for the search: it reads every order key and limit that is in use
 MAX_PAUSE = 30.0
 
@@ -21,16 +21,19 @@ class Repairer:
     Repairs a stall when it sees it for the second time, and backs off if that does not help.
     """
 
-    def __init__(self, consumer: Consumer, wake: Callable[[], object]) -> None:
-        self._consumer = consumer
+    def __init__(self, repairs: Repairs, clock: Callable[[], float], wake: Callable[[], object]) -> None:
+        self._repairs = repairs
+        self._clock = clock
         self._wake = wake
         self._sightings: dict[Stall, int] = {}
-        self._not_before = 0.0
 
-    def run(self) -> None:
-        if (began := time.monotonic()) < self._not_before:
-            return
-        self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in self._consumer.find_stalls()}
-        self._not_before = began + min((time.monotonic() - began) / MAX_SHARE, MAX_PAUSE)
-        if self._consumer.repair([stall for stall, seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]):
+    def run(self) -> float | None:
+        """
+        Returns the seconds until the next run, if the search was slow.
+        """
+        began = self._clock()
+        self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in self._repairs.find_stalls()}
+        pause = min((self._clock() - began) / MAX_SHARE, MAX_PAUSE)
+        if self._repairs.repair([stall for stall, seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]):
             self._wake()
+        return pause if pause > REPAIR_EVERY else None

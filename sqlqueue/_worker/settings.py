@@ -4,12 +4,16 @@ What the services of a worker know about it.
 
 from __future__ import annotations
 
+import random
+import time
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from ..events import WorkerEvent
+from .wakeups import Wakeup
 
-__all__ = ["Emit", "Settings"]
+__all__ = ["Emit", "Environment", "Settings"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +37,16 @@ class Settings:
     exit_on_stuck: bool
     isolated: bool
     max_child_memory: int | None
+
+
+class Environment(NamedTuple):
+    """
+    Where the services get time and chance from, and how they are woken. A simulation has its own.
+    """
+
+    clock: Callable[[], float] = time.monotonic
+    random: Callable[[], float] = random.random
+    new_wakeup: Callable[[], Wakeup] = Wakeup
 
 
 class Emit(Protocol):

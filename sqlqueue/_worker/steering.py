@@ -5,19 +5,22 @@ Carries out requests to all workers: paused queues, restarts, cancelled jobs.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 
-from .._consumer.consumer import Consumer
+from .._consumer.lanes import LaneCache
 from .._database.controls import CANCEL, RESTART, list_controls, paused_queues
 from .._database.queue_database import QueueDatabase
 from .._workflows.nesting import Stop, stopped_batches
 from .in_flight import InFlight
 
-__all__ = ["Steering"]
+__all__ = ["STEER_EVERY", "Steering"]
+
+STEER_EVERY = 1.0
 
 
 class Steering:
     """
-    Looks at the controls in the database.
+    Applies pauses, cancellations and restarts.
 
     Args:
         restart: called when somebody has asked for a restart since the worker's start.
@@ -25,27 +28,32 @@ class Steering:
     """
 
     def __init__(
-        self, database: QueueDatabase, consumer: Consumer, in_flight: InFlight, *, restart: Callable[[], object], wake: Callable[[], object]
+        self,
+        database: QueueDatabase,
+        lanes: LaneCache,
+        in_flight: InFlight,
+        *,
+        restart: Callable[[], object],
+        wake: Callable[[], object],
+        has_children: Callable[[], bool],
     ) -> None:
         self._database = database
-        self._consumer = consumer
+        self._lanes = lanes
         self._in_flight = in_flight
         self._restart = restart
         self._wake = wake
+        self._has_children = cache(has_children)
         self._asked: str | None = None
-        self._paused: frozenset[str] = frozenset()
         self._has_looked = False
 
-    def run(self) -> None:
+    def run(self) -> float | None:
         """
-        Look once.
+        Returns the seconds until the next run, if that has to come sooner than usual.
         """
-        consumer, tables = self._consumer, self._database.tables
-        controls = consumer.read(lambda connection: list_controls(connection, tables))
-        consumer.paused = paused = paused_queues(controls)
-        if self._paused - paused:  # not the consumer's set, which all workers of this process share
+        database, tables = self._database, self._database.tables
+        controls = database.read(lambda connection: list_controls(connection, tables))
+        if self._lanes.pause(paused := paused_queues(controls)):
             self._wake()
-        self._paused = paused
         for name, token in controls.items():
             if name.startswith(CANCEL) and (held := self._in_flight.get(int(name.removeprefix(CANCEL)))) and held.delivery.token == token:
                 held.cancel()
@@ -55,6 +63,7 @@ class Steering:
         # A job can wait for long even after it has got a slot: for a pooled connection, or for the lifespan.
         jobs = self._in_flight.running()
         batches = {held.delivery.batch for held in jobs if held.delivery.batch is not None}
-        stopped = consumer.read(lambda connection: stopped_batches(connection, tables, batches)) if batches else {}
+        stopped = database.read(lambda connection: stopped_batches(connection, tables, batches)) if batches else {}
         for held in jobs:
             held.is_withdrawn = held.delivery.queue in paused or stopped.get(held.delivery.batch, Stop.NONE).skips(held.delivery.last_error)
+        return STEER_EVERY / 2 if self._has_children() else None  # a cancellation kills an isolated job within a second

@@ -147,11 +147,11 @@ class Worker:
         supervisor = self._running
         if supervisor is None:
             return "stopped" if self._error is None else f"stopped: {self._error}"
-        if supervisor.reason is not None:
+        if supervisor.services.reason is not None:
             return "stopping"
-        if (trouble := supervisor.outages.trouble) is not None:
+        if (trouble := supervisor.services.outages.trouble) is not None:
             return f"no database: {trouble}"
-        return "running" if supervisor.has_started else "starting"
+        return "running" if supervisor.services.has_started else "starting"
 
     def run(self) -> int:
         """
@@ -282,16 +282,14 @@ class Worker:
         began = time.monotonic()
         supervisor.thread = threading.get_ident()
         try:
-            parts_of(self.queue).registry.load()
-            check_sessions(parts_of(self.queue).registry.jobs(self.queues), parts_of(self.queue).database)
-            check_async_jobs(parts_of(self.queue).registry.async_jobs(self.queues), parts_of(self.queue).database, self.async_concurrency)
+            check_jobs(self)
             return run()
         except BaseException as error:
             self._error = error
             raise
         finally:
-            reason = "error" if self._error is not None else supervisor.reason or "once"
-            self.summary = Summary(reason, time.monotonic() - began, supervisor.in_flight.counts)
+            reason = "error" if self._error is not None else supervisor.services.reason or "once"
+            self.summary = Summary(reason, time.monotonic() - began, supervisor.services.in_flight.counts)
             if self._error is None:
                 log.info("%s", self.summary)
             self._supervisor = None
@@ -308,6 +306,16 @@ def request_stop(worker: Worker, reason: str, *, abort: bool) -> bool:
         if abort:
             supervisor.abort(reason)
     return supervisor is not None
+
+
+def check_jobs(worker: Worker) -> None:
+    """
+    Import the jobs, and check that their sessions can be opened.
+    """
+    registry, database = parts_of(worker.queue).registry, parts_of(worker.queue).database
+    registry.load()
+    check_sessions(registry.jobs(worker.queues), database)
+    check_async_jobs(registry.async_jobs(worker.queues), database, worker.async_concurrency)
 
 
 def settings_of(worker: Worker) -> Settings:

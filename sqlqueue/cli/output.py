@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 
 import click
 
-from .._jobs.context import Progress
+from .._runs.held_job import Progress
 
 __all__ = [
     "cut",

@@ -9,10 +9,11 @@ from contextlib import contextmanager
 from datetime import timedelta
 
 from .._jobs.backoff import seconds
-from .._jobs.context import JobContext, RunningJob, Store
+from .._jobs.context import JobContext
 from .._jobs.delivery import Limit
 from .._jobs.options import Key, check_key
 from .._jobs.outcomes import Release
+from .._runs.handler_run import HandlerRun, Store
 from .._waiting.admission import acquire_slot
 from .._waiting.limit_rows import SUFFIX_LENGTH
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, released_in_trouble
@@ -41,11 +42,11 @@ class ConcurrencyLimit(SharedState):
         return Limit(key_of(self.kind, self._key, context, of_job=self.of_job, spare=SUFFIX_LENGTH), self._limit, self.expire_after)
 
     @contextmanager
-    def guard(self, context: JobContext, job: RunningJob, store: Store) -> Iterator[None]:
+    def guard(self, context: JobContext, run: HandlerRun, store: Store) -> Iterator[None]:
         """
         Mostly the claim has taken the slot already. The settlement frees it.
         """
-        delivery = job.delivery
+        delivery = run.delivery
         held = {limit.key for limit in delivery.limits if limit.key.startswith(f"{self.kind}:")}
         if not (held and self.of_job) and (limit := self.limit_of(context)).key not in held:
             self.is_known_at_claim &= not held  # the claim has computed another key
@@ -55,7 +56,7 @@ class ConcurrencyLimit(SharedState):
                 delivery.blocked_by = limit
                 raise Release(jittered(self.release_after or 0))
             delivery.limits += (limit,)
-        job.has_place = True
+        run.held.has_place = True
         yield
 
 

@@ -12,11 +12,12 @@ from functools import partial
 from typing import Any
 
 from .._jobs.backoff import seconds
-from .._jobs.context import JobContext, RunningJob, Store
+from .._jobs.context import JobContext
 from .._jobs.failure import words_of
 from .._jobs.middleware import Around
 from .._jobs.options import Key, check_integer, check_key
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, cause_of
+from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from ..errors import OptionError
 from ._rates import closed_for, forget_exceptions, note_exception
@@ -62,7 +63,7 @@ class ThrottlesExceptions(SharedState):
         self._on = _check_exceptions("on", on if isinstance(on, tuple) else (on,))
 
     @contextmanager
-    def guard(self, context: JobContext, job: RunningJob, store: Store) -> Iterator[None]:
+    def guard(self, context: JobContext, run: HandlerRun, store: Store) -> Iterator[None]:
         key = key_of("exceptions", self._key, context)
         with released_in_trouble("its exceptions cannot be counted", context):
             closed = store.read(lambda connection, tables: closed_for(connection, tables, key))

@@ -15,11 +15,12 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
 from .._database import ErrorKind, kind_of
-from .._jobs.context import JobContext, RunningJob, Store, running_job
+from .._jobs.context import JobContext, run_of
 from .._jobs.middleware import Around
 from .._jobs.options import Key
 from .._jobs.outcomes import Release
 from .._jobs.stored_keys import shared_key
+from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from .._unique.freeing import LOCKED_KEY_PAUSE, start
 
@@ -39,11 +40,12 @@ class SharedState(Around):
     blocks = True
 
     def around(self, context: JobContext) -> AbstractContextManager[float | None]:
-        job = running_job(context)
-        return nullcontext() if job is None or job.store is None or job.ignores_limits else self.guard(context, job, job.store)
+        if (run := run_of(context)) is None or run.host.store is None or run.host.ignores_limits:
+            return nullcontext()
+        return self.guard(context, run, run.host.store)
 
     @abstractmethod
-    def guard(self, context: JobContext, job: RunningJob, store: Store) -> AbstractContextManager[float | None]:
+    def guard(self, context: JobContext, run: HandlerRun, store: Store) -> AbstractContextManager[float | None]:
         """
         Return a context manager to run the handler in.
         """
@@ -74,8 +76,8 @@ def note_wait(context: JobContext, reason: str) -> None:
     """
     Tell operators why a job that is about to be released waits.
     """
-    if (job := running_job(context)) is not None:
-        job.delivery.wait_reason = reason
+    if (run := run_of(context)) is not None:
+        run.delivery.wait_reason = reason
 
 
 def jittered(delay: float, part: float = 0.25) -> float:
@@ -104,11 +106,10 @@ def _free_key(context: JobContext) -> Iterator[None]:
     Free the unique key, as the innermost middleware: no other can delay the job any more, and the handler has read nothing yet. So a
     later push of a change that the handler may not see makes another job.
     """
-    job = running_job(context)
-    if job is not None and job.store is not None:
-        starting = [one for one in job.members or [job] if one.delivery.until_started]
+    if (run := run_of(context)) is not None and (store := run.host.store) is not None:
+        starting = [one for one in run.members or [run.held] if one.delivery.until_started]
         with released_in_trouble("its unique key cannot be freed", context):
-            is_free = job.store.write(lambda connection, tables: all(start(connection, tables, *one.lease) for one in starting))
+            is_free = store.write(lambda connection, tables: all(start(connection, tables, *one.lease) for one in starting))
         if not is_free:  # a duplicate is being pushed at this moment
             raise Release(LOCKED_KEY_PAUSE)
         for one in starting:

@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from .._jobs.backoff import seconds
-from .._jobs.context import JobContext, RunningJob, Store
+from .._jobs.context import JobContext
 from .._jobs.options import Key, check_integer, check_key
 from .._jobs.outcomes import Release
+from .._runs.handler_run import HandlerRun, Store
 from ..errors import OptionError
 from ._rates import Permit, Rate, take_permits
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
@@ -69,7 +70,7 @@ class RateLimited(SharedState):
         """The threads that want a permit."""
 
     @contextmanager
-    def guard(self, context: JobContext, job: RunningJob, store: Store) -> Iterator[float]:
+    def guard(self, context: JobContext, run: HandlerRun, store: Store) -> Iterator[float]:
         yield self._seconds_to_permit(context, store, key_of("rate", self._key, context))
 
     def _seconds_to_permit(self, context: JobContext, store: Store, key: str) -> float:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from .._jobs.backoff import Exponential, delay_after
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
-from .._jobs.context import JobContext, running_job
+from .._jobs.context import JobContext, run_of
 from .._jobs.job import BoundJob, Pushed, PushTarget
 from .._jobs.messages import BoundMessage
 from .._jobs.options import HandlerOptions, PushOptions, check_integer
@@ -41,12 +41,11 @@ class Relay(ChunkedJob):
 
     def __init__(self, pusher: PushTarget, sender: Sender, name: str, row: PushOptions, code: HandlerOptions, *, size: int) -> None:
         def publish(context: JobContext, envelopes: list[Envelope]) -> ItemOutcomes:
-            if (running := running_job(context)) is None:
+            if (run := run_of(context)) is None:
                 raise TypeError("a relay cannot be called: use push(session, topic, body)")
-            jobs = running.members or [running]
-            for job in jobs:
+            for job in run.members:
                 job.delivery.wait_reason = "broker outage"  # recorded only if it is released
-            return sender.send([envelope.to_message(job.delivery.headers) for envelope, job in zip(envelopes, jobs, strict=True)])
+            return sender.send([envelope.to_message(job.delivery.headers) for envelope, job in zip(envelopes, run.members, strict=True)])
 
         super().__init__(pusher, publish, name, row, code, size=size, uses_middleware=False)
         self._sender = sender

@@ -20,7 +20,7 @@ from .._consumer.claims import Claim
 from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_lease, check_queues
 from .._consumer.lanes import KnownLanes
-from .._consumer.leases import find_lanes, renew
+from .._consumer.leases import Notes, find_lanes, renew
 from .._consumer.requests import ClaimRequest
 from .._consumer.screening import report
 from .._consumer.settlements import Settlement, settle
@@ -29,17 +29,17 @@ from .._database.queue_database import KeyStore, QueueDatabase
 from .._execution.chunks import run_chunk
 from .._execution.handler_sessions import SessionType
 from .._execution.limit_keys import find_limits
-from .._execution.runner import emit_attempted, run_delivery
+from .._execution.runner import run_delivery
 from .._execution.transactional import Work, run_in_session
-from .._jobs.context import RunningJob
 from .._jobs.delivery import Delivery
 from .._jobs.endings import LEAVING
 from .._jobs.options import check_integer
 from .._jobs.outcomes import RETURNED, Outcome, Status
 from .._lifecycle.follow_up import find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp, Transition
-from .._producer.run_sessions import RunSessions
 from .._queue import Queue, parts_of
+from .._runs.handler_run import HandlerRun, Host
+from .._runs.held_job import HeldJob
 from .._schedules.stored_rows import fire_all_once
 from ..errors import LockTimeout
 from ..events import JobProcessing
@@ -52,6 +52,8 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
     from .._jobs.session_types import AnyAsyncSession
+from .._execution.checkpoints import save_checkpoint
+from .._execution.transactional import Complete
 
 __all__ = ["Drained", "InlineWorker", "drain", "drain_async"]
 
@@ -122,12 +124,12 @@ async def drain_async(queue: Queue, on: AsyncEngine | AnyAsyncSession | None = N
     return await call_async(on, "drain", lambda sync: drain(queue, sync, **options))
 
 
-class _Worker:
+class _Worker(Host):
     """
     Claims, runs and settles one job or chunk at a time with the code of a real worker.
     """
 
-    ignores_limits = False
+    save_checkpoint = staticmethod(save_checkpoint)
 
     def __init__(self, queue: Queue, transactions: Transactions, queues: Sequence[str], lease: float, *, stopping: bool = False) -> None:
         self._queue = queue
@@ -136,7 +138,8 @@ class _Worker:
         self._transactions = transactions
         self._queues = queues
         self._lease = lease
-        self._stopping = stopping
+        self.is_stopping, self.test_connection = stopping, transactions.joined
+        self.store = KeyStore(self._tables, transactions.run, transactions.run)
         self._name = host_name()
         self._died = False
         self._skip: set[int] = set()
@@ -175,8 +178,8 @@ class _Worker:
         lookahead = 0
 
         def take(transition: Transition) -> Claim:
-            known = KnownLanes(time.monotonic(), 0.0, find_lanes(transition.connection, self._tables, self._queues))
-            claim = Claim(transition, request, lookahead)
+            known = KnownLanes(time.monotonic, time.monotonic(), 0.0, find_lanes(transition.connection, self._tables, self._queues))
+            claim = Claim(transition, request, time.monotonic, lookahead)
             claim.take_from(known, known.due())
             claim.admit()
             return claim
@@ -214,32 +217,31 @@ class _Worker:
             return [self._record(one, DIED, "before its handler was called") for one in deliveries]
         began, raised = time.monotonic(), dict[int, BaseException]()
         jobs, call = [self._start(one, began) for one in deliveries], partial(self._call, raised)
-        outcomes = [call(jobs[0])] if first.chunk is None else run_chunk(self._registry, jobs, call)
+        outcomes = [call(HandlerRun(jobs[0], self))] if first.chunk is None else run_chunk(self._registry, jobs, self, call)
         ended = list(map(Settlement, deliveries, outcomes))
         if self._died:
             return [self._record(one, DIED, "before its transaction was committed") for one in deliveries]
         errors = {one.id: raised.get(one.id) for one, outcome in ended if outcome.status in (Status.FAILED, Status.RETRYING)}
         for one, outcome in ended:
-            emit_attempted(self._listeners, one, self._name, outcome, time.monotonic() - began)
+            self._listeners.emit_attempted(one, self._name, outcome, time.monotonic() - began)
         if dies_now(self._queue, "before_settle", first):
             return [self._record(one, DIED, f"before it was settled as {outcome.status}", errors.get(one.id)) for one, outcome in ended]
         return [run for group in in_groups(ended) for run in self._settle(group, errors)]
 
-    def _start(self, delivery: Delivery, began: float) -> RunningJob:
-        store = KeyStore(self._tables, self._transactions.run, self._transactions.run)
-        running = RunningJob(delivery, began, renew=self._renew, store=store, started=began, ignores_limits=self.ignores_limits)
-        running.is_stopping, running.sessions = lambda: self._stopping, RunSessions(self._transactions.joined)
-        running.emit_progress = self._listeners.progress_of(delivery, self._name)
+    def _start(self, delivery: Delivery, began: float) -> HeldJob:
         self._listeners.emit(JobProcessing, delivery, worker=self._name)
-        return running
+        return HeldJob(delivery, began, started=began)
 
-    def _call(self, raised: dict[int, BaseException], running: RunningJob) -> Outcome:
+    def report_progress(self, held: HeldJob, /) -> None:
+        self._listeners.emit_progress(held.delivery, self._name, held.progress)
+
+    def _call(self, raised: dict[int, BaseException], run: HandlerRun) -> Outcome:
         def caught(error: BaseException) -> None:
-            raised.update({job.delivery.id: error for job in running.members or [running]})
+            raised.update({job.delivery.id: error for job in run.members or [run.held]})
 
         if self._died:
             return RETURNED
-        outcome = run_delivery(self._parts, running, caught=caught, in_session=self._run_in_session)
+        outcome = run_delivery(self._parts, run, caught=caught, in_session=self._run_in_session)
         self._after_handler()
         return outcome
 
@@ -263,24 +265,24 @@ class _Worker:
         Called between the run of a job and its settlement.
         """
 
-    def _renew(self, job: RunningJob) -> bool:
+    def renew(self, job: HeldJob, /) -> bool:
         said = {} if job.progress is None else {job.delivery.id: job.progress}
-        return bool(self._transactions.run(lambda connection: renew(connection, self._tables, [job.lease], self._lease, progress=said)))
+        return bool(self._transactions.run(lambda connection: renew(connection, self._tables, [job.lease], self._lease, Notes(said, {}))))
 
-    def _run_in_session(self, database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
+    def _run_in_session(self, database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete) -> object:
         """
         Run a transactional handler. Its own commit settles the job, so a worker that dies before that dies in here.
         """
 
         def work_or_die(session: Any) -> object:
             result = work(session)
-            if dies_now(self._queue, "before_settle", running.delivery):
+            if dies_now(self._queue, "before_settle", run.delivery):
                 self._died = True
                 raise WorkerDied
             return result
 
         joined = self._transactions.joined
-        return (run_in_session if joined is None else joined_to(joined))(database, running, kind, work_or_die)
+        return (run_in_session if joined is None else joined_to(joined))(database, run, kind, work_or_die, complete)
 
 
 class InlineWorker(_Worker):

@@ -15,8 +15,8 @@ from .._database.queue_database import QueueDatabase, is_async_instance
 from .._database.schema import Tables
 from .._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
 from .._execution.session_scopes import registered
-from .._execution.transactional import InSession, Work
-from .._jobs.context import RunningJob
+from .._execution.transactional import Complete, InSession, Work
+from .._runs.handler_run import HandlerRun
 from ..errors import NotTransactional
 
 __all__ = ["joined_to"]
@@ -29,7 +29,7 @@ def joined_to(outer: sa.Connection) -> InSession:
     It raises NotTransactional when session_factory makes sessions that cannot be put there.
     """
 
-    def run_joined(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
+    def run_joined(database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete) -> object:
         with (_open_async if is_async_type(kind) else _open)(outer, kind, database.session_factory) as opened:
             session, savepoint = opened.sync, ExitStack()
 
@@ -48,7 +48,7 @@ def joined_to(outer: sa.Connection) -> InSession:
                 with savepoint:
                     savepoint.enter_context(outer.begin_nested())
                     result = work(opened)
-                    running.complete(outer)
+                    complete(outer)
                 return result
             if _begin(session) is not outer:
                 raise NotTransactional(
@@ -58,7 +58,7 @@ def joined_to(outer: sa.Connection) -> InSession:
             result = work(opened)
             session.flush()
             _begin(session)
-            running.complete(outer)
+            complete(outer)
             session.commit()
         return result
 

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from contextlib import closing
@@ -15,15 +16,17 @@ from .._consumer.consumer import host_name
 from .._database.connections.sessions import producer_connection
 from .._database.queue_database import QueueDatabase
 from .._execution.handler_sessions import SessionType, open_session
-from .._execution.runner import emit_attempted, run_delivery
-from .._execution.transactional import Work
-from .._jobs.context import RunningJob
+from .._execution.runner import run_delivery
+from .._execution.transactional import Complete, Work
 from .._jobs.delivery import Delivery
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.outcomes import Status
 from .._jobs.own_headers import take_own_headers
 from .._jobs.workflows import Workflow
 from .._queue import Queue, parts_of
+from .._runs.handler_run import HandlerRun, Host
+from .._runs.held_job import HeldJob
+from .._telemetry.event_bus import Listeners
 from ..errors import NotConfigured
 from ..events import JobProcessing
 from ._commits import Commits
@@ -89,11 +92,10 @@ class WithoutTables:
             self._free(key, id)
         delivery, listeners, worker = _delivery(id, job), parts_of(self._queue).listeners, host_name()
         began, raised = time.monotonic(), list[BaseException]()
-        running = RunningJob(delivery, began, renew=lambda job: True, started=began, ignores_limits=True, save_checkpoint=_remember_cursor)
-        running.emit_progress = listeners.progress_of(delivery, worker)
+        run = HandlerRun(HeldJob(delivery, began, started=began), _Host(listeners, worker))
         listeners.emit(JobProcessing, delivery, worker=worker)
-        outcome = run_delivery(parts_of(self._queue), running, caught=raised.append, in_session=_run_and_commit)
-        emit_attempted(listeners, delivery, worker, outcome, time.monotonic() - began)
+        outcome = run_delivery(parts_of(self._queue), run, caught=raised.append, in_session=_run_and_commit)
+        listeners.emit_attempted(delivery, worker, outcome, time.monotonic() - began)
         error = raised[-1] if raised and outcome.status in (Status.FAILED, Status.RETRYING) else None
         arguments = arguments_of(parts_of(self._queue).registry, job.name, from_json(job.payload))
         result = result_of(parts_of(self._queue).registry, delivery, outcome.status)
@@ -103,6 +105,20 @@ class WithoutTables:
         if outcome.status is Status.FAILED and (target := parts_of(self._queue).registry.code(job.name).on_failure) is not None:
             self._waiting[following := next(IDS)] = target.bind_failure(id, job.payload, delivery.headers)
             self._run(following)
+
+
+class _Host(Host):
+    ignores_limits = True
+
+    def __init__(self, listeners: Listeners, worker: str) -> None:
+        self._listeners = listeners
+        self._worker = worker
+
+    def renew(self, held: HeldJob, /) -> bool:
+        return True
+
+    def report_progress(self, held: HeldJob, /) -> None:
+        self._listeners.emit_progress(held.delivery, self._worker, held.progress)
 
 
 def _delivery(id: int, job: BoundJob) -> Delivery:
@@ -116,6 +132,8 @@ def _delivery(id: int, job: BoundJob) -> Delivery:
         max_attempts=options.max_attempts or 1,
         token="inline",
         lease_until=now + timedelta(minutes=1),
+        claimed_at=time.monotonic(),
+        lease_seconds=math.inf,
         headers=dict(options.stored_headers or {}),
         deadline=now + timedelta(seconds=options.deadline) if isinstance(options.deadline, int | float) else options.deadline,
     )
@@ -123,13 +141,7 @@ def _delivery(id: int, job: BoundJob) -> Delivery:
     return delivery
 
 
-def _remember_cursor(running: RunningJob, cursor: str) -> None:
-    if running.commit_page is not None:
-        running.commit_page(lambda connection, tables: None)
-    running.cursor = cursor
-
-
-def _run_and_commit(database: QueueDatabase, running: RunningJob, kind: SessionType, work: Work) -> object:
+def _run_and_commit(database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete) -> object:
     with closing(open_session(database, kind)) as session:
 
         def commit_page(operation: object) -> None:

@@ -117,7 +117,7 @@ def kill_a_host(site: Site, max_attempts: int, slots: int) -> None:
 
 def count_claims(site: Site, monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """How many jobs of the dead each claim brings, those aside that bring none."""
-    claim, counts = consumer_of(site.queue).claim, list[int]()
+    claim, counts = consumer_of(site.queue).source.claim, list[int]()
 
     def counted(*arguments: Any, **options: Any) -> Any:
         found = claim(*arguments, **options)

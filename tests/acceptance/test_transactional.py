@@ -10,7 +10,7 @@ from datetime import timedelta
 import pytest
 
 from tests.acceptance.processes import Site
-from tests.support.internals import consumer_of, database_of
+from tests.support.internals import database_of, own_database
 from tests.support.rows import moment_of
 from tests.support.workers import eventually, failures, jobs
 
@@ -36,7 +36,7 @@ def test_a_process_that_is_killed_beside_its_commit(site: Site, when: str, attem
 
 def test_processes_that_sleep_past_their_leases_write_each_job_once(site: Site) -> None:
     site.use_write_ahead_log()
-    ids = site.push("write", 600 if database_of(consumer_of(site.queue).engine.dialect).locks_rows else 150)
+    ids = site.push("write", 600 if database_of(own_database(site.queue).engine.dialect).locks_rows else 150)
     processes = [site.start(concurrency=4, lease=LEASE) for _ in range(2)]
     for process in processes:
         process.await_words("4 at once")

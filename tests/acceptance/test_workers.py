@@ -12,7 +12,7 @@ import pytest
 
 from tests.acceptance.app import ROWS
 from tests.acceptance.processes import EXIT_PATIENCE, Process, Site
-from tests.support.internals import GROUP, consumer_of, database_of
+from tests.support.internals import GROUP, database_of, own_database
 from tests.support.rows import moment_of
 from tests.support.servers import find_faketime, needed
 from tests.support.workers import eventually, failures, jobs
@@ -113,7 +113,7 @@ def test_a_handler_always_sees_the_row_that_was_written_beside_its_job(site: Sit
     processes = [site.start(concurrency=2) for _ in range(4)]
     for process in processes:
         process.await_words("2 at once")
-    whole = not database_of(consumer_of(site.queue).engine.dialect).locks_rows
+    whole = not database_of(own_database(site.queue).engine.dialect).locks_rows
     for row in range(BATCHES):
         with site.engine.connect() as connection, connection.begin():
             connection.execute(ROWS.insert().values(id=row))

@@ -18,7 +18,7 @@ from sqlqueue import Fixed, Queue, Reason
 from sqlqueue.errors import OptionError
 from tests.cli.test_cli import done
 from tests.consumer.test_plans import BOUND, Crowd, metering
-from tests.support.internals import INNODB, after, consumer_of, tables_of
+from tests.support.internals import INNODB, after, own_database, tables_of
 from tests.support.internals import failed_jobs as driver
 from tests.support.rows import (
     PATIENCE,
@@ -142,7 +142,7 @@ def test_the_database_s_default_character_set_does_not_matter(server: Server, ch
     queue.failed.retry(id=id)
     queue.release(queue.claim()[0], error=text)
     assert jobs_in(observer, queue)[id]["last_error"].startswith("\U0001f4a5 \u20ac")
-    consumer_of(queue).close()
+    queue.close()
     theirs.dispose()
     observer.dispose()
     server.drop_database(there)
@@ -174,7 +174,7 @@ def test_the_encoding_of_the_database_and_of_the_application_does_not_matter(
         if encoding == "UTF8":
             assert failed.error_message == "boom \U0001f4a5 \u20ac 漢字"
     finally:
-        consumer_of(queue).close()
+        queue.close()
         theirs.dispose()
         server.drop_database(Database(server.name, url.render_as_string(hide_password=False)))
 
@@ -389,7 +389,7 @@ def test_jobs_are_forgotten_by_id_by_time_and_altogether(queue: Queue, observer:
 
 def test_many_jobs_are_forgotten_a_group_at_a_time(queue: Queue, observer: Engine) -> None:
     put_failed(observer, queue, 1200)
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         assert queue.failed.forget(all=True) == 1200
     assert len(seen) == 10  # three times: which, lock, delete; and the look that finds no more
 

@@ -12,7 +12,7 @@ from sqlalchemy import Engine
 
 from sqlqueue import Queue
 from sqlqueue.errors import OptionError
-from tests.support.internals import consumer_of, database_of
+from tests.support.internals import database_of, own_database
 from tests.support.rows import PATIENCE, change, expire, jobs_in, keys_in, moment_of, put, put_each, put_key, statements_of
 
 
@@ -56,11 +56,11 @@ def test_no_figure_is_counted_beyond_the_limit(queue: Queue, observer: Engine) -
 
 
 def test_limited_counts_read_no_more_of_a_long_backlog(queue: Queue, observer: Engine) -> None:
-    with statements_of(consumer_of(queue).engine) as few:
+    with statements_of(own_database(queue).engine) as few:
         put(observer, queue, 5)
         queue.stats(limit=10)
     put(observer, queue, 5000, due_in=600)
-    with statements_of(consumer_of(queue).engine) as many:
+    with statements_of(own_database(queue).engine) as many:
         queue.stats(limit=10)
     assert len(few) == len(many)
     assert all("LIMIT" in statement.upper() for statement, _ in many)

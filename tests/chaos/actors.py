@@ -36,7 +36,7 @@ from sqlqueue import BoundJob, Chain, Discard, Fail, Fixed, Job, JobContext, Key
 from sqlqueue.middleware import WithoutOverlapping
 from tests.chaos import chunks
 from tests.chaos.operators import FOLLOW_UP, Operator
-from tests.support.internals import ErrorKind, is_failover, kind_of, maintenance, running_job, tables_of
+from tests.support.internals import ErrorKind, is_failover, kind_of, maintenance, run_of, tables_of
 
 for driver in ("psycopg", "pymysql", "asyncpg", "asyncmy", "aiomysql", "aiosqlite"):
     with contextlib.suppress(ImportError):
@@ -386,9 +386,9 @@ class Handler:
     def _enter(self, context: JobContext, push: str, kind: str) -> Fate:
         current_run.set(run := uuid.uuid4().hex)
         about = {"push": push, "job_id": context.id, "attempt": context.attempt, "worker": self._role.name}
-        job = running_job(context)
+        job = run_of(context)
         assert job is not None
-        self._journal.note("entered", run=run, **about, entered=time.time(), lease_left=job.lease_left)
+        self._journal.note("entered", run=run, **about, entered=time.time(), lease_left=job.held.lease_left)
         self._seen[push, context.attempt] += 1  # an attempt that was given back must be able to end differently
         dice = random.Random(f"{self._role.seed}/{push}/{context.attempt}/{self._role.name}/{self._seen[push, context.attempt]}")
         ends = {end: weight for end, weight in KINDS[kind].ends.items() if end != "die" or self._role.may_die}

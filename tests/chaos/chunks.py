@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue
-from tests.support.internals import running_job
+from tests.support.internals import run_of
 
 PLAIN, TRANSACTIONAL = NAMES = ("chunked", "chunked-transactional")
 
@@ -55,9 +55,9 @@ class Call:
 
 def register(queue: Queue, note: Callable[..., None]) -> list[Any]:
     def call(context: JobContext, chunk: list[Item]) -> None:
-        entered, job = time.time(), running_job(context)
+        entered, job = time.time(), run_of(context)
         assert job is not None
-        lease_end = entered + min(member.lease_left for member in job.members or [job])
+        lease_end = entered + min(member.lease_left for member in job.members)
         time.sleep(0.03)
         succeeded = not any(item.is_bad for item in chunk)
         note(items=[item.push for item in chunk], entered=entered, held_until=min(time.time(), lease_end), succeeded=succeeded)

@@ -37,7 +37,7 @@ from tests.chaos.actors import DIED_BEFORE_COMMIT, LEASE, POISONED, Role, build_
 from tests.chaos.checker import Evidence, Incidents, Violation
 from tests.chaos.cluster import Arena, galera, restarts_of
 from tests.chaos.failover import group_replication, postgresql_failover
-from tests.support.internals import consumer_of, tables_of
+from tests.support.internals import tables_of
 from tests.support.servers import NAMES, SCHEMES, Servers
 
 CLUSTERS = {"galera": galera, "postgresql-failover": postgresql_failover, "group-replication": group_replication}
@@ -155,7 +155,7 @@ class Storm:
         finally:
             self.calm.set()
             self._kill_all()
-            consumer_of(self.queue).close()
+            self.queue.close()
         violations = self.violations + checker.judge(evidence)
         return Report(self.arena.name, self.seed, self.blows, evidence, violations)
 

@@ -28,7 +28,7 @@ from sqlqueue.cli import main
 from sqlqueue.cli.app import WrongUsage
 from sqlqueue.cli.output import cut, first_line_of, format_age, printable, table
 from sqlqueue.install import render_sql
-from tests.support.internals import OFFLINE_URLS, consumer_of, database_engines, maintenance, tables_of
+from tests.support.internals import OFFLINE_URLS, database_engines, maintenance, tables_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, eventually, push, working
 
@@ -721,7 +721,7 @@ def test_limits_stop_a_worker(shop: Path, engine_of_shop: Engine) -> None:
     assert "stopped (max memory)" in last_line("--max-memory", "1")
     assert "stopped (max time)" in last_line("--max-time", "0.3")
     assert last_line("--once").endswith("0 done")
-    consumer_of(queue).close()
+    queue.close()
 
 
 def test_queues_come_in_the_order_in_which_they_are_named_whatever_their_priorities(

@@ -14,7 +14,7 @@ from sqlalchemy import Engine
 
 from sqlqueue import Delivery, Queue
 from sqlqueue.errors import OptionError
-from tests.support.internals import DONE, Settlement, consumer_of, tables_of
+from tests.support.internals import DONE, Settlement, consumer_of, own_database, tables_of
 from tests.support.internals import lanes as looks
 from tests.support.rows import (
     Trap,
@@ -159,21 +159,21 @@ def test_many_lanes_are_all_found(queue: Queue, observer: Engine) -> None:
 
 
 def test_a_queue_without_rows_is_no_lane(queue: Queue) -> None:
-    assert consumer_of(queue).due_in(("default", "other")) is None
+    assert consumer_of(queue).source.due_in(("default", "other")) is None
     assert queue.claim(["default", "other"], limit=9) == []
 
 
 def test_the_next_due_time_is_known(queue: Queue, observer: Engine) -> None:
     put(observer, queue, due_in=3600, priority=3)
     put(observer, queue, due_in=600)
-    due_in = consumer_of(queue).due_in(("default",))
+    due_in = consumer_of(queue).source.due_in(("default",))
     assert due_in is not None
     assert 590 < due_in <= 600
-    soonest = consumer_of(queue).soonest(("default",))
+    soonest = consumer_of(queue).lanes.soonest(("default",))
     assert soonest is not None
     assert 590 < soonest <= 600
     put(observer, queue)
-    due_in = consumer_of(queue).due_in(("other", "default"))
+    due_in = consumer_of(queue).source.due_in(("other", "default"))
     assert due_in is not None
     assert due_in <= 0
 
@@ -235,14 +235,14 @@ def test_a_locked_job_hides_no_other(queue: Queue, observer: Engine, engine: Eng
         pytest.skip("there are no row locks here")
     with holding(engine, lock_of(jobs, jobs.c.id == first)):
         assert ids(queue.claim(limit=10)) == others
-        assert consumer_of(queue).due_in(("default",)) is not None
+        assert consumer_of(queue).source.due_in(("default",)) is not None
     assert ids(queue.claim(limit=10)) == [first]
 
 
 def test_a_connection_that_is_lost_at_the_commit_of_a_claim_is_raised_and_nothing_is_handed_out(queue: Queue, observer: Engine) -> None:
     put(observer, queue, 3)
     before = jobs_in(observer, queue)
-    with at_commit(consumer_of(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(sa.exc.DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(sa.exc.DBAPIError):
         queue.claim(limit=3)
     assert jobs_in(observer, queue) == before
     assert len(queue.claim(limit=3)) == 3
@@ -252,10 +252,10 @@ def test_jobs_that_were_taken_are_not_lost_when_the_look_for_more_fails(queue: Q
     put(observer, queue, 2)
     queue.claim()  # from now on the lane is remembered
     remaining = put(observer, queue)
-    with statements_of(consumer_of(queue).engine) as seen:
-        consumer_of(queue).due_in(("default",))
+    with statements_of(own_database(queue).engine) as seen:
+        consumer_of(queue).source.due_in(("default",))
     look = seen[0][0]
-    with at_statement(consumer_of(queue).engine, Trap(lose, times=9), look):
+    with at_statement(own_database(queue).engine, Trap(lose, times=9), look):
         assert len(queue.claim(limit=5)) == 2
     assert remaining[0] in jobs_in(observer, queue)
     assert queue.claim(limit=5) == []
@@ -313,7 +313,7 @@ def test_tables_of_any_name_serve(engine: Engine, observer: Engine, prefix: str)
     try:
         go_round(queue, observer)
     finally:
-        consumer_of(queue).close()
+        queue.close()
         queue.metadata.drop_all(engine)
 
 
@@ -334,11 +334,11 @@ def test_a_table_that_somebody_has_partitioned_serves(engine: Engine, observer: 
         assert [one.id for one in claimed] == ids[:20]
         assert sum(row["reserved_token"] is not None for row in jobs_in(observer, queue).values()) == 20
         group = [Settlement(one, DONE) for one in claimed[::3]]
-        assert len(consumer_of(queue).settle(group, worker="worker").settled) == len(group)
+        assert len(consumer_of(queue).writer.settle(group, worker="worker").settled) == len(group)
         assert sorted(jobs_in(observer, queue)) == sorted(set(ids) - {one.id for one in claimed[::3]})
         assert queue.clear("default") == 20
     finally:
-        consumer_of(queue).close()
+        queue.close()
         queue.metadata.drop_all(engine)
         with observer.connect() as connection:
             connection.exec_driver_sql("DROP TABLE parted_model")
@@ -354,4 +354,4 @@ def test_mariadb_s_own_dialect_serves(queue: Queue, observer: Engine, database: 
     own.complete(own.claim()[0])
     assert id not in jobs_in(observer, queue)
     go_round(own, observer)
-    consumer_of(own).close()
+    own.close()

@@ -11,7 +11,7 @@ from sqlalchemy import Engine
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import Delivery, Queue, StaleDelivery
-from tests.support.internals import RETURNED, Settlement, claim_as_worker, consumer_of, lanes
+from tests.support.internals import RETURNED, Settlement, claim_as_worker, consumer_of, lanes, own_database
 from tests.support.rows import Trap, apply_and_lose, at_commit, claims_commit, failed_in, jobs_in, put, put_each, statements_of, unheard
 
 
@@ -57,7 +57,7 @@ def test_many_that_may_not_wait_are_passed_over_without_being_touched(queue: Que
     put(observer, queue, 300, due_in=-50, max_attempts=1)
     before = jobs_in(observer, queue)
     waits = put(observer, queue, 5)
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         assert claim(queue, 0, 50) == waits
     assert (
         len([statement for statement, _ in seen if "UPDATE" in statement and "FOR UPDATE" not in statement.split("RETURNING")[0][-20:]])
@@ -72,7 +72,7 @@ def test_a_lane_in_which_that_takes_long_is_left_alone_for_a_while(queue: Queue,
     monkeypatch.setattr(lanes, "SHARE", 1_000_000)
     put(observer, queue, 30, max_attempts=1)
     assert claim(queue, 0, 5) == []
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         assert claim(queue, 0, 5) == []
     assert not [statement for statement, _ in seen if "max_attempts - 1" in statement]
 
@@ -94,7 +94,7 @@ def test_a_large_claim_takes_as_many_as_it_asks_for(queue: Queue, observer: Engi
 
 
 def hand_back(queue: Queue, handed: list[Delivery]) -> None:
-    results = consumer_of(queue).settle([Settlement(delivery, RETURNED) for delivery in handed], worker="worker")
+    results = consumer_of(queue).writer.settle([Settlement(delivery, RETURNED) for delivery in handed], worker="worker")
     assert (results.stale, results.blocked) == (set(), set())
 
 
@@ -113,7 +113,7 @@ def test_what_is_handed_back_is_where_it_was(queue: Queue, observer: Engine) -> 
 def test_a_group_is_handed_back_by_one_statement(queue: Queue, observer: Engine) -> None:
     put(observer, queue, 100)
     handed = deliveries(queue, 100, 0)
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         hand_back(queue, handed)
     assert len(seen) == (3 if observer.dialect.name == "postgresql" else 2), "lock, update, and wake idle workers"
 
@@ -121,7 +121,7 @@ def test_a_group_is_handed_back_by_one_statement(queue: Queue, observer: Engine)
 def test_handing_back_again_after_a_lost_answer_counts(queue: Queue, observer: Engine) -> None:
     (id,) = put(observer, queue)
     (delivery,) = deliveries(queue, 1, 0)
-    with at_commit(consumer_of(queue).engine, Trap(apply_and_lose)):
+    with at_commit(own_database(queue).engine, Trap(apply_and_lose)):
         hand_back(queue, [delivery])
     assert jobs_in(observer, queue)[id]["attempts"] == 0
 
@@ -132,10 +132,10 @@ def test_what_comes_from_a_dead_worker_does_so_again_when_it_was_handed_back(que
     put(observer, queue, due_in=-50)
     handed = deliveries(queue, 1, 0)
     back = Settlement(handed[0], RETURNED)
-    with unheard(consumer_of(queue).engine), pytest.raises(DBAPIError):
-        consumer_of(queue).settle([back], worker="worker")
-    assert consumer_of(queue).settle([back], worker="worker").settled == {id}
-    assert consumer_of(queue).settle([back], worker="worker").stale == {id}
+    with unheard(own_database(queue).engine), pytest.raises(DBAPIError):
+        consumer_of(queue).writer.settle([back], worker="worker")
+    assert consumer_of(queue).writer.settle([back], worker="worker").settled == {id}
+    assert consumer_of(queue).writer.settle([back], worker="worker").stale == {id}
     with pytest.raises(StaleDelivery):
         queue.complete(handed[0])
     with pytest.raises(StaleDelivery):
@@ -150,7 +150,7 @@ def test_what_comes_from_a_dead_worker_does_so_again_when_it_was_handed_back(que
 
 def test_what_comes_from_a_dead_worker_does_so_again_when_the_claim_s_answer_was_lost(queue: Queue, observer: Engine) -> None:
     suspect, fresh = put_each(observer, queue, [{"due_in": -90, "lease_in": -60}, {}])
-    with at_commit(consumer_of(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
         claim(queue, 2, 0)
     found = {one.id: (one.attempt, one.reclaimed_from) for one in deliveries(queue, 2, 0)}
     assert found == {suspect: (2, "dead:1"), fresh: (1, None)}
@@ -162,7 +162,7 @@ def test_who_holds_it_now_is_not_disturbed(queue: Queue, observer: Engine) -> No
     hand_back(queue, [old])
     (new,) = deliveries(queue, 1, 0)
     before = jobs_in(observer, queue)
-    results = consumer_of(queue).settle([Settlement(old, RETURNED)], worker="worker")
+    results = consumer_of(queue).writer.settle([Settlement(old, RETURNED)], worker="worker")
     assert results.stale == {id}
     assert jobs_in(observer, queue) == before
     queue.complete(new)
@@ -170,7 +170,7 @@ def test_who_holds_it_now_is_not_disturbed(queue: Queue, observer: Engine) -> No
 
 def test_a_claim_ahead_whose_answer_was_lost_is_given_back_whole(queue: Queue, observer: Engine) -> None:
     ids = put(observer, queue, 50)
-    with at_commit(consumer_of(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
         claim(queue, 10, 40)
     assert claim(queue, 10, 40) == ids
     assert {row["attempts"] for row in jobs_in(observer, queue).values()} == {1}

@@ -18,11 +18,12 @@ from tests.support.internals import (
     ChangeListener,
     Claimer,
     ClaimRequest,
-    RunningJob,
+    HeldJob,
     claiming,
     consumer_of,
     lanes,
     listen,
+    own_database,
     register_worker,
     registry_of,
     tables_of,
@@ -59,7 +60,7 @@ def watch(queue: Queue) -> Iterator[Watch]:
 
 
 def take(queue: Queue, watch: Watch, limit: int = 10, lane: tuple[str, int] = LANE) -> list[Delivery]:
-    return consumer_of(queue).claim_announced(watch.connection, lane, ClaimRequest(("default",), limit, 60.0, "worker"))
+    return consumer_of(queue).source.claim_announced(watch.connection, lane, ClaimRequest(("default",), limit, 60.0, "worker"))
 
 
 def ids_of(deliveries: list[Delivery]) -> list[int]:
@@ -71,7 +72,7 @@ def ids_of(deliveries: list[Delivery]) -> list[int]:
 
 def test_one_statement_takes_what_is_due_in_order(queue: Queue, observer: Engine, watch: Watch) -> None:
     ids = put_each(observer, queue, [{"due_in": -20 + number} for number in range(5)])
-    with statements_of(consumer_of(queue).engine) as sent:
+    with statements_of(own_database(queue).engine) as sent:
         taken = take(queue, watch, 3)
     assert ids_of(taken) == ids[:3]
     assert len(sent) == 1
@@ -107,7 +108,7 @@ def test_a_damaged_payload_that_cannot_be_returned_now_takes_nobody_with_it(queu
 
     put(observer, queue, payload="[]")
     sound = put(observer, queue)
-    with at_statement(consumer_of(queue).engine, Trap(raising(lambda: psycopg.errors.DiskFull("made up")), at=2, times=9), "SELECT"):
+    with at_statement(own_database(queue).engine, Trap(raising(lambda: psycopg.errors.DiskFull("made up")), at=2, times=9), "SELECT"):
         assert ids_of(take(queue, watch)) == sound
 
 
@@ -157,7 +158,7 @@ def apply_and_lose(cursor: Any, statement: str, parameters: Any, context: Any) -
 
 def test_what_was_taken_although_the_answer_was_lost_comes_back_when_the_lease_ends(queue: Queue, observer: Engine, watch: Watch) -> None:
     ids = put(observer, queue, 3, max_attempts=2)
-    with listening(consumer_of(queue).engine, "do_execute", apply_and_lose), pytest.raises(sa.exc.DBAPIError):
+    with listening(own_database(queue).engine, "do_execute", apply_and_lose), pytest.raises(sa.exc.DBAPIError):
         take(queue, watch)
     assert queue.claim(limit=3) == []
     expire(observer, queue)
@@ -173,7 +174,7 @@ def test_a_conflict_leaves_the_rest_to_the_next_poll(queue: Queue, observer: Eng
     import psycopg
 
     ids = put(observer, queue)
-    with at_statement(consumer_of(queue).engine, Trap(raising(lambda: psycopg.errors.lookup(state)("made up"))), "UPDATE"):
+    with at_statement(own_database(queue).engine, Trap(raising(lambda: psycopg.errors.lookup(state)("made up"))), "UPDATE"):
         assert take(queue, watch) == []
     assert ids_of(take(queue, watch)) == ids
 
@@ -187,7 +188,7 @@ def test_it_is_read_committed_whatever_the_server_s_default(queue: Queue, observ
     watch = cast(Watch, listen(other, ["default"], bell))
     assert watch.connection.exec_driver_sql("SHOW transaction_isolation").scalar() == "read committed"
     watch.close()
-    consumer_of(other).close()
+    other.close()
     ring.close()
     bell.close()
 
@@ -219,7 +220,7 @@ def test_a_sleeping_worker_takes_it_before_it_looks_around(
     queue.job(name="note")(ran.set)
     with working(queue, poll_max=60):
         assert asleep.acquire(timeout=PATIENCE)
-        with statements_of(consumer_of(queue).engine) as sent:
+        with statements_of(own_database(queue).engine) as sent:
             with engine.begin() as connection:
                 queue.push_named(connection, "note", {})
             assert ran.wait(PATIENCE)
@@ -247,7 +248,7 @@ def test_after_a_full_claim_an_announced_job_is_not_taken_out_of_turn(queue: Que
     claims: list[tuple[bool, int]] = []
     claim = Claimer.claim
 
-    def note(claimer: Claimer, *arguments: Any, announced: bool, **options: Any) -> list[RunningJob]:
+    def note(claimer: Claimer, *arguments: Any, announced: bool, **options: Any) -> list[HeldJob]:
         found = claim(claimer, *arguments, announced=announced, **options)
         claims.append((announced, len(found)))
         return found
@@ -271,11 +272,11 @@ def test_what_was_taken_while_the_worker_was_asked_to_stop_is_handed_back(
             if "UPDATE" in arguments[2] and "RETURNING" in arguments[2] and worker._supervisor is not None:
                 worker._supervisor.stop("asked to")
 
-        event.listen(consumer_of(queue).engine, "after_cursor_execute", stop)
+        event.listen(own_database(queue).engine, "after_cursor_execute", stop)
         with engine.begin() as connection:
             queue.push_named(connection, "note", {})
         eventually(lambda: worker.summary)
-        event.remove(consumer_of(queue).engine, "after_cursor_execute", stop)
+        event.remove(own_database(queue).engine, "after_cursor_execute", stop)
     assert [(row["attempts"], row["reserved_until"]) for row in jobs_in(observer, queue).values()] == [(0, None)]
     assert not ran.is_set()
 
@@ -300,7 +301,7 @@ def test_what_makes_the_connection_useless_leaves_none_open(queue: Queue, observ
     driver: Any = watch.connection.connection.dbapi_connection
     put(observer, queue)
     refusal = raising(lambda: psycopg.errors.lookup("25006")("made up"))
-    with at_statement(consumer_of(queue).engine, Trap(refusal), "UPDATE"), pytest.raises(sa.exc.DBAPIError):
+    with at_statement(own_database(queue).engine, Trap(refusal), "UPDATE"), pytest.raises(sa.exc.DBAPIError):
         take(queue, watch)
     watch.close()
     assert driver.closed

@@ -16,7 +16,7 @@ from sqlqueue import Queue
 from sqlqueue.errors import StaleDelivery
 from tests.support.internals import consumer as consumers
 from tests.support.internals import consumer_claims as claims
-from tests.support.internals import consumer_of, tables_of
+from tests.support.internals import own_database, tables_of
 from tests.support.rows import (
     PATIENCE,
     can_lock_rows,
@@ -348,7 +348,7 @@ def test_a_thousand_are_moved_where_a_statement_takes_999_parameters(queue: Queu
     def limit(connection: Any, record: object) -> None:
         connection.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 999)
 
-    sa.event.listen(consumer_of(queue).engine, "connect", limit)
+    sa.event.listen(own_database(queue).engine, "connect", limit)
     ids = put(observer, queue, 1000, payload="[]")
     assert queue.claim(limit=1000) == []
     assert sorted(failed_in(observer, queue)) == ids

@@ -10,7 +10,17 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Delivery, Queue
-from tests.support.internals import DONE, RETURNED, LaneCache, Quarantine, Settlement, claim_as_worker, consumer_of, quarantine_of
+from tests.support.internals import (
+    DONE,
+    RETURNED,
+    LaneCache,
+    Quarantine,
+    Settlement,
+    claim_as_worker,
+    consumer_of,
+    own_database,
+    quarantine_of,
+)
 from tests.support.rows import change, expire, failed_in, jobs_in, put, put_each, statements_of
 
 MID, LAST = {"attempts": 1, "max_attempts": 5}, {"attempts": 4, "max_attempts": 5}
@@ -116,12 +126,12 @@ class SimulatedWorker:
         self.held: list[Delivery] = []
         self.done: Counter[int] = Counter()
         self.ends: dict[str, int] = {}
-        consumer_of(queue)._lanes = LaneCache()  # a new process remembers nothing
+        consumer_of(queue).lanes = LaneCache()  # a new process remembers nothing
 
     def stop_early(self) -> None:
         """It was told to stop while it claimed: nothing starts."""
         handed = claim(self.queue, self.slots)
-        results = consumer_of(self.queue).settle([Settlement(one, RETURNED) for one in handed], worker="worker")
+        results = consumer_of(self.queue).writer.settle([Settlement(one, RETURNED) for one in handed], worker="worker")
         assert results.settled == set(ids(handed))
 
     def run(self) -> None:
@@ -135,7 +145,7 @@ class SimulatedWorker:
                 raise Died
             # Half of what runs ends at a time, so that claims meet the company of what still runs.
             ended, self.held = self.held[: (len(self.held) + 1) // 2], self.held[(len(self.held) + 1) // 2 :]
-            results = consumer_of(self.queue).settle([Settlement(one, DONE) for one in ended], worker="worker")
+            results = consumer_of(self.queue).writer.settle([Settlement(one, DONE) for one in ended], worker="worker")
             assert results.settled == {one.id for one in ended}
             self.done.update(results.settled)
 
@@ -198,7 +208,7 @@ def test_what_a_claim_costs_does_not_grow_with_the_jobs_that_came_back(queue: Qu
     fresh = put(observer, queue, 30)
     claim(queue, limit=1)
     for _ in range(3):
-        with statements_of(consumer_of(queue).engine) as seen:
+        with statements_of(own_database(queue).engine) as seen:
             found = claim(queue, quarantine=Quarantine.LAST_ATTEMPT)
         assert ids(found) == fresh[:10]
         fresh = fresh[10:]

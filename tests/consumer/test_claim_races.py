@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, create_engine, make_url
 
 from sqlqueue import Queue
-from tests.support.internals import consumer_of, tables_of
+from tests.support.internals import consumer_of, own_database, renew_leases, tables_of
 from tests.support.rows import (
     PATIENCE,
     before_each,
@@ -56,7 +56,7 @@ def test_threads_that_race_for_the_same_rows_never_get_one_twice(queue: Queue, o
     def hold_apart(connection: Connection) -> None:
         time.sleep(0.005)  # between the candidates and the UPDATE
 
-    with before_each(consumer_of(queue).engine, "UPDATE", hold_apart):
+    with before_each(own_database(queue).engine, "UPDATE", hold_apart):
         found = Counter(id for ids in in_threads(4, lambda number: drain(queue)) for id in ids)
     # Some claims may have come back empty, the row that they wanted being locked: what they left is found now.
     found.update(drain(queue))
@@ -99,10 +99,10 @@ def test_a_driver_that_counts_changed_rows_instead_of_found_ones_does_no_harm(qu
     expected = put(observer, own, 20)
     found = [delivery for _ in range(4) for delivery in own.claim(limit=5)]
     assert [delivery.id for delivery in found] == expected
-    assert consumer_of(own).renew([(one.id, one.token) for one in found], 600)[0] == set(expected)
+    assert renew_leases(own_database(own), [(one.id, one.token) for one in found], 600)[0] == set(expected)
     for delivery in found:
         own.complete(delivery)
-    consumer_of(own).close()
+    own.close()
     theirs.dispose()
 
 
@@ -113,7 +113,7 @@ def test_a_job_that_changes_while_a_claim_begins_is_claimed_as_it_is_then(
 ) -> None:
     """A push replaces its arguments after the claim's snapshot. It is passed over once, and neither lost nor run as it was."""
     ids = put(observer, queue, 3, payload='{"old": true}', **({} if is_plain else {"attempts": 1}))
-    consumer_of(queue).due_in(("default",))
+    consumer_of(queue).source.due_in(("default",))
     found: list[Any] = []
     claiming = threading.Thread(target=lambda: found.extend(queue.claim(limit=3)))
     with held_after_its_snapshot(observer, engine, tables_of(queue).jobs.name, "UPDATE") as wait:

@@ -13,7 +13,7 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import JobContext, Queue
-from tests.support.internals import consumer_of
+from tests.support.internals import own_database
 from tests.support.rows import Trap, at_statement, conflicts, raising, sqlite_error
 from tests.support.workers import PATIENCE, failures, push, working
 
@@ -55,7 +55,7 @@ def test_a_worker_takes_the_next_job_after_any_trouble_that_passes(
     ids = []
     with working(queue) as worker:
         for make in kinds(observer):
-            with at_statement(consumer_of(queue).engine, Trap(raising(make), times=times), "UPDATE") as trap:
+            with at_statement(own_database(queue).engine, Trap(raising(make), times=times), "UPDATE") as trap:
                 for _ in range(10):  # a claim that had passed the trap before it was set may take the job
                     ids += push(queue, "note")
                     assert ran.acquire(timeout=PATIENCE), f"the worker did not get over {make()!r}"

@@ -25,6 +25,7 @@ from tests.support.internals import (
     consumer,
     consumer_of,
     failing,
+    own_database,
     shorten_lock_waits,
     tables_of,
     transactions,
@@ -116,13 +117,13 @@ def clear(observer: Engine, queue: Queue) -> None:
 
 def test_a_conflict_at_any_statement_of_a_claim_costs_nothing(queue: Queue, observer: Engine) -> None:
     put_each(observer, queue, [{"payload": "[]"}, {}, {}])
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         assert len(queue.claim(limit=5)) == 2
     kinds = list(conflicts(observer).values())
     for number in range(1, len(seen) + 1):
         clear(observer, queue)
         bad, *good = put_each(observer, queue, [{"payload": "[]", "due_in": -5}, {}, {}])
-        with at_statement(consumer_of(queue).engine, Trap(raising(kinds[number % len(kinds)]), at=number)) as trap:
+        with at_statement(own_database(queue).engine, Trap(raising(kinds[number % len(kinds)]), at=number)) as trap:
             assert [delivery.id for delivery in queue.claim(limit=5)] == good
         assert trap.sprung == 1 or number > trap.passed
         assert [row["attempts"] for row in jobs_in(observer, queue).values()] == [1, 1]
@@ -137,7 +138,7 @@ def test_a_conflict_at_any_statement_of_a_settlement_is_tried_again(queue: Queue
         (id,) = put(observer, queue)
         put_key(observer, queue, id, f"unique:job/{id}")
         (delivery,) = queue.claim()
-        with at_statement(consumer_of(queue).engine, Trap(raising(make), at=number)) as trap:
+        with at_statement(own_database(queue).engine, Trap(raising(make), at=number)) as trap:
             SETTLING[operation](queue, delivery)
         sprung, number = trap.sprung, number + 1
         jobs, failed = jobs_in(observer, queue), failed_in(observer, queue)
@@ -153,7 +154,7 @@ def test_a_conflict_at_any_statement_of_what_is_no_settlement_is_tried_again(que
     number, sprung = 1, 1
     while sprung:
         id, act = prepared(operation, queue, observer)
-        with at_statement(consumer_of(queue).engine, Trap(raising(kinds[number % len(kinds)]), at=number)) as trap:
+        with at_statement(own_database(queue).engine, Trap(raising(kinds[number % len(kinds)]), at=number)) as trap:
             act()
         sprung, number = trap.sprung, number + 1
         check_done(operation, queue, observer, id)
@@ -164,15 +165,15 @@ def test_a_conflict_at_any_statement_of_what_is_no_settlement_is_tried_again(que
 def test_a_conflict_at_commit_is_a_conflict(queue: Queue, observer: Engine) -> None:
     for make in conflicts(observer).values():
         (id,) = put(observer, queue)
-        with at_commit(consumer_of(queue).engine, Trap(raising_at_commit(make), times=3)) as trap:
+        with at_commit(own_database(queue).engine, Trap(raising_at_commit(make), times=3)) as trap:
             (delivery,) = queue.claim()
         assert (trap.sprung, delivery.attempt, jobs_in(observer, queue)[id]["attempts"]) == (3, 1, 1)
         for operation in (lambda: queue.renew(delivery, lease=600), lambda: queue.fail(delivery, "no")):  # noqa: B023
-            with at_commit(consumer_of(queue).engine, Trap(raising_at_commit(make))) as trap:
+            with at_commit(own_database(queue).engine, Trap(raising_at_commit(make))) as trap:
                 operation()
             assert trap.sprung == 1
         assert list(failed_in(observer, queue)) == [id]
-        with at_commit(consumer_of(queue).engine, Trap(raising_at_commit(make), times=2)):
+        with at_commit(own_database(queue).engine, Trap(raising_at_commit(make), times=2)):
             assert queue.failed.retry(id=id) == 1
         queue.complete(queue.claim()[0])
     assert places(observer, queue) == (set(), set())
@@ -183,12 +184,12 @@ def test_five_tries_are_enough(queue: Queue, observer: Engine, operation: str) -
     id, act = prepared(operation, queue, observer)
     make = next(iter(conflicts(observer).values()))
     before = jobs_in(observer, queue), failed_in(observer, queue)
-    with at_commit(consumer_of(queue).engine, Trap(raising_at_commit(make), times=99)) as trap, pytest.raises(DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(raising_at_commit(make), times=99)) as trap, pytest.raises(DBAPIError):
         act()
     assert trap.sprung == 5
     assert (jobs_in(observer, queue), failed_in(observer, queue)) == before
     # A claim looks for its lanes first, and has five tries for that as well.
-    with at_commit(consumer_of(queue).engine, Trap(raising_at_commit(make), times=4)) as trap:
+    with at_commit(own_database(queue).engine, Trap(raising_at_commit(make), times=4)) as trap:
         act()
     assert trap.sprung == 4
     check_done(operation, queue, observer, id)
@@ -199,7 +200,7 @@ def test_an_error_that_is_no_conflict_is_not_tried_again(queue: Queue, observer:
     with observer.connect() as connection:
         connection.execute(sa.DDL("ALTER TABLE sqlqueue_jobs RENAME TO sqlqueue_elsewhere"))
     try:
-        with statements_of(consumer_of(queue).engine) as seen, pytest.raises(DBAPIError):
+        with statements_of(own_database(queue).engine) as seen, pytest.raises(DBAPIError):
             queue.claim()
         assert len(seen) == 1
     finally:
@@ -257,7 +258,7 @@ def test_a_lock_that_is_held_longer_than_anybody_waits_is_a_conflict_for_every_o
     threads = [
         threading.Thread(target=lambda name=name, act=act: results.update({name: act()}), name=name) for name, (_, act) in calls.items()
     ]
-    with troubles_of(consumer_of(queue).engine) as seen:
+    with troubles_of(own_database(queue).engine) as seen:
         with nobody_writes(engine, tables_of(queue).jobs):
             for thread in threads:
                 thread.start()
@@ -286,7 +287,7 @@ def test_a_real_deadlock_is_resolved_by_trying_again(queue: Queue, observer: Eng
                 if place == 0 and tries[number] == 1:
                     both_hold_one.wait(PATIENCE)
 
-        consumer_of(queue).write(operation)
+        own_database(queue).write(operation)
 
     in_threads(2, cross)
     assert 3 <= sum(tries) <= 6  # without the barrier they may meet once more
@@ -360,9 +361,9 @@ def test_the_victim_of_a_real_deadlock_tries_again(queue: Queue, observer: Engin
             let_the_other_wait_first(observer)
 
     with (
-        listening(consumer_of(queue).engine, "begin", look_for_deadlocks_soon),
-        before_each(consumer_of(queue).engine, WAITING[operation][0], waiting),
-        troubles_of(consumer_of(queue).engine) as seen,
+        listening(own_database(queue).engine, "begin", look_for_deadlocks_soon),
+        before_each(own_database(queue).engine, WAITING[operation][0], waiting),
+        troubles_of(own_database(queue).engine) as seen,
         # Who has written more is not the one whose work is undone.
         holding(
             engine, obstacle(queue, engine, operation), *(sa.insert(tables_of(queue).keys).values(key=f"k{n}") for n in range(30))
@@ -391,7 +392,7 @@ def test_the_victim_of_a_real_deadlock_tries_again(queue: Queue, observer: Engin
 def test_a_settlement_that_was_applied_although_its_answer_was_lost_counts(queue: Queue, observer: Engine, operation: str) -> None:
     (id,) = put(observer, queue)
     (delivery,) = queue.claim()
-    with at_commit(consumer_of(queue).engine, Trap(apply_and_lose)) as trap:
+    with at_commit(own_database(queue).engine, Trap(apply_and_lose)) as trap:
         SETTLING[operation](queue, delivery)
     assert trap.sprung == 1
     jobs, failed = places(observer, queue)
@@ -402,7 +403,7 @@ def test_a_settlement_that_was_applied_although_its_answer_was_lost_counts(queue
 def test_a_settlement_that_was_not_applied_is_repeated(queue: Queue, observer: Engine, operation: str) -> None:
     (id,) = put(observer, queue)
     (delivery,) = queue.claim()
-    with at_commit(consumer_of(queue).engine, Trap(lose)) as trap:
+    with at_commit(own_database(queue).engine, Trap(lose)) as trap:
         SETTLING[operation](queue, delivery)
     assert trap.sprung == 1
     assert (id in jobs_in(observer, queue)) == (operation == "release")
@@ -415,12 +416,12 @@ def test_after_a_lost_connection_another_token_is_stale_all_the_same(queue: Queu
     expire(observer, queue)
     (new,) = queue.claim()
     before = jobs_in(observer, queue)
-    with at_commit(consumer_of(queue).engine, Trap(lose)), pytest.raises(StaleDelivery):
+    with at_commit(own_database(queue).engine, Trap(lose)), pytest.raises(StaleDelivery):
         SETTLING[operation](queue, old)
     assert jobs_in(observer, queue) == before
     queue.release(new, error="mine")
     before = jobs_in(observer, queue)
-    with at_commit(consumer_of(queue).engine, Trap(lose)), pytest.raises(StaleDelivery):
+    with at_commit(own_database(queue).engine, Trap(lose)), pytest.raises(StaleDelivery):
         SETTLING[operation](queue, old)
     assert jobs_in(observer, queue) == before
 
@@ -431,7 +432,7 @@ def test_a_job_that_another_claim_has_failed_was_not_completed_by_us(queue: Queu
     expire(observer, queue)
     assert queue.claim() == []
     for operation in SETTLING.values():
-        with at_commit(consumer_of(queue).engine, Trap(lose)), pytest.raises(StaleDelivery):
+        with at_commit(own_database(queue).engine, Trap(lose)), pytest.raises(StaleDelivery):
             operation(queue, delivery)
 
 
@@ -439,7 +440,7 @@ def test_a_job_that_another_claim_has_failed_was_not_completed_by_us(queue: Queu
 def test_a_settlement_that_its_caller_repeats_after_an_outage_counts(queue: Queue, observer: Engine, operation: str) -> None:
     (id,) = put(observer, queue)
     (delivery,) = queue.claim()
-    with unheard(consumer_of(queue).engine), pytest.raises(DBAPIError):
+    with unheard(own_database(queue).engine), pytest.raises(DBAPIError):
         SETTLING[operation](queue, delivery)
     before = places(observer, queue)
     SETTLING[operation](queue, delivery)
@@ -460,8 +461,8 @@ def test_a_settlement_that_the_server_is_still_at_when_its_connection_is_lost_co
     (delivery,) = queue.claim()
     server = StillAtIt()
     with (
-        at_commit(consumer_of(queue).engine, Trap(server)) as lost,
-        at_commit(consumer_of(queue).engine, Trap(server.finish, at=2)) as blocked,
+        at_commit(own_database(queue).engine, Trap(server)) as lost,
+        at_commit(own_database(queue).engine, Trap(server.finish, at=2)) as blocked,
     ):
         SETTLING[operation](queue, delivery)
     assert (lost.sprung, blocked.sprung) == (1, 1)
@@ -475,7 +476,7 @@ def test_only_the_latest_settlements_without_an_answer_are_remembered(
     put(observer, queue, 3)
     first, *others = queue.claim(limit=3)
     for delivery in (first, *others):
-        with unheard(consumer_of(queue).engine), pytest.raises(DBAPIError):
+        with unheard(own_database(queue).engine), pytest.raises(DBAPIError):
             queue.complete(delivery)
     with pytest.raises(StaleDelivery):
         queue.complete(first)
@@ -492,10 +493,10 @@ def test_a_whole_group_may_be_repeated(queue: Queue, observer: Engine) -> None:
         Settlement(released, again_in(60)),
         Settlement(failed, failing(failure)),
     ]
-    with unheard(consumer_of(queue).engine), pytest.raises(DBAPIError):
-        consumer_of(queue).settle(group, worker="worker")
-    assert len(consumer_of(queue).settle(group, worker="worker").settled) == 3
-    assert len(consumer_of(queue).settle(group, worker="worker").stale) == 3
+    with unheard(own_database(queue).engine), pytest.raises(DBAPIError):
+        consumer_of(queue).writer.settle(group, worker="worker")
+    assert len(consumer_of(queue).writer.settle(group, worker="worker").settled) == 3
+    assert len(consumer_of(queue).writer.settle(group, worker="worker").stale) == 3
 
 
 def test_of_many_groups_it_is_known_which_were_settled_before_the_trouble(
@@ -505,15 +506,15 @@ def test_of_many_groups_it_is_known_which_were_settled_before_the_trouble(
     ids = put(observer, queue, 5)
     group = [Settlement(one, DONE) for one in queue.claim(limit=5)]
     make = next(iter(conflicts(observer).values()))
-    with at_commit(consumer_of(queue).engine, Trap(raising_at_commit(make), at=2, times=99)):
-        results = consumer_of(queue).settle(group, worker="worker")
+    with at_commit(own_database(queue).engine, Trap(raising_at_commit(make), at=2, times=99)):
+        results = consumer_of(queue).writer.settle(group, worker="worker")
     assert (results.settled, results.blocked, results.stale) == (set(ids[:2]), set(ids[2:]), set())
-    assert consumer_of(queue).settle(group[2:], worker="worker").settled == set(ids[2:])
+    assert consumer_of(queue).writer.settle(group[2:], worker="worker").settled == set(ids[2:])
 
 
 def test_reading_is_repeated(queue: Queue, observer: Engine) -> None:
     put(observer, queue)
-    with at_statement(consumer_of(queue).engine, Trap(lose)) as trap:
+    with at_statement(own_database(queue).engine, Trap(lose)) as trap:
         assert queue.pending() == 1
     assert trap.sprung == 1
 
@@ -529,8 +530,8 @@ def test_a_session_that_has_forgotten_what_was_prepared_is_no_trouble(queue: Que
         driver_of(connection).pgconn.exec_(b"DEALLOCATE ALL")
 
     with (
-        listening(consumer_of(queue).engine, "engine_connect", Trap(forget)),
-        troubles_of(consumer_of(queue).engine) as seen,
+        listening(own_database(queue).engine, "engine_connect", Trap(forget)),
+        troubles_of(own_database(queue).engine) as seen,
     ):
         assert queue.pending() == 1
     assert [trouble for _, trouble in seen] == [ErrorKind.CONFLICT]
@@ -558,8 +559,8 @@ def claims(queue: Queue, observer: Engine) -> Iterator[tuple[int, Callable[[], o
     while True:
         (id,) = put(observer, queue, attempts=5, last_error="before")
         put_key(observer, queue, id, f"unique:job/{id}")
-        consumer_of(queue).due_in(("default",))
-        consumer_of(queue)._lost_claims.clear()  # looking after those would make each claim longer than the one before
+        consumer_of(queue).source.due_in(("default",))
+        consumer_of(queue).writer._lost_claims.clear()  # looking after those would make each claim longer than the one before
         yield id, queue.claim
 
 
@@ -570,7 +571,7 @@ def test_a_job_is_in_exactly_one_table_wherever_a_move_is_cut_off(
     number, sprung = 1, True
     for id, move in kind(queue, observer):
         before = places(observer, queue)
-        with at_statement(consumer_of(queue).engine, Trap(cut(observer), at=number)) as trap:
+        with at_statement(own_database(queue).engine, Trap(cut(observer), at=number)) as trap:
             try:
                 move()
             except SQLAlchemyError:
@@ -590,7 +591,7 @@ def test_one_failure_makes_one_failed_row(queue: Queue, observer: Engine) -> Non
     (id,) = put(observer, queue)
     (delivery,) = queue.claim()
     make = next(iter(conflicts(observer).values()))
-    with at_statement(consumer_of(queue).engine, Trap(raising(make)), "DELETE") as trap:
+    with at_statement(own_database(queue).engine, Trap(raising(make)), "DELETE") as trap:
         queue.fail(delivery, "no")
     assert trap.sprung == 1
     assert places(observer, queue) == (set(), {id})

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, create_engine
 
 from sqlqueue import Delivery, Queue
-from tests.support.internals import RETURNED, Quarantine, Settlement, claim_as_worker, consumer_of, leases, tables_of
+from tests.support.internals import RETURNED, Quarantine, Settlement, claim_as_worker, consumer_of, leases, own_database, tables_of
 from tests.support.internals import lanes as looks
 from tests.support.rows import (
     Trap,
@@ -74,17 +74,17 @@ def backlog(queue: Queue, observer: Engine, count: int = 20) -> list[int]:
 def test_who_claims_from_another_queue_each_time_does_not_fill_the_memory(queue: Queue) -> None:
     for number in range(300):
         assert queue.claim(f"tenant-{number}") == []
-    assert len(consumer_of(queue)._lanes) <= 256
+    assert len(consumer_of(queue).lanes) <= 256
 
 
 def test_full_claims_look_for_lanes_once_a_second(queue: Queue, observer: Engine, clock: Clock) -> None:
     ids = backlog(queue, observer)
     for expected in (ids[:5], ids[5:10]):
         assert claim(queue, 5) == expected
-    with statements_of(consumer_of(queue).engine) as without:
+    with statements_of(own_database(queue).engine) as without:
         assert claim(queue, 5) == ids[10:15]
     clock.pass_a_second()
-    with statements_of(consumer_of(queue).engine) as with_a_look:
+    with statements_of(own_database(queue).engine) as with_a_look:
         assert claim(queue, 5) == ids[15:]
     assert len(without) < len(with_a_look)
 
@@ -104,7 +104,7 @@ def released(queue: Queue, observer: Engine, first: Delivery) -> int:
 
 
 def handed_back(queue: Queue, observer: Engine, first: Delivery) -> int:
-    assert consumer_of(queue).settle([Settlement(first, RETURNED)], worker="worker").settled == {first.id}
+    assert consumer_of(queue).writer.settle([Settlement(first, RETURNED)], worker="worker").settled == {first.id}
     return first.id
 
 
@@ -142,7 +142,7 @@ def test_nothing_is_empty_while_there_is_one(
     backlog(queue, observer, 10)
     (first, *_) = deliveries(queue, 10)
     id = appear(queue, observer, first)
-    due_in = consumer_of(queue).due_in(QUEUES)
+    due_in = consumer_of(queue).source.due_in(QUEUES)
     assert due_in is not None
     assert due_in <= 0
     assert claim(queue, 1) == [id]
@@ -154,7 +154,7 @@ def test_a_row_that_was_locked_is_found_by_the_next_look(queue: Queue, observer:
     ids = backlog(queue, observer)
     with holding(engine, lock_of(tables_of(queue).jobs, tables_of(queue).jobs.c.id == ids[1])):
         assert claim(queue, 3) == [ids[0], *ids[2:4]]
-        due_in = consumer_of(queue).due_in(QUEUES)
+        due_in = consumer_of(queue).source.due_in(QUEUES)
         assert due_in is not None
         assert due_in <= 0, "a lock hides nothing"
     clock.pass_a_second()
@@ -168,9 +168,9 @@ def test_what_a_claim_has_rolled_back_is_not_passed(queue: Queue, observer: Engi
     def fail(connection: Connection) -> None:
         raise sa.exc.ProgrammingError("COMMIT", {}, Exception("made up"))
 
-    with at_commit(consumer_of(queue).engine, Trap(fail)):
+    with at_commit(own_database(queue).engine, Trap(fail)):
         assert claim(queue, 5) == ids[1:6]
-    with at_commit(consumer_of(queue).engine, Trap(lose)), pytest.raises(sa.exc.DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(lose)), pytest.raises(sa.exc.DBAPIError):
         claim(queue, 5)
     assert claim(queue, 5) == ids[6:11]
 
@@ -242,7 +242,7 @@ def test_threads_that_share_a_look_take_every_row_once(queue: Queue, observer: E
     ids = backlog(queue, observer)
     claim(queue, 1)
     taken: list[list[int]] = []
-    with at_commit(consumer_of(queue).engine, Trap(lambda connection: taken.append(claim(queue, 5)))):
+    with at_commit(own_database(queue).engine, Trap(lambda connection: taken.append(claim(queue, 5)))):
         taken.append(claim(queue, 5))
     assert taken == [ids[6:11], ids[1:6]]
     assert claim(queue, 5) == ids[11:16]
@@ -312,7 +312,7 @@ def test_a_new_lane_is_found_by_the_next_search(queue: Queue, observer: Engine, 
     claim(queue, 10, best_effort=True)
     urgent = put(observer, queue, priority=9)
     assert claim(queue, 10, best_effort=True) == []
-    back_in = consumer_of(queue).soonest(QUEUES)
+    back_in = consumer_of(queue).lanes.soonest(QUEUES)
     assert back_in is not None
     assert 0 < back_in <= 0.5
     clock.now += back_in
@@ -380,7 +380,7 @@ def plans_of(queue: Queue, operation: Callable[[], object], kind: str = "UPDATE"
         driver.execute(f"ROLLBACK TO SAVEPOINT {point}")
         found.append((json.loads(plans) if isinstance(plans, str) else plans)[0]["Plan"])
 
-    with listening(consumer_of(queue).engine, "before_cursor_execute", explain):
+    with listening(own_database(queue).engine, "before_cursor_execute", explain):
         operation()
     assert found
     return found

@@ -7,7 +7,7 @@ import sqlalchemy as sa
 
 from sqlqueue import Worker
 from tests.support.internals import consumer as consumers
-from tests.support.internals import consumer_of, lanes, tables_of
+from tests.support.internals import lanes, own_database, tables_of
 from tests.support.rows import Trap, at_commit, driver_of, holding, lock_of, moment_of, put, put_key
 from tests.support.workers import push, work_off
 
@@ -113,6 +113,6 @@ def test_after_a_claim_that_the_group_applied_although_its_commit_failed(queue, 
         raise sa.exc.OperationalError("COMMIT", {}, pymysql.err.OperationalError(3100, "Error on observer"))
 
     (id,) = put(observer, queue)
-    with at_commit(consumer_of(queue).engine, Trap(apply_and_refuse)), pytest.raises(sa.exc.OperationalError):
+    with at_commit(own_database(queue).engine, Trap(apply_and_refuse)), pytest.raises(sa.exc.OperationalError):
         queue.claim()
     assert [(delivery.id, delivery.attempt) for delivery in queue.claim()] == [(id, 1)]

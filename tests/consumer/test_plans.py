@@ -38,6 +38,7 @@ from tests.support.internals import (
     database_of,
     failing,
     lock_delivery,
+    own_database,
     registry_of,
     start,
     tables_of,
@@ -71,7 +72,7 @@ def crowd(server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     queue.metadata.create_all(observer)
     fill(queue, observer)
     yield Crowd(queue, observer, server)
-    consumer_of(queue).close()
+    queue.close()
     observer.dispose()
     if server.url is not None:
         server.drop_database(database)
@@ -132,7 +133,7 @@ class Reading:
 def metering(crowd: Crowd) -> Iterator[list[Reading]]:
     """What each statement of the queue's own connections reads."""
     readings: list[Reading] = []
-    engine = consumer_of(crowd.queue).engine
+    engine = own_database(crowd.queue).engine
     meter = {"postgresql": explain_analyze, "sqlite": explain_plan}.get(engine.dialect.name)
 
     def before(connection: Connection, cursor: object, statement: str, parameters: Any, *rest: object) -> None:
@@ -262,7 +263,7 @@ def test_a_look_at_all_queues_reads_a_few_rows(queue: Queue, observer: Engine, s
             connection.exec_driver_sql("ANALYZE sqlqueue_jobs")
     put_each(observer, queue, [{"queue": f"q{n % 3}", "priority": n % 2} for n in range(3000)])
     with metering(Crowd(queue, observer, server)) as readings:
-        assert consumer_of(queue).due_in(()) is not None
+        assert consumer_of(queue).source.due_in(()) is not None
     assert readings
     assert sum(reading.rows for reading in readings) <= BOUND
 
@@ -290,13 +291,13 @@ def test_the_answers_come_fast(crowd: Crowd) -> None:
 @pytest.mark.databases("postgresql")
 def test_statements_that_the_driver_has_prepared_keep_their_plans(crowd: Crowd) -> None:
     """After some executions the server may plan for any limit, and a tenth of the table is what it guesses."""
-    consumer_of(crowd.queue).close()
+    crowd.queue.close()
     before = table_scans(crowd)
     for _ in range(30):
         (delivery,) = crowd.queue.claim("default")
         crowd.queue.renew(delivery, lease=600)
         crowd.queue.complete(delivery)
-    consumer_of(crowd.queue).close()  # a session that ends reports its counters
+    crowd.queue.close()  # a session that ends reports its counters
     until = time.monotonic() + PATIENCE
     while table_scans(crowd)[1] < before[1] + 90:
         assert time.monotonic() < until
@@ -317,7 +318,7 @@ def test_a_claim_that_is_under_way_keeps_no_other_from_its_jobs(queue: Queue, ob
     kinds = [{"queue": f"q{n % 3}", "priority": n % 5, "due_in": -60 + n % 7} for n in range(300)]
     put_each(observer, queue, kinds)
     queues = ["q1", "q2", "q0"]
-    consumer_of(queue).due_in(tuple(queues))
+    consumer_of(queue).source.due_in(tuple(queues))
     others: list[int] = []
     second_is_done = threading.Event()
 
@@ -330,16 +331,16 @@ def test_a_claim_that_is_under_way_keeps_no_other_from_its_jobs(queue: Queue, ob
         assert second_is_done.wait(PATIENCE)
 
     other = Queue(engine)
-    with at_commit(consumer_of(queue).engine, Trap(second)):
+    with at_commit(own_database(queue).engine, Trap(second)):
         first = [delivery.id for delivery in queue.claim(queues, limit=2)]
     assert len(set(first) | set(others)) == 4
-    consumer_of(other).close()
+    other.close()
 
 
 def test_payloads_are_read_for_the_jobs_that_are_taken_only(queue: Queue, observer: Engine) -> None:
     put(observer, queue, 40, payload='{"text": "' + "x" * 200_000 + '"}')
     fetched: list[int] = []
-    engine = consumer_of(queue).engine
+    engine = own_database(queue).engine
 
     def executed(connection: Connection, cursor: Any, statement: str, *rest: object) -> None:
         if "payload" in statement:
@@ -403,7 +404,7 @@ def test_a_claim_for_many_slots_looks_at_each_job_a_few_times(queue: Queue, obse
             looked_at.append(rows_of(found.fetchone()[0][0]["Plan"]))
             driver.execute("ROLLBACK TO SAVEPOINT measured")
 
-    with listening(consumer_of(queue).engine, "before_cursor_execute", explain):
+    with listening(own_database(queue).engine, "before_cursor_execute", explain):
         assert len(queue.claim(limit=300)) == 300
     assert 300 <= max(looked_at) < 20 * 300
 

@@ -14,7 +14,18 @@ from sqlalchemy import Engine
 
 from sqlqueue import Delivery, Queue, Reason
 from sqlqueue.errors import StaleDelivery
-from tests.support.internals import DONE, Failure, Settlement, again_in, consumer_of, database_of, failing, tables_of
+from tests.support.internals import (
+    DONE,
+    Failure,
+    Settlement,
+    again_in,
+    consumer_of,
+    database_of,
+    failing,
+    own_database,
+    renew_leases,
+    tables_of,
+)
 from tests.support.rows import change, expire, failed_in, jobs_in, keys_in, make_due, moment_of, put, put_key, statements_of
 
 OPERATIONS: dict[str, Callable[[Queue, Delivery], object]] = {
@@ -200,7 +211,7 @@ def test_a_group_of_renewals_tells_what_is_lost(queue: Queue, observer: Engine) 
     queue.claim(limit=2)
     expire(observer, queue, [ended.id])
     leases = [(delivery.id, delivery.token) for delivery in (ended, taken, gone, ours, released)]
-    renewed, lost = consumer_of(queue).renew(leases, 600)
+    renewed, lost = renew_leases(own_database(queue), leases, 600)
     assert renewed == {ours.id, ended.id}
     assert lost == {released.id, gone.id, taken.id}
 
@@ -224,7 +235,7 @@ def test_a_group_settles_each_on_its_own_merits(queue: Queue, observer: Engine) 
         (given_back, again_in(0)),
     ]
     group = [Settlement(delivery, outcome) for delivery, outcome in outcomes]
-    results = consumer_of(queue).settle(group, worker="worker")
+    results = consumer_of(queue).writer.settle(group, worker="worker")
     assert results.settled == {done.id, retried.id, failed.id, given_back.id}
     assert results.stale == {stale.id, gone.id}
     assert results.blocked == set()
@@ -235,10 +246,10 @@ def test_a_group_settles_each_on_its_own_merits(queue: Queue, observer: Engine) 
 def test_a_group_of_any_size_is_settled_in_parts(queue: Queue, observer: Engine) -> None:
     put(observer, queue, 1000)
     deliveries = queue.claim(limit=1000)
-    with statements_of(consumer_of(queue).engine) as seen:
-        results = consumer_of(queue).settle([Settlement(one, DONE) for one in deliveries], worker="worker")
+    with statements_of(own_database(queue).engine) as seen:
+        results = consumer_of(queue).writer.settle([Settlement(one, DONE) for one in deliveries], worker="worker")
     assert len(results.settled) == 1000
-    assert len(seen) == (2 if database_of(consumer_of(queue).engine.dialect).writes_with_key else 4)
+    assert len(seen) == (2 if database_of(own_database(queue).engine.dialect).writes_with_key else 4)
     assert jobs_in(observer, queue) == {}
 
 
@@ -253,6 +264,6 @@ def test_the_keys_of_a_group_are_freed_together(queue: Queue, observer: Engine) 
         connection.execute(sa.update(keys).where(keys.c.job_id == ids[1]).values(job_id=12345678))  # taken over
         connection.execute(sa.delete(keys).where(keys.c.job_id == ids[2]))
     deliveries = queue.claim(limit=20)
-    results = consumer_of(queue).settle([Settlement(one, DONE) for one in deliveries], worker="worker")
+    results = consumer_of(queue).writer.settle([Settlement(one, DONE) for one in deliveries], worker="worker")
     assert results.settled == set(ids)
     assert keys_in(observer, queue) == {f"unique:job/{ids[0]}": ids[0], f"unique:job/{ids[1]}": 12345678}

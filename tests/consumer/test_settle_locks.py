@@ -28,6 +28,8 @@ from tests.support.internals import (
     database_of,
     failing,
     operations,
+    own_database,
+    renew_leases,
     supervisor_for,
     tables_of,
 )
@@ -77,7 +79,7 @@ def at_once(work: Callable[[], T]) -> T:
 
 def settle(queue: Queue, deliveries: list[Delivery], outcome: Outcome) -> Results:
     group = [Settlement(one, outcome) for one in deliveries]
-    return at_once(lambda: consumer_of(queue).settle(group, worker="worker"))
+    return at_once(lambda: consumer_of(queue).writer.settle(group, worker="worker"))
 
 
 @pytest.mark.parametrize("outcome", OUTCOMES)
@@ -102,7 +104,7 @@ def test_a_group_is_renewed_around_a_locked_row(queue: Queue, observer: Engine, 
     jobs = tables_of(queue).jobs
     leases = [(one.id, one.token) for one in (locked, *others)]
     with holding(engine, lock_of(jobs, jobs.c.id == locked.id)):
-        assert at_once(lambda: consumer_of(queue).renew(leases, 600)) == ({one.id for one in others}, set())
+        assert at_once(lambda: renew_leases(own_database(queue), leases, 600)) == ({one.id for one in others}, set())
 
 
 @pytest.mark.parametrize("outcome", ["complete", "fail"])
@@ -121,7 +123,7 @@ def test_a_key_that_a_duplicate_push_has_locked_delays_its_own_job_only(
         assert results.settled == set(ids) - {ids[3]}
         assert keys_in(observer, queue) == {f"unique:job/{ids[3]}": ids[3]}
         still = next(one for one in deliveries if one.id == ids[3])
-        assert at_once(lambda: consumer_of(queue).renew([(still.id, still.token)], 600)) == ({still.id}, set())
+        assert at_once(lambda: renew_leases(own_database(queue), [(still.id, still.token)], 600)) == ({still.id}, set())
         assert settle(queue, [still], again_in(0)).settled == {still.id}
 
 
@@ -222,7 +224,7 @@ def test_nothing_that_a_consumer_does_keeps_a_producer_waiting(queue: Queue, obs
         put_key(observer, queue, id, f"unique:stranger/{key}")
     delivery, failed = queue.claim(limit=2)
     queue.fail(failed, "no")
-    with listening(consumer_of(queue).engine, "commit", produce):
+    with listening(own_database(queue).engine, "commit", produce):
         CONSUMING[operation](queue, delivery)
     assert len(pushed) == 3 * 9, "a producer had to wait"
 
@@ -249,7 +251,7 @@ def test_two_groups_that_overlap_never_wait_in_a_circle(queue: Queue, observer: 
     def renew(number: int) -> None:
         try:
             for _ in range(10):
-                consumer_of(queue).renew([(one.id, one.token) for one in ordered[number]], 600)
+                renew_leases(own_database(queue), [(one.id, one.token) for one in ordered[number]], 600)
         except BaseException as error:
             errors.append(error)
 
@@ -277,7 +279,7 @@ def test_a_row_that_is_counted_is_locked_until_it_is_deleted(queue: Queue, obser
             other.rollback()
 
     change(observer, queue, ids[1:2], reserved_token="another's")
-    with before_each(consumer_of(queue).engine, "DELETE", look):
+    with before_each(own_database(queue).engine, "DELETE", look):
         results = settle(queue, deliveries, DONE)
     assert (results.settled, results.stale) == ({ids[0], *ids[2:]}, {ids[1]})
     assert free == [[ids[1], *strange]]

@@ -26,6 +26,7 @@ from tests.support.internals import (
     consumer_of,
     database_of,
     failing,
+    own_database,
     supervisor_for,
     wakeups,
 )
@@ -38,7 +39,7 @@ MINUTE = 60.0
 @pytest.fixture
 def kind(queue: Queue) -> ServerKind:
     queue.claim()  # so that it is known
-    return database_of(consumer_of(queue).engine.dialect)
+    return database_of(own_database(queue).engine.dialect)
 
 
 def claim(queue: Queue, number: int) -> list[Delivery]:
@@ -49,7 +50,7 @@ def claim(queue: Queue, number: int) -> list[Delivery]:
 def test_a_claim_of_n_beside_a_look_a_second(queue: Queue, observer: Engine, kind: ServerKind, number: int) -> None:
     put(observer, queue, 1 + 2 * number)
     queue.claim("default")
-    with statements_of(consumer_of(queue).engine) as sent:
+    with statements_of(own_database(queue).engine) as sent:
         assert len(claim(queue, number)) == number
     kinds = 1 if number == 10 else 2  # those that start at once, and those that are going to wait
     assert len(sent) == (kinds if kind.writes_with_key else 2 * kinds)
@@ -59,7 +60,7 @@ def test_a_first_claim_looks_for_lanes(queue: Queue, observer: Engine, kind: Ser
     monkeypatch.setattr(looks, "REMEMBERED", 0.0)
     monkeypatch.setattr(looks, "SHARE", 0)
     put(observer, queue, 10)
-    with statements_of(consumer_of(queue).engine) as sent:
+    with statements_of(own_database(queue).engine) as sent:
         assert len(claim(queue, 10)) == 10
     lanes = 1 if not kind.has_old_snapshots else 2  # one hop a lane, and one that finds no more
     assert len(sent) == lanes + (1 if kind.writes_with_key else 2)
@@ -85,8 +86,8 @@ def test_a_settlement_of_n(queue: Queue, observer: Engine, kind: ServerKind, out
             put_key(observer, queue, id, f"key-{id}")
     deliveries = claim(queue, number + 10)
     assert len(deliveries) == number
-    with statements_of(consumer_of(queue).engine) as sent:
-        results = consumer_of(queue).settle([Settlement(one, make()) for one in deliveries], worker="worker")
+    with statements_of(own_database(queue).engine) as sent:
+        results = consumer_of(queue).writer.settle([Settlement(one, make()) for one in deliveries], worker="worker")
     assert len(results.settled) == number
     plain = keyed and number > 3
     assert len(sent) == expected(kind) + (OUTCOMES["done"][2](kind) if plain else 0)
@@ -112,7 +113,7 @@ def test_an_idle_minute(queue: Queue, kind: ServerKind, monkeypatch: pytest.Monk
     supervisor._maintenance.register()
     end = hours.now + 2 * MINUTE
     first: list[int] = []
-    with statements_of(consumer_of(queue).engine) as sent:
+    with statements_of(own_database(queue).engine) as sent:
 
         def two_minutes(claimer: Claimer, seconds: float) -> str | None:
             if seconds >= MINUTE and not first:

@@ -265,7 +265,7 @@ def story(server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
             host.process.kill()
             host.process.wait()
     yield story
-    consumer_of(queue).close()
+    queue.close()
     for own in (engine, observer):
         own.dispose()
     server.drop_database(database)
@@ -407,7 +407,7 @@ def take_all_times(theirs: Engine, own: Queue, observer: Engine) -> None:
     again = jobs_in(observer, own)[long]
     assert is_now(again["available_at"])
     assert is_now(again["deadline"], day)
-    due_in = consumer_of(own).due_in(("default",))
+    due_in = consumer_of(own).source.due_in(("default",))
     assert due_in is not None
     assert -PATIENCE < due_in <= 0
     assert own.failed.forget(before=moment_of(observer) + timedelta(seconds=1)) == 1
@@ -433,7 +433,7 @@ def test_producer_and_consumer_may_be_in_different_odd_zones(database: Database,
             theirs, ours = (session_in(database, zone) for zone in zones)
             own = queue_on(ours)
             take_all_times(theirs, own, observer)
-            consumer_of(own).close()
+            own.close()
             with observer.connect() as connection:
                 connection.execute(tables_of(queue).jobs.delete())
 
@@ -452,7 +452,7 @@ def test_sessions_may_write_dates_in_another_style(database: Database, queue: Qu
         push(own, "job", deadline=60)
         eventually(lambda: not own.pending(), "the job that has woken it is done")
     assert own.failed.count() == 0
-    consumer_of(own).close()
+    own.close()
 
 
 @contextmanager
@@ -480,7 +480,7 @@ def test_a_role_or_a_server_may_be_in_an_odd_zone(server: Server, database: Data
         theirs = create_engine(database.url)
         own = queue_on(theirs)
         take_all_times(theirs, own, observer)
-        consumer_of(own).close()
+        own.close()
 
 
 # --- summer time ----------------------------------------------------------------------------------------------------------------
@@ -545,7 +545,7 @@ def test_durations_are_exact_when_the_clocks_change_meanwhile(
         assert day_in(theirs) in (hours * 3600, None) or server.instance is None
         own = queue_on(theirs)
         take_all_times(theirs, own, observer)
-        consumer_of(own).close()
+        own.close()
 
 
 BERLIN_2025 = {
@@ -582,7 +582,7 @@ def test_an_hour_that_comes_twice_or_never_is_the_instant_that_python_means(
         stored = jobs_in(observer, queue)
         assert {row["available_at"] for row in stored.values()} == {expected, expected + timedelta(hours=1)}
         assert [stored[delivery.id]["due_at"] for delivery in own.claim("both", limit=2)] == [expected, expected + timedelta(hours=1)]
-        consumer_of(own).close()
+        own.close()
 
 
 def test_the_manual_tells_the_two_hours_apart() -> None:

@@ -14,7 +14,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from sqlqueue import NotConfigured, Queue, Worker
-from tests.support.internals import consumer_of
+from tests.support.internals import own_database
 from tests.support.workers import PATIENCE, eventually, push, run_beside, work_off, working
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
@@ -149,7 +149,7 @@ def test_a_silent_server_is_reported_after_one_timeout(engine, silent_port, sour
     set_default_timeout(monkeypatch, 2)
     errors = []
     with Queue(SOURCES[source](engine.url.set(host="127.0.0.1", port=silent_port))) as own:
-        event.listen(consumer_of(own).engine, "handle_error", lambda context: errors.append(context))
+        event.listen(own_database(own).engine, "handle_error", lambda context: errors.append(context))
         with pytest.raises(DBAPIError, match=r"timeout|timed out"):
             own.size("default")
     assert len(errors) == 1

@@ -30,6 +30,7 @@ from tests.support.internals import (
     database_of,
     kind_of,
     now,
+    own_database,
     tables_of,
 )
 from tests.support.rows import jobs_in, moment_of, put, put_each
@@ -207,17 +208,17 @@ def test_the_queue_s_transactions_are_its_own_whatever_the_application_s_engine_
             look(context.root_connection)
 
     (delivery, *_) = own.claim(limit=2)
-    event.listen(consumer_of(own).engine, "do_execute", executing)
+    event.listen(own_database(own).engine, "do_execute", executing)
     own.renew(delivery)
     own.complete(delivery)
     own.stats()
-    expected = "READ COMMITTED" if database_of(consumer_of(own).engine.dialect).locks_rows else ""
+    expected = "READ COMMITTED" if database_of(own_database(own).engine.dialect).locks_rows else ""
     assert {level for level, _ in seen} == {expected}
     assert all(in_transaction for _, in_transaction in seen)
     with theirs.connect() as connection:  # and theirs are as they were
         look(connection)
     assert seen[-1][1] is (level != "AUTOCOMMIT") or not database_of(theirs.dialect).locks_rows
-    consumer_of(own).close()
+    own.close()
     theirs.dispose()
 
 
@@ -252,7 +253,7 @@ def test_no_transaction_stays_open_between_operations(queue: Queue, observer: En
         lambda: queue.failed.list(),
         lambda: queue.stats(),
         lambda: queue.clear("default"),
-        lambda: consumer_of(queue).due_in(("default",)),
+        lambda: consumer_of(queue).source.due_in(("default",)),
     ]
     for operation in operations:
         operation()
@@ -268,7 +269,7 @@ def test_every_poll_sees_what_others_have_committed_meanwhile(queue: Queue, obse
 
 
 def test_a_wait_for_a_lock_is_bounded(queue: Queue) -> None:
-    engine = consumer_of(queue).engine
+    engine = own_database(queue).engine
     question = {"postgresql": "SHOW lock_timeout", "sqlite": "PRAGMA busy_timeout"}
     answer = {"postgresql": f"{LOCK_WAIT}s", "sqlite": LOCK_WAIT * 1000}
     with engine.begin() as connection:
@@ -285,7 +286,7 @@ def test_the_application_s_way_of_connecting_is_kept_and_its_connections_are_not
     assert len(connected) == 1
     assert theirs.pool.checkedout() == 0  # type: ignore[attr-defined]
     assert theirs.pool.checkedin() == 0  # type: ignore[attr-defined]
-    consumer_of(own).close()
+    own.close()
     theirs.dispose()
 
 
@@ -302,11 +303,11 @@ def test_what_the_application_s_listeners_set_on_a_new_connection_stays(database
     event.listen(theirs, "connect", lambda connection, record: connection.cursor().execute(change))
     own = Queue(theirs)
     for _ in range(2):
-        with consumer_of(own).engine.begin() as connection:
+        with own_database(own).engine.begin() as connection:
             assert connection.exec_driver_sql(look).scalar_one() == expected
             if database_of(theirs.dialect).locks_rows:
                 assert connection.get_isolation_level() == "READ COMMITTED"
-    consumer_of(own).close()
+    own.close()
     theirs.dispose()
 
 
@@ -325,7 +326,7 @@ def test_a_begin_recipe_that_listens_to_every_engine_does_no_harm(database: Data
         own.complete(own.claim()[0])
     finally:
         event.remove(Engine, "begin", begun)
-    consumer_of(own).close()
+    own.close()
     assert jobs_in(observer, queue) == {}
 
 
@@ -392,7 +393,7 @@ def test_jobs_pushed_and_claimed_in_different_time_zones_agree(queue: Queue, obs
         assert abs(delivery.lease_until - datetime.now(UTC) - timedelta(seconds=60)) < timedelta(seconds=10)
         assert queue.claim(limit=9) == []
         there.complete(delivery)
-        consumer_of(there).close()
+        there.close()
     left = [row["available_at"] - moment_of(observer) for row in jobs_in(observer, queue).values()]
     assert all(timedelta(seconds=280) < wait <= timedelta(seconds=300) for wait in left)
     assert len(left) == 2 * len(zones)
@@ -455,7 +456,7 @@ def test_the_application_s_character_set_does_not_mangle_error_texts(
         failed = own.failed.get(id)
         assert failed is not None
         assert failed.error_message == text
-        consumer_of(own).close()
+        own.close()
         theirs.dispose()
 
 

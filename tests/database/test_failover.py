@@ -12,7 +12,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import JobContext, Queue, Worker
-from tests.support.internals import consumer_of
+from tests.support.internals import own_database
 from tests.support.workers import PATIENCE, eventually, failures, jobs, push, working
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
@@ -67,7 +67,7 @@ async def test_one_refused_write_empties_the_pool_of_an_async_engine(queue, engi
 def test_the_queues_own_operations_move_to_a_new_connection(queue):
     with queue.begin() as session:
         queue.push_named(session, "note", {})
-    demote(consumer_of(queue).engine)
+    demote(own_database(queue).engine)
     assert len(queue.claim()) == 1
 
 

@@ -23,7 +23,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, event
 
 from sqlqueue import Queue, UnusableDatabase, Worker
-from tests.support.internals import consumer_of, registry_of, tables_of, transactions
+from tests.support.internals import own_database, registry_of, tables_of, transactions
 from tests.support.rows import in_threads, jobs_in, lock_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, push, work_off, working
@@ -96,7 +96,7 @@ def shop(queue: Queue, database: Database, own_connections: None) -> Iterator[Qu
     shop = Queue(database.url)
     shop.job(name="noop")(lambda: None)
     yield shop
-    consumer_of(shop).close()
+    shop.close()
 
 
 def use(queue: Queue, rounds: int = 1) -> None:
@@ -193,7 +193,7 @@ def test_what_a_child_commits_to_a_file_stays_when_the_parent_closes_it(
     with beside(shop):
         child = fork(work)
         began.wait()
-    consumer_of(shop).close()
+    shop.close()
     closed.send()
     child.join()
     assert len(jobs_in(observer, shop)) == 101
@@ -216,7 +216,7 @@ class Signal:
 
 def commit(queue: Queue, count: int) -> None:
     for _ in range(count):
-        with consumer_of(queue).engine.begin() as connection:
+        with own_database(queue).engine.begin() as connection:
             queue.push_named(connection, "noop", {})
 
 
@@ -232,7 +232,7 @@ def test_a_fork_waits_for_the_transaction_of_another_thread(
         time.sleep(0.1)
         shop.push_named(connection, "noop", {})
 
-    thread = threading.Thread(target=consumer_of(shop).write, args=(write,))
+    thread = threading.Thread(target=own_database(shop).write, args=(write,))
     thread.start()
     assert began.wait(PATIENCE)
     fork(lambda: commit(shop, 1)).join()
@@ -262,7 +262,7 @@ def test_the_child_of_a_fork_inside_of_a_transaction_is_told(shop: Queue, observ
 def test_a_fork_waits_a_little_only(shop: Queue, observer: Engine, fork: Fork, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transactions, "FORK_WAIT", 0.05)
     gate = Gate()
-    thread = threading.Thread(target=consumer_of(shop).write, args=(lambda connection: gate.pass_through(),))
+    thread = threading.Thread(target=own_database(shop).write, args=(lambda connection: gate.pass_through(),))
     thread.start()
     gate.await_arrivals()
     fork(lambda: refuse_work(shop)).join()
@@ -309,7 +309,7 @@ def test_a_fork_in_the_middle_of_another_thread_s_transaction(shop: Queue, fork:
         connection.execute(lock_of(tables_of(shop).jobs)).all()
         gate.pass_through()
 
-    thread = threading.Thread(target=consumer_of(shop).write, args=(hold,))
+    thread = threading.Thread(target=own_database(shop).write, args=(hold,))
     thread.start()
     gate.await_arrivals()
     child = fork(lambda: use_consumer_beside(shop))

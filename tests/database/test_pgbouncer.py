@@ -26,7 +26,7 @@ from sqlalchemy.pool import NullPool
 
 from sqlqueue import JobContext, Queue
 from sqlqueue.cli import main
-from tests.support.internals import consumer_of, tables_of
+from tests.support.internals import own_database, tables_of
 from tests.support.producers import Order, job_ids, make_orders, order_ids
 from tests.support.rows import moment_of
 from tests.support.servers import Database, PgBouncer, Server, find_pgbouncer, needed, pooler_before
@@ -99,7 +99,7 @@ def through(one: Database) -> Iterator[Callable[[], Queue]]:
 
     yield make
     for queue in queues:
-        consumer_of(queue).close()
+        queue.close()
 
 
 def state_left(database: Database) -> dict[str, Any]:
@@ -212,7 +212,7 @@ def test_a_consumer_that_was_given_a_url_prepares_nothing_either(queue: Queue, o
             own.complete(delivery)
     assert state_left(one)["statements"] == 0
     for own in queues:
-        consumer_of(own).close()
+        own.close()
 
 
 def test_a_producer_that_was_given_a_url_prepares_nothing_either(one: Database) -> None:
@@ -224,7 +224,7 @@ def test_a_producer_that_was_given_a_url_prepares_nothing_either(one: Database) 
                     own.push_named(session, "note", {})
     finally:
         for own in queues:
-            consumer_of(own).close()
+            own.close()
 
 
 @pytest.mark.parametrize("options", ["", "pgbouncer=true"])
@@ -260,7 +260,7 @@ def test_without_a_pooler_statements_are_prepared(queue: Queue) -> None:
     """A claim takes a fifth less time with them."""
     for _ in range(8):
         queue.claim()
-    with consumer_of(queue).engine.connect() as connection:
+    with own_database(queue).engine.connect() as connection:
         assert connection.scalar(sa.text("SELECT count(*) FROM pg_prepared_statements")) > 0
 
 
@@ -276,7 +276,7 @@ def test_the_look_for_a_pooler_bears_a_transaction_that_a_listener_has_begun(one
         assert (own.pending(), len(begun)) == (0, 1)
     finally:
         sa.event.remove(Engine, "connect", begin)
-        consumer_of(own).close()
+        own.close()
 
 
 def test_an_operation_leaves_nothing_behind_in_the_session(through: Callable[[], Queue], pooler: PgBouncer, one: Database) -> None:
@@ -306,7 +306,7 @@ def test_what_others_leave_behind_in_the_session_does_not_change_an_operation(
             stranger.exec_driver_sql(f"SET {name} = '{value}'")
         try:
             (first, *others) = operations(queue)
-            sa.event.listen(consumer_of(queue).engine, "do_execute", look)
+            sa.event.listen(own_database(queue).engine, "do_execute", look)
             first()
             for operation in others:
                 operation()
@@ -339,7 +339,7 @@ def test_a_worker_with_more_slots_than_the_pool_has_sessions(queue: Queue, two: 
     ids = push(queue, "note", 60)
     assert work_off(own, concurrency=12).counts == {"done": 60}
     assert runs == Counter(ids)
-    consumer_of(own).close()
+    own.close()
 
 
 SHOP = """
@@ -404,7 +404,7 @@ def test_what_is_done_to_the_pooler_under_a_running_worker_is_survived(
         assert worker.summary.counts == {"done": 3}
     assert runs == Counter(ids)
     assert failures(observer, queue) == []
-    consumer_of(own).close()
+    own.close()
 
 
 def test_settings_in_the_url_are_refused_by_the_pooler(one: Database) -> None:
@@ -423,5 +423,5 @@ def test_a_worker_does_not_listen_where_it_would_hear_nothing(
         push(queue, "note")
         eventually(lambda: queue.size("default") == 0)
     assert state_left(one)["channels"] == 0
-    with consumer_of(queue).engine.connect() as connection:
+    with own_database(queue).engine.connect() as connection:
         assert connection.scalar(sa.select(sa.func.count()).select_from(tables_of(queue).workers)) == 0

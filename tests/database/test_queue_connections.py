@@ -17,7 +17,7 @@ from sqlalchemy.orm import Session
 from sqlalchemy.pool import Pool
 
 from sqlqueue import Queue
-from tests.support.internals import consumer_of
+from tests.support.internals import own_database
 from tests.support.producers import job_ids
 from tests.support.servers import Database
 from tests.support.workers import eventually
@@ -117,7 +117,7 @@ async def test_a_worker_looks_where_the_connect_args_of_an_engine_lead(
         url = sa.make_url(database.url).set(drivername=driver)
         made = sa.create_engine(url, connect_args=arguments) if driver.endswith("2") else create_async_engine(url, connect_args=arguments)
         with Queue(made) as own:
-            own.metadata.create_all(consumer_of(own).engine)
+            own.metadata.create_all(own_database(own).engine)
             if isinstance(made, AsyncEngine):
                 async with AsyncSession(made) as session, session.begin():
                     await own.push_named_async(session, "stranger", {})

@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Fixed, JobContext, Queue, UnusableDatabase, Worker, batch
 from tests.cli.test_cli import run
 from tests.support.configured_servers import server_with
-from tests.support.internals import consumer_of
+from tests.support.internals import own_database
 from tests.support.workers import PATIENCE, push, run_beside, work_off
 
 INNODB = pytest.mark.databases("mysql", "mariadb")
@@ -192,4 +192,4 @@ def test_snapshot_isolation_does_not_make_a_claim_wait_for_an_open_push(queue, e
     with strict.begin() as session:
         strict.push_named(session, "note", {})
         assert len(strict.claim(limit=20)) == 17
-    assert consumer_of(strict).read(lambda connection: connection.scalar(sa.text("SELECT @@innodb_snapshot_isolation"))) == 0
+    assert own_database(strict).read(lambda connection: connection.scalar(sa.text("SELECT @@innodb_snapshot_isolation"))) == 0

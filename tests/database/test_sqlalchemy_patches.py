@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.support.internals import consumer_of
+from tests.support.internals import own_database
 
 WITHOUT_THE_OLD_NAME = """
 from sqlalchemy import util
@@ -24,7 +24,7 @@ from sqlqueue import Worker
 
 @pytest.mark.databases("postgresql")
 def test_a_copy_of_the_applications_pool_connects_with_a_timeout(queue, engine):
-    for one, has_timeout in ((consumer_of(queue).engine, True), (engine, False)):
+    for one, has_timeout in ((own_database(queue).engine, True), (engine, False)):
         with one.connect() as connection:
             assert ("connect_timeout" in connection.connection.driver_connection.info.get_parameters()) is has_timeout
 

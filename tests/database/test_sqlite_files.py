@@ -10,7 +10,6 @@ import pytest
 from sqlalchemy import URL, create_engine
 
 from sqlqueue import Queue, UnusableDatabase, Worker
-from tests.support.internals import consumer_of
 from tests.support.workers import push, work_off
 
 
@@ -43,7 +42,7 @@ def test_the_journal_stays_as_it_is_whatever_the_file_is_called(tmp_path: Path, 
     assert work_off(queue).counts == {"done": 3}
     assert file.exists()
     assert mode_of(file) == ("wal" if mode == "wal" else "delete")  # only a write-ahead log is a property of the file
-    consumer_of(queue).close()
+    queue.close()
 
 
 def test_a_file_that_cannot_be_written_is_named_as_such(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -54,4 +53,4 @@ def test_a_file_that_cannot_be_written_is_named_as_such(tmp_path: Path, monkeypa
     queue = Queue(f"sqlite:///file:{file}?mode=ro&uri=true")
     with pytest.raises(UnusableDatabase, match=r"no statement has succeeded .*readonly database"):
         Worker(queue).run()
-    consumer_of(queue).close()
+    queue.close()

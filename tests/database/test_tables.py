@@ -15,14 +15,14 @@ from sqlalchemy.engine import Engine
 
 from sqlqueue import OptionError, Queue
 from sqlqueue.install import render_sql
-from tests.support.internals import Instant, consumer_of, database_of, tables_of
+from tests.support.internals import Instant, database_of, own_database, tables_of
 from tests.support.servers import Database
 
 
 @pytest.mark.parametrize("prefix", ["order", "work queue", "Select", "a-b_", "", "group "])
 def test_odd_prefixes_work_from_creation_to_removal(prefix: str, fresh_database: Database) -> None:
     queue = Queue(fresh_database.url, prefix=prefix)
-    engine = consumer_of(queue).engine
+    engine = own_database(queue).engine
 
     @queue.job(name="odd")
     def odd(n: int) -> None: ...
@@ -39,7 +39,7 @@ def test_odd_prefixes_work_from_creation_to_removal(prefix: str, fresh_database:
     assert queue.clear("default") == 3
     queue.metadata.drop_all(engine)
     assert not sa.inspect(engine).get_table_names()
-    consumer_of(queue).close()
+    queue.close()
 
 
 @pytest.mark.parametrize("bad", ["drop;", "a'b", 'a"b', "a`b", "x" * 31, "é", "a.b", "a%b", "a\n"])
@@ -81,7 +81,7 @@ def test_the_metadata_can_be_pickled(queue: Queue, engine: Engine) -> None:
 def test_instants_without_fractions_of_a_second_serve(fresh_database: Database) -> None:
     """An older schema, or an administrator, may have made them so. Nothing looks for the moment that it has just written."""
     queue = Queue(fresh_database.url)
-    engine = consumer_of(queue).engine
+    engine = own_database(queue).engine
     queue.metadata.create_all(engine)
     with engine.begin() as connection:
         for table in tables_of(queue).all:
@@ -106,7 +106,7 @@ def test_instants_without_fractions_of_a_second_serve(fresh_database: Database) 
         assert time.monotonic() < until
         found += (delivery.id for delivery in queue.claim(limit=9, wait=1))
     assert sorted(found) == [back.id, failed.id]
-    consumer_of(queue).close()
+    queue.close()
 
 
 @pytest.mark.databases("mysql", "mariadb")
@@ -125,7 +125,7 @@ def test_the_indexes_fit_where_rows_are_compact(fresh_database: Database) -> Non
         queue.push_named(session, "n" * 190, {}, queue="q" * 80, unique="u" * 190)
     queue.fail(queue.claim("q" * 80)[0], "no")
     assert queue.failed.retry(all=True) == 1
-    consumer_of(queue).close()
+    queue.close()
     engine.dispose()
 
 

@@ -30,7 +30,7 @@ from sqlalchemy.pool import NullPool
 from sqlqueue import Delivery, Fixed, JobContext, Queue, Release, Worker
 from tests.cli.test_cli_work import Process as Program
 from tests.execution.test_executor import run
-from tests.support.internals import Status, consumer_of, database_of, tables_of
+from tests.support.internals import Status, consumer_of, database_of, own_database, tables_of
 from tests.support.rows import lock_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, eventually, jobs, push, work_off, working
@@ -306,7 +306,7 @@ def test_a_relative_path_means_the_folder_in_which_the_queue_was_made(
     try:
         assert work_off(mine).counts == {"done": 2 if later == "push" else 1}
     finally:
-        consumer_of(mine).close()
+        mine.close()
     assert list(elsewhere.iterdir()) == []
 
 
@@ -348,8 +348,8 @@ def test_a_transaction_that_is_left_open_keeps_one_job_waiting_until_somebody_en
     opened, waiting = threading.Event(), threading.Event()
     ends: list[Callable[[], None]] = []
     ran: list[str] = []
-    table, settle = tables_of(queue).jobs, consumer_of(queue).settle
-    rows = database_of(consumer_of(queue).engine.dialect).locks_rows
+    table, settle = tables_of(queue).jobs, consumer_of(queue).writer.settle
+    rows = database_of(own_database(queue).engine.dialect).locks_rows
 
     def watched(group: Any, **options: Any) -> Any:
         if not rows:
@@ -386,7 +386,7 @@ def test_a_transaction_that_is_left_open_keeps_one_job_waiting_until_somebody_en
         assert work_off(queue, concurrency=2, max_time=PATIENCE).counts == {"done": 2}
     finally:
         gc.enable()
-        consumer_of(queue).close()
+        queue.close()
     assert sorted(ran) == ["tidy", "untidy"]
     assert jobs(observer, queue) == []
 
@@ -433,7 +433,7 @@ THREADS = """
 def leaving(tmp_path: Path) -> Iterator[Callable[[bool | None], Program]]:
     """A worker whose job starts a thread that never ends; the worker stops when it has run."""
     queue = Queue(f"sqlite:///{tmp_path}/queue.db")
-    queue.metadata.create_all(consumer_of(queue).engine)
+    queue.metadata.create_all(own_database(queue).engine)
     (tmp_path / "shop.py").write_text(textwrap.dedent(THREADS))
     started: list[Program] = []
 
@@ -444,7 +444,7 @@ def leaving(tmp_path: Path) -> Iterator[Callable[[bool | None], Program]]:
         return started[0]
 
     yield start
-    consumer_of(queue).close()
+    queue.close()
     for program in started:
         program.process.kill()
         with program.process:  # closes its streams

@@ -17,7 +17,7 @@ from sqlqueue import Fixed, JobContext, Progress, Queue, batch
 from sqlqueue.cli import batches
 from sqlqueue.events import JobProgressed
 from tests.cli.test_cli import done, refused
-from tests.support.internals import consumer_of
+from tests.support.internals import own_database
 from tests.support.rows import statements_of
 from tests.support.servers import Database
 from tests.support.workers import Gate, eventually, push, work_off, working
@@ -38,7 +38,7 @@ def test_a_handler_says_how_far_it_is(queue: Queue, database: Database) -> None:
     waiting = queue.get(id)
     assert waiting is not None
     assert (waiting.name, waiting.state, waiting.attempts, waiting.progress) == ("read", "waiting", 0, None)
-    with working(queue, lease=1.5), statements_of(consumer_of(queue).engine) as sent:
+    with working(queue, lease=1.5), statements_of(own_database(queue).engine) as sent:
         gate.await_arrivals()
         running = eventually(lambda: (job := queue.get(id)) and job.progress and job.progress.done == 1000 and job)
         assert (running.state, running.progress) == ("running", Progress(1000, 1000, "rows read"))

@@ -31,7 +31,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, JobTimeout, OptionError, Queue, Reason, Release, Worker
 from tests.acceptance.processes import Site, site_on
 from tests.execution.test_executor import error_of, run
-from tests.support.internals import RunningJob, Status, ThreadWatch, Timeouts, run_one, timeouts
+from tests.support.internals import HeldJob, Status, ThreadWatch, Timeouts, run_one, timeouts
 from tests.support.internals import TimeoutWatch as Watch
 from tests.support.producers import ORDERS, make_orders
 from tests.support.servers import Database
@@ -369,7 +369,7 @@ def test_wherever_it_is_raised_nothing_is_left_of_it(kind: str) -> None:
 def test_the_context_that_a_handler_renews_with_is_shielded(plain: Queue) -> None:
     renewed: list[bool] = []
 
-    def renew(job: RunningJob) -> bool:
+    def renew(job: HeldJob) -> bool:
         time.sleep(3 * SHORT)
         renewed.append(True)
         return True

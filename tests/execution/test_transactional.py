@@ -21,7 +21,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scop
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Reason, RegistrationError, Release, Worker
 from sqlqueue.middleware import CallNext
-from tests.support.internals import consumer_of, database_of, tables_of
+from tests.support.internals import database_of, own_database, tables_of
 from tests.support.rows import (
     Trap,
     apply_and_lose,
@@ -294,7 +294,7 @@ def test_a_queue_with_a_url_makes_an_engine_of_its_own(queue: Queue, database: D
     assert run(with_url, write_once) == {"done": 1}
     assert effects() == ["written"]
     with_url._database.new_session().get_bind().engine.dispose()
-    consumer_of(with_url).close()
+    with_url.close()
 
 
 def write_once(session: Session) -> None:
@@ -1027,7 +1027,7 @@ def test_a_job_whose_row_its_handler_has_locked_is_not_handed_back(
         gate.pass_through()
 
     queue.job(name="tested")(handler)
-    pool, threads = consumer_of(queue).engine.pool, set(threading.enumerate())
+    pool, threads = own_database(queue).engine.pool, set(threading.enumerate())
     try:
         cut_short(queue, gate)
         assert "(tested) is left behind, as if its worker had died" in caplog.text
@@ -1057,7 +1057,7 @@ def test_handlers_that_are_the_first_on_an_engine_together_do_not_fail(queue: Qu
     def write(session: Session) -> None: ...
 
     push(queue, "write", 2)
-    assert consumer_of(queue).engine  # which gets its listeners here
+    assert own_database(queue).engine  # which gets its listeners here
     monkeypatch.setattr("sqlqueue._database.dialects.mysql.event.listen", listen_alone)
     assert work_off(queue, concurrency=2).counts == {"done": 2}
 

@@ -11,7 +11,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, OptionError, Queue, RegistrationError, Sensitive, batch, chain
 from sqlqueue.testing import Clock, worker_dies
-from tests.support.internals import consumer_of
+from tests.support.internals import own_database
 from tests.support.rows import before_each, change
 from tests.support.workers import eventually, failures, jobs, work_off, working
 
@@ -83,7 +83,7 @@ def test_the_failure_and_the_push_are_one_transaction(queue, observer, pay):
 
     id = pay.enqueue_now(1).id
     [delivery] = queue.claim()
-    with before_each(consumer_of(queue).engine, "DELETE", refuse), pytest.raises(RuntimeError):
+    with before_each(own_database(queue).engine, "DELETE", refuse), pytest.raises(RuntimeError):
         queue.fail(delivery, "no")
     assert ([row.id for row in jobs(observer, queue)], failures(observer, queue)) == ([id], [])
     queue.fail(delivery, "no")

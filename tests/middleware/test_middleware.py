@@ -17,7 +17,7 @@ from sqlalchemy import create_engine
 from sqlqueue import Discard, Fail, JobContext, Key, OptionError, Queue, Release, Sensitive, current_job
 from sqlqueue.middleware import CallNext, FailOn, Middleware, RateLimited, SkipIf, ThrottlesExceptions, WithoutOverlapping
 from tests.execution.test_executor import error_of, run, run_named
-from tests.support.internals import DONE, Status, consumer_of, registry_of
+from tests.support.internals import DONE, Status, registry_of
 
 variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", default="untouched")
 
@@ -337,7 +337,7 @@ def test_the_examples_of_the_manual_run(monkeypatch: pytest.MonkeyPatch, tmp_pat
         with names["queue"].begin() as session:
             job.push(session, *arguments)
         assert names["queue"].drain().counts == {"done": 1}
-        consumer_of(names["queue"]).close()
+        names["queue"].close()
 
 
 # --- those that need no database -----------------------------------------------------------------------------------------

@@ -35,7 +35,7 @@ from sqlqueue.middleware import (
 from tests.execution.test_executor import error_of
 from tests.middleware.test_middleware_builtin import delivered, keys_in, take, wait_until_empty
 from tests.producer.test_push_async import ASYNC_DRIVERS
-from tests.support.internals import MAX_THREADS, Outcome, Status, consumer_of, maintenance, registry_of, run_one, tables_of
+from tests.support.internals import MAX_THREADS, Outcome, Status, maintenance, own_database, registry_of, run_one, tables_of
 from tests.support.rows import can_lock_rows, holding, lock_of
 from tests.support.servers import Database
 from tests.support.workers import eventually, failures, jobs, make_due, push, work_off, working
@@ -551,8 +551,8 @@ def test_many_jobs_at_once_take_few_connections_and_threads(queue: Queue, observ
     options: dict[str, Any] = everything() | {"limit": 200, "middleware": [RateLimited(1000, per=1, burst=300)]}
     queue.job(name="job", **options)(look)
     push(queue, "job", 150)
-    consumer_of(queue).close()
-    event.listen(consumer_of(queue).engine, "connect", lambda connection, record: opened.append(connection))
+    queue.close()
+    event.listen(own_database(queue).engine, "connect", lambda connection, record: opened.append(connection))
     with working(queue, concurrency=20, async_concurrency=150):
         wait_until_empty(observer, queue)
     assert len(threads) == 150

@@ -35,9 +35,9 @@ from tests.support.internals import (
     Rate,
     acquire_slot,
     closed_for,
-    consumer_of,
     context_with,
     note_exception,
+    own_database,
     registry_of,
     tables_of,
     take_permits,
@@ -553,7 +553,7 @@ def test_a_success_does_not_end_a_pause(queue: Queue) -> None:
 def test_a_success_writes_nothing_while_nothing_has_failed(queue: Queue) -> None:
     register(queue, lambda context: None, middleware=[ThrottlesExceptions(3, per=60)])
     push(queue, "job")
-    with statements_of(consumer_of(queue).engine) as sent:
+    with statements_of(own_database(queue).engine) as sent:
         assert queue.drain().counts == {"done": 1}
     about_keys = [statement for statement, _ in sent if tables_of(queue).keys.name in statement]
     assert about_keys

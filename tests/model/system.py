@@ -21,7 +21,7 @@ from sqlqueue.middleware import WithoutOverlapping
 from sqlqueue.testing import worker_dies
 from tests.model.plans import WITH_ON_FAILURE, WITH_RETRY_ON, BatchPlan, JobPlan, Plan
 from tests.model.state import BACKOFF, LEASE
-from tests.support.internals import running_job
+from tests.support.internals import run_of
 
 HOUR = 3600
 ALL = 1000
@@ -74,7 +74,7 @@ class Handler:
 
     @property
     def timeout(self) -> float | None:
-        running = running_job(self.context)
+        running = run_of(self.context)
         assert running is not None
         return running.delivery.timeout
 

@@ -23,7 +23,7 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import ArgumentError, Job, OptionError, Queue, SqlQueueError
-from tests.support.internals import consumer_of, database_of, tables_of
+from tests.support.internals import database_of, own_database, tables_of
 from tests.support.producers import ORDERS, Order, is_conflict, job_ids, key_names, make_orders, only_job, order_ids, statements
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE
@@ -520,7 +520,7 @@ def test_a_forgotten_session_is_what_the_error_is_about(queue: Queue, send_invoi
 @pytest.mark.databases("sqlite")
 def test_no_statement_that_writes_begins_with_with(engine: Engine, queue: Queue, send_invoice: Job[[int], None], observer: Engine) -> None:
     """The stock driver of SQLite would commit it at once: it begins a transaction before INSERT, UPDATE, DELETE and REPLACE only."""
-    with statements(engine) as pushed, statements(consumer_of(queue).engine) as consumed:
+    with statements(engine) as pushed, statements(own_database(queue).engine) as consumed:
         with Session(engine) as session, session.begin():
             for number in range(8):
                 send_invoice.options(unique=str(number)).push(session, number)

@@ -23,7 +23,7 @@ from sqlalchemy.orm import Session
 from sqlmodel.ext.asyncio.session import AsyncSession as SQLModelAsyncSession
 
 from sqlqueue import Job, NotTransactional, Queue
-from tests.support.internals import consumer_of, tables_of
+from tests.support.internals import own_database, tables_of
 from tests.support.producers import ORDERS, inserts_at_server, job_ids, key_names, make_orders, order_ids
 from tests.support.servers import Database
 
@@ -111,7 +111,7 @@ async def test_jobs_commit_and_roll_back_with_the_callers_work(
             await session.commit()
         assert (job_ids(observer, queue)[:4], order_ids(observer)) == (pushed, [1])
         assert queue.clear("default") == 5
-        make_orders(consumer_of(queue).engine)
+        make_orders(own_database(queue).engine)
 
 
 async def test_a_duplicate_of_a_committed_job_is_told_by_every_driver(

@@ -20,7 +20,7 @@ from sqlalchemy.ext.horizontal_shard import ShardedSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Job, NotTransactional, Queue
-from tests.support.internals import consumer_of, tables_of
+from tests.support.internals import own_database, tables_of
 from tests.support.producers import ORDERS, Base, Order, job_ids, make_orders, order_ids, statements, use_begin_recipe
 from tests.support.servers import Database
 
@@ -455,7 +455,7 @@ def test_a_rollback_takes_the_job_along_whatever_came_before_it(
             session.commit()
         assert job_ids(observer, queue) == [pushed.id]
         queue.clear("default")
-        make_orders(consumer_of(queue).engine)
+        make_orders(own_database(queue).engine)
 
 
 @pytest.mark.databases("sqlite")

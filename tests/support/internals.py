@@ -6,6 +6,7 @@ Tests use the public interface where they can. What stands here may change with 
 
 from __future__ import annotations
 
+import math
 import socket
 import time
 from collections.abc import Iterable, Sequence
@@ -17,17 +18,21 @@ import pytest
 from sqlqueue import Delivery, JobContext, Queue, Worker
 from sqlqueue._admin import failed_queries as failed_jobs
 from sqlqueue._admin import report_cache
+from sqlqueue._admin.pruning import prune_keys
 from sqlqueue._admin.workers import register_worker
 from sqlqueue._arguments import serialization as _serialization
 from sqlqueue._arguments.json_codecs import JSON
 from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
 from sqlqueue._consumer import claims as consumer_claims
-from sqlqueue._consumer import consumer, lanes, leases
+from sqlqueue._consumer import consumer, job_source, lanes, leases, outcome_writer
 from sqlqueue._consumer import deliveries as operations
 from sqlqueue._consumer.consumer import Consumer
+from sqlqueue._consumer.job_source import JobSource
 from sqlqueue._consumer.judging import Quarantine, judge, quarantine_of
 from sqlqueue._consumer.lanes import LaneCache
 from sqlqueue._consumer.leases import ClaimedRow, Lane, Lease
+from sqlqueue._consumer.outcome_writer import OutcomeWriter
+from sqlqueue._consumer.renewals import renew_leases
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._consumer.settlements import Results, Settlement
 from sqlqueue._database import MAX_IDS_PER_STATEMENT as GROUP
@@ -52,11 +57,12 @@ from sqlqueue._database.connections import transactions
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
-from sqlqueue._database.queue_database import KeyStore
+from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.schema import INNODB, POSTGRESQL_STORAGE, Instant, Tables, build_tables
 from sqlqueue._database.versions import has_v2
 from sqlqueue._execution import timeouts
 from sqlqueue._execution.blocking_calls import MAX_THREADS, BlockingCalls
+from sqlqueue._execution.checkpoints import save_checkpoint
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.limit_keys import find_limits
 from sqlqueue._execution.runner import run_delivery
@@ -64,7 +70,7 @@ from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
 from sqlqueue._jobs import parsing
 from sqlqueue._jobs.backoff import Backoff, delay_after, seconds
-from sqlqueue._jobs.context import RunningJob, running_job
+from sqlqueue._jobs.context import context_of, run_of
 from sqlqueue._jobs.delivery import Limit
 from sqlqueue._jobs.failure import LAST_ERROR_LENGTH, MESSAGE_LENGTH, TRACEBACK_LENGTH, Failure, clean_text, one_line
 from sqlqueue._jobs.options import DEFAULT_ATTEMPTS, PushOptions
@@ -75,6 +81,8 @@ from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
+from sqlqueue._runs.handler_run import HandlerRun, Host
+from sqlqueue._runs.held_job import HeldJob
 from sqlqueue._schedules.rules import cron_rule
 from sqlqueue._schedules.scheduler import Scheduler
 from sqlqueue._telemetry.event_bus import Listeners
@@ -85,15 +93,20 @@ from sqlqueue._waiting.admission import acquire_slot
 from sqlqueue._worker import Summary, maintenance, outages, steering, wakeups
 from sqlqueue._worker import claimer as claiming
 from sqlqueue._worker import lease_renewer as renewing
+from sqlqueue._worker.change_listener import ChangeListener
 from sqlqueue._worker.claimer import Claimer
+from sqlqueue._worker.host import WorkerHost
 from sqlqueue._worker.isolation.loading import QueueLoader
 from sqlqueue._worker.memory import memory_in_use
 from sqlqueue._worker.outages import LONGEST_OUTAGE
+from sqlqueue._worker.policy.claiming import MAX_PREFETCHED
+from sqlqueue._worker.services import Services
+from sqlqueue._worker.settings import Environment
 from sqlqueue._worker.settler import Settler
-from sqlqueue._worker.slots import MAX_PREFETCHED, Slots
+from sqlqueue._worker.slots import Slots
 from sqlqueue._worker.supervisor import Supervisor
-from sqlqueue._worker.wakeups import ChangeListener, Wakeup
-from sqlqueue._worker.worker import settings_of
+from sqlqueue._worker.wakeups import SocketWakeup, Wakeup
+from sqlqueue._worker.worker import check_jobs, settings_of
 from sqlqueue._workflows import nesting
 from sqlqueue.middleware._rates import Permit, Rate, closed_for, note_exception, take_permits
 from sqlqueue.migrations import _locking as migration_locking
@@ -124,10 +137,15 @@ __all__ = [
     "ClaimedRow",
     "Claimer",
     "Consumer",
+    "Environment",
     "ErrorKind",
     "Failure",
     "HandlerLoop",
+    "HandlerRun",
+    "HeldJob",
+    "Host",
     "Instant",
+    "JobSource",
     "KeyStore",
     "Lane",
     "LaneCache",
@@ -136,18 +154,20 @@ __all__ = [
     "Listener",
     "Listeners",
     "Outcome",
+    "OutcomeWriter",
     "Permit",
     "PushOptions",
     "Quarantine",
     "Rate",
     "Registry",
     "Results",
-    "RunningJob",
     "ServerKind",
+    "Services",
     "Settlement",
     "Settler",
     "Signature",
     "Slots",
+    "SocketWakeup",
     "Status",
     "Summary",
     "Supervisor",
@@ -156,6 +176,7 @@ __all__ = [
     "TimeoutWatch",
     "Timeouts",
     "Wakeup",
+    "WorkerHost",
     "_serialization",
     "acquire_slot",
     "after",
@@ -188,6 +209,7 @@ __all__ = [
     "has_v2",
     "held",
     "is_failover",
+    "job_source",
     "judge",
     "kind_of",
     "lanes",
@@ -204,21 +226,27 @@ __all__ = [
     "one_line",
     "operations",
     "outages",
+    "outcome_writer",
+    "own_database",
     "parsing",
+    "parts_of",
     "quarantine_of",
     "register_worker",
     "registry_of",
+    "renew_leases",
     "renewing",
     "report_cache",
+    "run_of",
     "run_one",
-    "running_job",
     "scheduler_of",
     "seconds",
+    "services_for",
     "shorten_lock_waits",
     "start",
     "steering",
     "store_jobs",
     "supervisor_for",
+    "sweep_keys",
     "tables_of",
     "take_permits",
     "timeouts",
@@ -230,8 +258,21 @@ __all__ = [
 
 
 def consumer_of(queue: Queue) -> Consumer:
+    """What serves `queue.claim()`. Each worker has its own."""
+    return queue._deliveries.consumer
+
+
+def own_database(queue: Queue) -> QueueDatabase:
     """The queue's own connections."""
-    return queue._consumer
+    return queue._database
+
+
+def sweep_keys(queue: Queue, since: datetime = LONGEST_AGO) -> datetime:
+    """Delete expired keys, as a worker does in steps."""
+    has_more = True
+    while has_more:
+        has_more, since = prune_keys(queue._database, since)
+    return since
 
 
 def tables_of(queue: Queue) -> Tables:
@@ -261,19 +302,27 @@ def failing(failure: Failure) -> Outcome:
     return Outcome(Status.FAILED, failure=failure)
 
 
-def run_one(queue: Queue, delivery: Delivery, **known: Any) -> Outcome:
-    """Run a delivery as a slot of a worker does. What is known of the run can be given, as `renew` or `store`."""
-    return run_delivery(parts_of(queue), held(delivery, **known))
+class PlainHost(Host):
+    save_checkpoint = staticmethod(save_checkpoint)
+
+    def __init__(self, **given: Any) -> None:
+        vars(self).update(given)
 
 
-def held(delivery: Delivery, **known: Any) -> RunningJob:
-    return RunningJob(delivery, time.monotonic(), **known)
+def run_one(queue: Queue, delivery: Delivery, **of_host: Any) -> Outcome:
+    """Run a delivery as a slot of a worker does. Parts of its host can be given, as `renew` or `store`."""
+    return run_delivery(parts_of(queue), HandlerRun(held(delivery), PlainHost(**{"store": queue._database.store} | of_host)))
+
+
+def held(delivery: Delivery, **known: Any) -> HeldJob:
+    delivery.lease_seconds = delivery.lease_seconds or math.inf
+    return HeldJob(delivery, time.monotonic(), **known)
 
 
 def context_with(store: KeyStore, id: int = 1) -> JobContext:
     """The context of a run whose middleware may use the database."""
     delivery = Delivery(id, "job", "", {}, 1, 1, "token", datetime.now(UTC), {})
-    return held(delivery, store=store).make_context()
+    return context_of(HandlerRun(held(delivery), PlainHost(store=store)))
 
 
 def claim_as_worker(
@@ -286,7 +335,7 @@ def claim_as_worker(
     **options: Any,
 ) -> list[Delivery]:
     """Claim jobs with all that a worker can ask for."""
-    return consumer_of(queue).claim(ClaimRequest(queues, limit, lease, worker, quarantine=quarantine, **options))
+    return consumer_of(queue).source.claim(ClaimRequest(queues, limit, lease, worker, quarantine=quarantine, **options))
 
 
 def supervisor_for(queue: Queue, queues: Sequence[str] = ("default",), **options: Any) -> Supervisor:
@@ -296,6 +345,12 @@ def supervisor_for(queue: Queue, queues: Sequence[str] = ("default",), **options
     )
 
 
+def services_for(worker: Worker, environment: Environment, **options: Any) -> Services:
+    """The parts of a worker without threads."""
+    check_jobs(worker)
+    return Services(settings_of(worker), parts_of(worker.queue), environment, **options)
+
+
 def scheduler_of(queue):
     parts = parts_of(queue)
     return Scheduler(parts.database, parts.pusher, parts.schedules)
@@ -303,7 +358,7 @@ def scheduler_of(queue):
 
 def listen(queue: Queue, queues: Iterable[str], wakeup: socket.socket) -> Listener | None:
     """Open what hears of new jobs, as an idle worker does."""
-    engine = consumer_of(queue).engine
+    engine = own_database(queue).engine
     return database_of(engine.dialect).listen(engine, tables_of(queue), queues, wakeup)
 
 

@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, event
 
 from sqlqueue import Queue
-from tests.support.internals import ErrorKind, after, consumer_of, database_of, kind_of, now, tables_of
+from tests.support.internals import ErrorKind, after, database_of, kind_of, now, own_database, tables_of
 from tests.support.workers import eventually
 
 PATIENCE = 60.0
@@ -227,7 +227,7 @@ class Trap:
 
 def claims_commit(queue: Queue) -> int:
     """Which commit of a first claim is its own: where a claim locks out everybody else a look at the lanes comes before it."""
-    return 1 if database_of(consumer_of(queue).engine.dialect).locks_rows else 2
+    return 1 if database_of(own_database(queue).engine.dialect).locks_rows else 2
 
 
 @contextmanager

@@ -16,6 +16,7 @@ from sqlalchemy import Engine
 
 from sqlqueue import Queue, Worker
 from tests.support.internals import Summary, after, now, registry_of, tables_of
+from tests.support.stepped import SteppedWorker
 
 PATIENCE = 60.0  # seconds; a busy machine may need them, and no test that passes does
 """Seconds after which something that should happen at once has not happened."""
@@ -57,14 +58,27 @@ def push(queue: Queue, name: str, count: int = 1, /, **options: Any) -> list[int
         return [job.push(session).id for _ in range(count)]
 
 
-def work_off(queue: Queue, *, count_returned: bool = False, **options: Any) -> Summary:
-    """Run a worker until its queues are empty. On a busy machine it may return prefetched jobs and claim them again."""
+def work_off(queue: Queue, **options: Any) -> Summary:
+    """Step a worker until its queues are empty."""
+    with SteppedWorker(queue, stop_when_empty=True, **options) as worker:
+        worker.run_until(lambda: not worker.services.is_claiming and worker.services.settler.is_idle)
+    return Summary(str(worker.services.reason), 0.0, worker.counts)
+
+
+def work_off_in_threads(queue: Queue, **options: Any) -> Summary:
+    """
+    `work_off` for handlers that need threads, processes or the real clock. On a busy machine it may return prefetched jobs and claim them
+    again, so compare the other counts one by one, or use `ends`.
+    """
     worker = Worker(queue, stop_when_empty=True, **options)
     assert worker.run() == 0
     assert worker.summary is not None
-    if not count_returned:
-        del worker.summary.counts["returned"]
     return worker.summary
+
+
+def ends(summary: Summary) -> dict[str, int]:
+    """How the runs of a worker with threads have ended. A returned job has not run."""
+    return {status: count for status, count in summary.counts.items() if status != "returned"}
 
 
 @contextmanager

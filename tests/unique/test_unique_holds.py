@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, Key, Pushed, Queue
 from tests.support.callers import JobOfNumber
-from tests.support.internals import ClaimRequest, after, consumer_of, database_of, tables_of
+from tests.support.internals import ClaimRequest, after, consumer_of, database_of, own_database, tables_of
 from tests.support.producers import job_ids, key_names, make_orders, only_job, statements
 from tests.support.rows import expire, failed_in, jobs_in, make_due, statements_of
 from tests.support.workers import Gate, eventually, working
@@ -147,7 +147,7 @@ def test_many_keys_are_let_go_in_one_claim(engine: Engine, observer: Engine, que
             until: Any = ("started", "finished")[number % 2]
             assert job.options(unique=f"key {number}", unique_until=until).push(connection, number).created
         assert job.options(unique=False).push(connection, 0).created
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         deliveries = queue.claim(limit=40)
     assert len(deliveries) == 31
     assert sum(delivery.unique for delivery in deliveries) == len(key_names(observer, queue)) == 15
@@ -159,7 +159,7 @@ def test_a_claim_of_jobs_without_keys_asks_for_none(engine: Engine, queue: Queue
     with engine.begin() as connection:
         for number in range(3):
             job.options(unique=False).push(connection, number)
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         assert len(queue.claim(limit=3)) == 3
     assert not [statement for statement, _ in seen if tables_of(queue).keys.name in statement]
 
@@ -170,7 +170,7 @@ def test_a_claim_without_a_transaction_leaves_jobs_with_keys_to_one_that_frees_t
 ) -> None:
     keyed, plain = push(engine, job, unique_until="started"), push(engine, job, unique=False)
     with observer.connect() as connection:
-        announced = consumer_of(queue).claim_announced(connection, ("default", 0), ClaimRequest(("default",), 10, 60.0, "w"))
+        announced = consumer_of(queue).source.claim_announced(connection, ("default", 0), ClaimRequest(("default",), 10, 60.0, "w"))
     assert [delivery.id for delivery in announced] == [plain.id]
     assert [delivery.id for delivery in queue.claim()] == [keyed.id]
     assert key_names(observer, queue) == []

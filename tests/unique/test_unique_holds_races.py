@@ -18,7 +18,7 @@ from sqlalchemy import Connection, Engine
 
 from sqlqueue import Delivery, Pushed, Queue
 from tests.support.callers import A_MOMENT, EachLevel, JobOfNumber, each_level, take_a_snapshot, until_it_commits
-from tests.support.internals import DONE, Settlement, consumer_of, tables_of
+from tests.support.internals import DONE, Settlement, consumer_of, own_database, tables_of
 from tests.support.producers import ORDERS, job_ids, key_names, make_orders
 from tests.support.rows import PATIENCE, Trap, at_commit, can_lock_rows, claims_commit, jobs_in, keys_in, make_due
 
@@ -88,7 +88,7 @@ def test_a_job_does_not_start_while_a_duplicate_of_it_is_pushed(
         assert job.push(caller, 2) == Pushed(held.id, created=False)
         assert list(claimed(queue)) == strangers
         if hold == "restarting":
-            assert consumer_of(queue).soonest(()) <= 0.1, "another look would come too late"
+            assert consumer_of(queue).lanes.soonest(()) <= 0.1, "another look would come too late"
         after = jobs_in(observer, queue)[held.id]
         assert after | {"available_at": None} == before | {"available_at": None}
         caller.commit()
@@ -153,10 +153,10 @@ def test_the_job_that_runs_is_settled_after_its_successor_is_committed(
         caller = callers.new()
         successor = replacing.push(caller, 2)
         assert successor.created
-        results = consumer_of(queue).settle(group, worker="worker")
+        results = consumer_of(queue).writer.settle(group, worker="worker")
         assert (results.settled, results.blocked) == ({stranger.id}, {held.id})
         caller.commit()
-        assert consumer_of(queue).settle([one for one in group if one.delivery.id == held.id], worker="worker").settled == {held.id}
+        assert consumer_of(queue).writer.settle([one for one in group if one.delivery.id == held.id], worker="worker").settled == {held.id}
         assert keys_in(observer, queue) == {"unique:index.build/one": successor.id}
         assert claimed(queue) == {successor.id: 2}
 
@@ -178,7 +178,7 @@ def during_the_claim(queue: Queue, action: Callable[[], Any], *, waits: bool) ->
             else:
                 futures[0].result(PATIENCE)
 
-        with at_commit(consumer_of(queue).engine, Trap(begin, at=claims_commit(queue))):
+        with at_commit(own_database(queue).engine, Trap(begin, at=claims_commit(queue))):
             yield lambda: futures[0].result(PATIENCE)
 
 
@@ -229,7 +229,7 @@ def test_a_claim_that_was_rolled_back_leaves_the_old_job_before_the_new_one(
         pushed.append(committed(engine, replacing, 2))
         raise RuntimeError("the worker's own trouble")
 
-    with at_commit(consumer_of(queue).engine, Trap(fail)):
+    with at_commit(own_database(queue).engine, Trap(fail)):
         (again,) = queue.claim()  # it is made once more
     assert again.id == held.id
     (second,) = pushed

@@ -44,7 +44,7 @@ def test_no_key_is_held_twice_and_no_job_is_lost(
             deliveries = queue.claim(limit=20)
             handed_out += [(str(delivery.payload["key"]), delivery.id) for delivery in deliveries]
             held += [Settlement(delivery, DONE) for delivery in deliveries]
-            results = consumer_of(queue).settle(held, worker="worker")
+            results = consumer_of(queue).writer.settle(held, worker="worker")
             assert not results.stale
             held = [settlement for settlement in held if settlement.delivery.id in results.blocked]
     written = [pushed for future in running for pushed in future.result()[0]]

@@ -115,7 +115,7 @@ def test_the_holders_settlement_goes_through_or_waits_for_the_callers_commit(
         caller = callers.new()
         assert not send_invoice.options(unique="one").push(caller, 2).created
         group = [Settlement(delivery, DONE) for delivery in deliveries]
-        results = consumer_of(queue).settle(group, worker="worker")
+        results = consumer_of(queue).writer.settle(group, worker="worker")
         waits = database_of(engine.dialect).has_old_snapshots
         assert results.blocked == ({held.id} if waits else set())
         assert results.settled == ({stranger.id} if waits else {held.id, stranger.id})

@@ -16,7 +16,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Delivery, JobContext, Pushed, Queue, Release
 from sqlqueue.middleware import CallNext, Middleware, RateLimited, SkipIf, WithoutOverlapping, keys
 from tests.support.callers import until_it_commits
-from tests.support.internals import RETURNED, Settlement, claim_as_worker, consumer_of, registry_of, tables_of
+from tests.support.internals import RETURNED, Settlement, claim_as_worker, consumer_of, own_database, registry_of, tables_of
 from tests.support.producers import ORDERS, job_ids, key_names, make_orders
 from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, can_lock_rows, conflicts, expire, keys_in, raising
 from tests.support.workers import Gate, eventually, jobs, make_due, work_off, working
@@ -105,7 +105,7 @@ def test_a_job_that_is_handed_back_unstarted_keeps_its_key(queue: Queue) -> None
     register(queue, lambda context, number: None)
     held = push(queue)
     (delivery,) = claim(queue)
-    assert consumer_of(queue).settle([Settlement(delivery, RETURNED)], worker="worker").settled
+    assert consumer_of(queue).writer.settle([Settlement(delivery, RETURNED)], worker="worker").settled
     assert push(queue) == Pushed(held.id, created=False)
 
 
@@ -252,7 +252,7 @@ def test_trouble_at_the_start_passes(queue: Queue, engine: Engine, observer: Eng
     def make_trouble(context: JobContext, call_next: CallNext) -> Any:
         if traps:
             return call_next()
-        own = consumer_of(queue).engine
+        own = own_database(queue).engine
         conflict = Trap(raising(next(iter(conflicts(engine).values()))))
         with at_statement(own, conflict) if trouble == "a conflict" else at_commit(own, Trap(apply_and_lose)) as trap:
             traps.append(trap)

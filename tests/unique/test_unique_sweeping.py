@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
-from tests.support.internals import LONGEST_AGO, consumer_of, maintenance, tables_of
+from tests.support.internals import LONGEST_AGO, consumer_of, maintenance, own_database, sweep_keys, tables_of
 from tests.support.internals import unique_keys as driver
 from tests.support.producers import key_names
 from tests.support.rows import holding, lock_of, moment_of, put, statements_of
@@ -36,8 +36,8 @@ def write_keys(observer: Engine, queue: Queue, names: list[str], *, expired_for:
 
 def test_all_expired_keys_are_swept_a_hundred_at_a_time(observer: Engine, queue: Queue) -> None:
     write_keys(observer, queue, [f"once:{number:03}" for number in range(250)], expired_for=60)
-    with statements_of(consumer_of(queue).engine) as sent:
-        assert consumer_of(queue).sweep_keys() == LONGEST_AGO
+    with statements_of(own_database(queue).engine) as sent:
+        assert sweep_keys(queue) == LONGEST_AGO
     assert key_names(observer, queue) == []
     assert sum(statement.startswith("DELETE") for statement, _ in sent) == 3
 
@@ -45,7 +45,7 @@ def test_all_expired_keys_are_swept_a_hundred_at_a_time(observer: Engine, queue:
 def test_what_has_not_expired_or_never_will_stays(observer: Engine, queue: Queue) -> None:
     write_keys(observer, queue, ["once:ahead"], expired_for=-60)
     write_keys(observer, queue, ["once:never"], expired_for=None)
-    consumer_of(queue).sweep_keys()
+    sweep_keys(queue)
     assert key_names(observer, queue) == ["once:ahead", "once:never"]
 
 
@@ -54,7 +54,7 @@ def test_a_key_that_a_job_holds_stays(observer: Engine, queue: Queue) -> None:
     write_keys(observer, queue, ["unique:job/held"], expired_for=60, job_id=held)
     write_keys(observer, queue, ["unique:job/let-go"], expired_for=60, job_id=other)
     write_keys(observer, queue, ["unique:job/gone"], expired_for=60, job_id=10**12)
-    consumer_of(queue).sweep_keys()
+    sweep_keys(queue)
     assert key_names(observer, queue) == ["unique:job/held"]
 
 
@@ -67,10 +67,10 @@ def test_many_keys_that_jobs_hold_hide_the_others_only_for_a_while(observer: Eng
             )
         write_keys(observer, queue, [f"unique:job/{number}"], expired_for=100 - number, job_id=id)
     write_keys(observer, queue, ["once:a"], expired_for=10)
-    since = consumer_of(queue).sweep_keys()
-    since = consumer_of(queue).sweep_keys(since)
+    since = sweep_keys(queue)
+    since = sweep_keys(queue, since)
     assert len(key_names(observer, queue)) == 26
-    assert consumer_of(queue).sweep_keys(since) == LONGEST_AGO
+    assert sweep_keys(queue, since) == LONGEST_AGO
     assert len(key_names(observer, queue)) == 25
 
 
@@ -79,9 +79,9 @@ def test_a_key_that_somebody_has_locked_is_left_for_the_next_time(engine: Engine
     write_keys(observer, queue, ["once:a", "once:b", "once:c"], expired_for=60)
     keys = tables_of(queue).keys
     with holding(engine, lock_of(keys, keys.c.key == "once:b")):
-        consumer_of(queue).sweep_keys()
+        sweep_keys(queue)
         assert key_names(observer, queue) == ["once:b"]
-    consumer_of(queue).sweep_keys()
+    sweep_keys(queue)
     assert key_names(observer, queue) == []
 
 
@@ -99,8 +99,8 @@ def test_a_key_that_is_taken_again_after_the_look_stays(engine: Engine, observer
 
 def test_a_look_that_finds_nothing_is_one_statement_that_writes_nothing(observer: Engine, queue: Queue) -> None:
     write_keys(observer, queue, ["once:ahead"], expired_for=-60)
-    with statements_of(consumer_of(queue).engine) as seen:
-        consumer_of(queue).sweep_keys()
+    with statements_of(own_database(queue).engine) as seen:
+        sweep_keys(queue)
     assert [statement.split()[0] for statement, _ in seen] == ["SELECT"]
 
 

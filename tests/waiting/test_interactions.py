@@ -13,7 +13,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import JobContext, Queue, Worker
 from sqlqueue.events import JobReleased
 from sqlqueue.middleware import WithoutOverlapping
-from tests.support.internals import consumer_of
+from tests.support.internals import own_database
 from tests.support.rows import statements_of
 from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, jobs, work_off, working
 
@@ -43,7 +43,7 @@ def test_a_last_attempt_does_not_lease_the_rest_of_its_abandoned_chunk(queue, ob
     push_all(queue, [job.bind(number) for number in range(60)])
     queue.claim(limit=60)
     expire(observer, queue)
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         work_off(queue, concurrency=1)
     assert sum(statement.lstrip().startswith("UPDATE") for statement, _ in seen) < 10 * 60
 
@@ -61,7 +61,7 @@ def test_the_cost_of_a_claim_does_not_grow_with_unused_slots(queue):
     def job(tenant: int) -> None: ...
 
     push_all(queue, [job.bind(tenant) for tenant in range(10)])
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         work_off(queue)
     assert sum(str(parameters).count("limit:") for _, parameters in seen) < 2000
 
@@ -125,6 +125,6 @@ def test_the_backlog_of_an_order_key_is_parked_without_being_leased(queue, obser
 def test_a_chunk_of_many_order_keys_does_not_ask_for_the_followers_of_each(queue):
     job = queue.chunked(name="job", size=400)(lambda numbers: None)
     push_all(queue, [job.options(ordered_by=str(number % 200)).bind(number) for number in range(400)])
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         assert queue.drain().counts == {"done": 400}
     assert 0 < sum("sqlqueue_jobs.ordered_by" in statement for statement, _ in seen) < 100

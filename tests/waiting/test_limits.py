@@ -13,7 +13,7 @@ from sqlalchemy import Engine
 from sqlqueue import JobContext, Key, Queue
 from sqlqueue.middleware import RateLimited
 from tests.middleware.test_middleware_builtin import Running, keys_in, register, wait_until_empty
-from tests.support.internals import consumer_of, tables_of
+from tests.support.internals import own_database, tables_of
 from tests.support.rows import statements_of
 from tests.support.workers import Gate, eventually, failures, jobs, push, work_off, working
 
@@ -149,7 +149,7 @@ def test_jobs_that_wait_for_short_ones_lose_little_time(queue: Queue, observer: 
 def test_a_job_without_middleware_and_limit_asks_nothing_of_the_table_of_keys(queue: Queue) -> None:
     register(queue, lambda context: None)
     push(queue, "job", 3)
-    with statements_of(consumer_of(queue).engine) as statements:
+    with statements_of(own_database(queue).engine) as statements:
         assert queue.drain(limit=3).counts == {"done": 3}
     assert statements
     assert not [statement for statement, _ in statements if tables_of(queue).keys.name in statement]

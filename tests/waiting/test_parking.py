@@ -13,7 +13,7 @@ from sqlqueue import JobContext
 from sqlqueue.events import JobProcessing
 from sqlqueue.middleware import WithoutOverlapping
 from tests.middleware.test_middleware_builtin import Running, keys_in, register
-from tests.support.internals import consumer_of
+from tests.support.internals import consumer_of, own_database
 from tests.support.rows import statements_of
 from tests.support.workers import PATIENCE, Gate, eventually, push, working
 
@@ -28,7 +28,7 @@ def test_a_tenant_s_backlog_is_parked_in_a_few_claims_and_without_a_slot(queue):
     job = queue.job(name="job", limit=1, limit_key=lambda context: context.arguments["tenant"])(lambda tenant: gate.pass_through())
     with queue.begin() as session:
         queue.push_many(session, [job.bind("large")] * 2000 + [job.bind("small")])
-    with statements_of(consumer_of(queue).engine) as sent, working(queue):
+    with statements_of(own_database(queue).engine) as sent, working(queue):
         gate.await_arrivals(2)
         assert len(started) == 2
         assert sum("SET attempts=CASE" in statement for statement, _ in sent) < 30

@@ -29,7 +29,9 @@ from tests.support.internals import (
     database_of,
     failing,
     memory_in_use,
+    own_database,
     registry_of,
+    renew_leases,
     tables_of,
 )
 from tests.support.rows import put_each
@@ -95,14 +97,14 @@ class Crowd:
 
     def counts(self) -> Counter[str]:
         assert self.worker._supervisor is not None
-        return self.worker._supervisor.in_flight.counts
+        return self.worker._supervisor.services.in_flight.counts
 
 
 @pytest.fixture
 def crowd(queue: Queue, observer: Engine, caplog: pytest.LogCaptureFixture) -> Iterator[Crowd]:
     for name in ("sqlqueue", "sqlqueue.jobs"):
         caplog.set_level(logging.CRITICAL, name)  # pytest keeps every line
-    if not database_of(consumer_of(queue).engine.dialect).locks_rows:
+    if not database_of(own_database(queue).engine.dialect).locks_rows:
         with observer.connect() as connection:
             connection.exec_driver_sql("PRAGMA journal_mode = WAL")  # where all share one lock, the rounds are short
     with working(queue, concurrency=4) as worker:
@@ -164,7 +166,7 @@ def test_memory_is_flat_over_a_million_jobs(crowd: Crowd) -> None:
 
 
 def statements_cached(queue: Queue) -> int:
-    cache: Any = consumer_of(queue).engine._compiled_cache
+    cache: Any = own_database(queue).engine._compiled_cache
     return len(cache)
 
 
@@ -180,9 +182,9 @@ def every_size(queue: Queue, observer: Engine, sizes: range, prefix: str) -> Non
         put_each(observer, queue, [{"queue": names[0], "name": f"job-{size}"}] * size)
         deliveries = queue.claim(names, limit=size, lease=size)
         assert len(deliveries) == size
-        consumer_of(queue).renew([(delivery.id, delivery.token) for delivery in deliveries], size + 1)
+        renew_leases(own_database(queue), [(delivery.id, delivery.token) for delivery in deliveries], size + 1)
         outcomes = (DONE, again_in(size, f"error {size}"), failing(Failure.from_text(f"error {size}")))
-        results = consumer_of(queue).settle([Settlement(one, outcomes[one.id % 3]) for one in deliveries], worker="worker")
+        results = consumer_of(queue).writer.settle([Settlement(one, outcomes[one.id % 3]) for one in deliveries], worker="worker")
         assert len(results.settled) == size
         queue.stats()
 
@@ -217,7 +219,7 @@ def test_nothing_is_left_of_a_queue_that_nobody_uses_any_more(queue: Queue, data
         with other.begin() as session:
             other.push_many(session, [job.bind(1), job.options(unique="a").bind(2)])
         assert Worker(other, stop_when_empty=True).run() == 0
-        consumer_of(other).close()
+        other.close()
         while closed_engines:
             closed_engines.pop().dispose()
         return weakref.ref(tables_of(other).jobs)

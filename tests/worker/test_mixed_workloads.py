@@ -169,7 +169,7 @@ def test_returned_jobs_wake_an_idle_worker(queue, observer, monkeypatch):
     monkeypatch.setattr(claiming.Claimer, "_pause", lambda *arguments: polls.append(1) or 3600)
     with working(queue):
         eventually(lambda: len(polls) >= 2)  # before and after it has registered as idle
-        consumer_of(queue).settle([Settlement(delivery, RETURNED)], worker="another")
+        consumer_of(queue).writer.settle([Settlement(delivery, RETURNED)], worker="another")
         assert ran.wait(PATIENCE)
 
 

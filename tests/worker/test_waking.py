@@ -29,6 +29,7 @@ from tests.support.internals import (
     database_of,
     lanes,
     listen,
+    own_database,
     registry_of,
     sqlite,
     supervisor_for,
@@ -246,7 +247,7 @@ def test_what_another_worker_hands_back_wakes_one_that_sleeps(runs: Runs, hours:
     handed = runs.queue.claim(limit=2)
     with working(runs.queue, poll_max=HOUR):
         wait_for(asleep)
-        consumer_of(runs.queue).settle([Settlement(one, RETURNED) for one in handed], worker="worker")
+        consumer_of(runs.queue).writer.settle([Settlement(one, RETURNED) for one in handed], worker="worker")
         for _ in handed:
             runs.await_one()
 
@@ -622,9 +623,9 @@ def test_a_look_in_vain_is_one_statement_and_the_pauses_grow(queue: Queue, monke
     monkeypatch.setattr(lanes, "SHARE", 0)  # however slow this machine searches
     supervisor = supervisor_for(queue, ("default", "mail"), concurrency=2)
     claimer, stop = supervisor._claimer, threading.Event()
-    server = database_of(consumer_of(queue).engine.dialect)
+    server = database_of(own_database(queue).engine.dialect)
     claimer.claim(2, 0, stop)
-    with statements_of(consumer_of(queue).engine) as sent:
+    with statements_of(own_database(queue).engine) as sent:
         claimer.claim(2, 0, stop)
     assert len(sent) == 1
     for _ in range(20):
@@ -640,7 +641,7 @@ def test_a_worker_with_many_slots_has_few_connections(queue: Queue, engine: Engi
     gate = Gate()
     queue.job(name="note")(gate.pass_through)
     opened: list[object] = []
-    event.listen(consumer_of(queue).engine, "connect", lambda connection, record: opened.append(connection))
+    event.listen(own_database(queue).engine, "connect", lambda connection, record: opened.append(connection))
     with working(queue, concurrency=50, lease=1):
         for _ in range(50):
             from_elsewhere(engine, queue)

@@ -16,7 +16,7 @@ from sqlalchemy import Engine, create_engine
 from sqlalchemy.pool import AssertionPool, Pool, QueuePool, SingletonThreadPool, StaticPool
 
 from sqlqueue import Fail, JobContext, OptionError, Queue, Release, Worker, current_job
-from tests.support.internals import Claimer, consumer_of, database_of, tables_of
+from tests.support.internals import Claimer, consumer_of, database_of, own_database, tables_of
 from tests.support.servers import Database, never_wait_long
 from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, jobs, push, work_off, working
 
@@ -110,7 +110,7 @@ def test_no_transaction_is_open_while_a_handler_runs(queue: Queue) -> None:
     push(queue, "wait")
     with working(queue, concurrency=1):
         gate.await_arrivals()
-        eventually(lambda: consumer_of(queue).engine.pool.checkedout() == 0)  # type: ignore[attr-defined]
+        eventually(lambda: own_database(queue).engine.pool.checkedout() == 0)  # type: ignore[attr-defined]
         gate.open()
 
 
@@ -144,15 +144,15 @@ def test_handlers_that_hold_every_connection_of_the_application(queue: Queue, da
         with theirs.connect() as connection:
             connection.execute(sa.select(1))
             connection.commit()
-            until = consumer_of(own).read(lambda reader: lease_end(reader, own, context.id))
-            eventually(lambda: consumer_of(own).read(lambda reader: lease_end(reader, own, context.id)) > until)
+            until = own_database(own).read(lambda reader: lease_end(reader, own, context.id))
+            eventually(lambda: own_database(own).read(lambda reader: lease_end(reader, own, context.id)) > until)
             lost.append(context.lost)
 
     queue.job(name="hold", max_attempts=1)(lambda: None)
     push(queue, "hold", 4)
     assert work_off(own, concurrency=4, lease=3).counts == {"done": 4}
     assert lost == [False] * 4
-    consumer_of(own).close()
+    own.close()
     theirs.dispose()
 
 
@@ -167,7 +167,7 @@ def test_each_thread_has_a_connection_of_its_own_also_where_the_application_has_
 ) -> None:
     """What one thread commits or rolls back would be what another has done half of."""
     theirs = create_engine(database.url, poolclass=kind)
-    pool = consumer_of(Queue(theirs)).engine.pool
+    pool = own_database(Queue(theirs)).engine.pool
     connections = []
     try:
         for _ in range(3):
@@ -217,14 +217,14 @@ def test_a_lock_that_hides_a_pending_job_does_not_fool_it(queue: Queue, engine: 
     queue.job(name="hidden")(ran.set)
     (id,) = push(queue, "hidden")
     looks = threading.Semaphore(0)
-    due_in = consumer_of(queue).due_in
+    due_in = consumer_of(queue).source.due_in
 
     def looked(queues: Any) -> float | None:
         looks.release()
         return due_in(queues)
 
     monkeypatch.setattr(consumer_of(queue), "due_in", looked)
-    locks = database_of(consumer_of(queue).engine.dialect).locks_rows
+    locks = database_of(own_database(queue).engine.dialect).locks_rows
     worker = Worker(queue, stop_when_empty=True)
     with engine.connect() as connection:
         if locks:
@@ -269,7 +269,7 @@ def test_max_time_lets_the_running_job_finish(queue: Queue, monkeypatch: pytest.
     worker.start()
     gate.await_arrivals()
     has_started.set()
-    eventually(lambda: worker._supervisor is not None and worker._supervisor.reason)
+    eventually(lambda: worker._supervisor is not None and worker._supervisor.services.reason)
     gate.open()
     eventually(lambda: worker.summary)
     assert worker.summary is not None
@@ -403,7 +403,7 @@ def test_what_a_claim_under_way_brings_after_the_stop_is_handed_back(
     queue.job(name="never")(lambda: None)
     push(queue, "never", 3)
     worker = Worker(queue)
-    claim = consumer_of(queue).claim
+    claim = consumer_of(queue).source.claim
 
     def late(*arguments: Any, **options: Any) -> Any:
         found = claim(*arguments, **options)
@@ -427,7 +427,7 @@ def test_what_a_claim_brings_when_nobody_waits_for_it_any_more_is_handed_back(
     """A lock or a slow disk may hold it up for longer than a worker takes to stop. The program around it goes on."""
     monkeypatch.setattr("sqlqueue._worker.supervisor.GRACE", 0.1)
     under_way, goes_on = threading.Event(), threading.Event()
-    claim = consumer_of(queue).claim
+    claim = consumer_of(queue).source.claim
 
     def late(*arguments: Any, **options: Any) -> Any:
         under_way.set()
@@ -460,7 +460,7 @@ def test_what_comes_from_a_dead_worker_is_handed_back_as_such(queue: Queue, obse
     queue.claim()
     expire(observer, queue)
     worker = Worker(queue)
-    claim = consumer_of(queue).claim
+    claim = consumer_of(queue).source.claim
 
     def late(*arguments: Any, **options: Any) -> Any:
         found = claim(*arguments, **options)
@@ -626,7 +626,7 @@ def test_what_has_ended_is_settled_when_the_worker_has_to_stop(queue: Queue, obs
         gate.await_arrivals()
         supervisor = worker._supervisor
         assert supervisor is not None
-        settle = consumer_of(queue).settle
+        settle = consumer_of(queue).writer.settle
 
         def slow(*arguments: Any, **options: Any) -> Any:
             supervisor.fail(MemoryError("elsewhere"))

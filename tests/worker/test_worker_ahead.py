@@ -24,6 +24,7 @@ from tests.support.internals import (
     claiming,
     consumer_claims,
     consumer_of,
+    own_database,
     renewing,
     supervisor_for,
     tables_of,
@@ -52,7 +53,7 @@ def test_nothing_is_taken_ahead_before_it_is_known_how_long_jobs_take(queue: Que
 def test_short_jobs_come_in_large_claims(queue: Queue) -> None:
     queue.job(name="noop")(lambda: None)
     push(queue, "noop", 2000)
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         assert work_off(queue).counts == {"done": 2000}
     assert len(seen) < 2000 / 10, "statements"
 
@@ -199,7 +200,7 @@ def test_a_job_of_many_seconds_among_short_ones_keeps_none_of_them(queue: Queue,
 def test_rows_of_a_thousand_single_attempts_are_not_put_back_and_forth(queue: Queue, observer: Engine) -> None:
     queue.job(name="job", max_attempts=1)(lambda n: None)
     put(observer, queue, 300, max_attempts=1)
-    with statements_of(consumer_of(queue).engine) as seen:
+    with statements_of(own_database(queue).engine) as seen:
         assert work_off(queue).counts == {"done": 300}
     assert len(seen) < 300 * 2
 
@@ -248,11 +249,11 @@ def test_large_payloads_do_not_fill_the_memory_however_short_the_jobs(
     monkeypatch.setattr(claiming, "MAX_UNSETTLED", 30)
     held: list[int] = []
     settles = threading.Event()
-    settle = consumer_of(queue).settle
+    settle = consumer_of(queue).writer.settle
 
     @queue.job(name="large")
     def large(text: str) -> None:
-        held.append(len(worker._supervisor.in_flight) if worker._supervisor else 0)
+        held.append(len(worker._supervisor.services.in_flight) if worker._supervisor else 0)
 
     def settle_later(*arguments: Any, **options: Any) -> Any:
         assert settles.wait(PATIENCE)

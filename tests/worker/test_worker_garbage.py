@@ -155,7 +155,7 @@ def test_every_kind_of_job_leaves_memory_without_the_collector(queue, uncollecte
 def test_what_a_run_has_needed_does_not_wait_for_the_settlement(queue: Queue, monkeypatch: pytest.MonkeyPatch, uncollected: None) -> None:
     seen: list[int] = []
     looked = threading.Event()
-    settle = consumer_of(queue).settle
+    settle = consumer_of(queue).writer.settle
 
     @queue.job(name="look", priority=-1)
     def look(context: JobContext) -> None:

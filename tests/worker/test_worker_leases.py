@@ -24,12 +24,13 @@ from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
 from tests.support.internals import (
     TRIES,
     Claimer,
-    RunningJob,
+    HeldJob,
     after,
     again_in,
     consumer_of,
     database_of,
     now,
+    own_database,
     renewing,
     supervisor_for,
     tables_of,
@@ -107,7 +108,7 @@ def test_nor_does_what_waited_for_the_event_loop(queue: Queue) -> None:
 def test_nor_does_the_one_job_of_a_claim_that_took_too_long(queue: Queue, handler: Handler, monkeypatch: pytest.MonkeyPatch) -> None:
     claim = Claimer.claim
 
-    def slow(claimer: Claimer, *arguments: Any, **options: Any) -> list[RunningJob]:
+    def slow(claimer: Claimer, *arguments: Any, **options: Any) -> list[HeldJob]:
         found = claim(claimer, *arguments, **options)
         for held in found:
             held.confirmed -= 61
@@ -280,7 +281,7 @@ def test_a_job_goes_on_after_a_database_that_was_away_for_longer_than_its_lease(
     (id,) = push(queue, "wait")
     with working(queue, concurrency=5, lease=LEASE, notify=False) as worker:
         gate.await_arrivals()
-        with at_statement(consumer_of(queue).engine, Trap(lose, times=sys.maxsize)):
+        with at_statement(own_database(queue).engine, Trap(lose, times=sys.maxsize)):
             eventually(lambda: contexts[0].lost)
             eventually(lambda: not is_leased(observer, queue))
         eventually(lambda: not contexts[0].lost)
@@ -314,7 +315,7 @@ def test_a_job_that_another_worker_gives_back_waits_for_the_end_of_its_first_run
         change(observer, queue, {"reserved_token": "another", "reserved_by": "elsewhere"})
         eventually(lambda: contexts[1].lost)
         change(observer, queue, {"reserved_until": None, "reserved_by": None, "available_at": now()})
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.in_flight.counts["released"])
+        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.in_flight.counts["released"])
         assert list(contexts) == [1]
         gates[1].open()
         gates[2].await_arrivals()
@@ -376,7 +377,7 @@ def test_a_handler_may_renew_by_itself(queue: Queue, observer: Engine) -> None:
 def test_a_row_that_a_stranger_has_locked_costs_no_other_row_its_lease(
     queue: Queue, engine: Engine, observer: Engine, handler: Handler
 ) -> None:
-    if not database_of(consumer_of(queue).engine.dialect).locks_rows:
+    if not database_of(own_database(queue).engine.dialect).locks_rows:
         with engine.connect():
             pytest.skip("one lock for the whole database")
     locked, free = push(queue, "wait", 2)
@@ -414,7 +415,7 @@ def test_what_has_been_renewed_is_known_whatever_becomes_of_the_rest(
     monkeypatch.setattr(renewing, "MAX_IDS_PER_STATEMENT", 10)
     supervisor = supervisor_for(queue)
     put(observer, queue, 30)
-    holdings = [RunningJob(delivery, confirmed=0.0, lease_seconds=30, started=0.0) for delivery in queue.claim(limit=30, lease=30)]
+    holdings = [HeldJob(delivery, confirmed=0.0, lease_seconds=30, started=0.0) for delivery in queue.claim(limit=30, lease=30)]
     for held in holdings:
         supervisor.in_flight.add(held)
     queue.complete(holdings[29].delivery)
@@ -424,7 +425,7 @@ def test_what_has_been_renewed_is_known_whatever_becomes_of_the_rest(
         make = RuntimeError if trouble == "a lost connection" else next(iter(conflicts(observer).values()))
         raise sa.exc.OperationalError("COMMIT", {}, make(), connection_invalidated=trouble == "a lost connection")
 
-    with at_commit(consumer_of(queue).engine, Trap(fail, at=at, times=TRIES)) as trap:
+    with at_commit(own_database(queue).engine, Trap(fail, at=at, times=TRIES)) as trap:
         assert supervisor._renewer.renew_all() is False
     assert trap.sprung >= 1
     renewed = {row["id"] for row, old in zip(jobs(observer, queue), before, strict=False) if row["reserved_until"] > old["reserved_until"]}
@@ -440,11 +441,11 @@ def test_two_runs_of_one_job_that_end_together_are_both_looked_at(queue: Queue, 
     """The first one lost its lease, and its handler ends when the second one is just being released."""
     queue.job(name="tested", max_attempts=5)(lambda: None)
     (id,) = push(queue, "tested")
-    runs: list[RunningJob] = []
+    runs: list[HeldJob] = []
     for outcome in (again_in(0, "too late"), again_in(60)):
         expire(observer, queue)
         (delivery,) = queue.claim()
-        runs.append(RunningJob(delivery, time.monotonic(), outcome=outcome))
+        runs.append(HeldJob(delivery, time.monotonic(), outcome=outcome))
     supervisor = supervisor_for(queue)
     left = supervisor._settler._settle(runs[::-1])
     assert left == runs[:1]
@@ -462,7 +463,7 @@ def test_a_database_that_stays_away_ends_a_worker_that_only_renews_or_settles(
     def away(*arguments: Any, **options: Any) -> Any:
         if next(calls) == 2:  # it has tried again
             assert worker._supervisor is not None
-            worker._supervisor.outages.patience = 0.0
+            worker._supervisor.services.outages.patience = 0.0
         raise sa.exc.OperationalError("SELECT", {}, ConnectionError("reset by peer"), connection_invalidated=True)
 
     monkeypatch.setattr(consumer_of(queue), operation, away)

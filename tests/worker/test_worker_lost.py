@@ -12,7 +12,7 @@ from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import OptionError, Queue, StaleDelivery
 from tests.support.internals import consumer as consumers
-from tests.support.internals import consumer_of, tables_of
+from tests.support.internals import consumer_of, own_database, tables_of
 from tests.support.rows import (
     Trap,
     apply_and_lose,
@@ -121,7 +121,7 @@ def test_many_lost_jobs_of_both_kinds_are_sorted_out_by_one_claim(queue: Queue, 
 def test_a_claim_that_was_applied_although_its_answer_was_lost_costs_nothing(queue: Queue, observer: Engine) -> None:
     ids = put(observer, queue, max_attempts=1) + put(observer, queue, priority=5, attempts=2)
     before = jobs_in(observer, queue)
-    with at_commit(consumer_of(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))) as trap, pytest.raises(DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))) as trap, pytest.raises(DBAPIError):
         queue.claim(limit=5, lease=600)
     assert trap.sprung == 1
     assert all(row["reserved_until"] is not None for row in jobs_in(observer, queue).values()), "it was applied"
@@ -133,7 +133,7 @@ def test_a_claim_that_was_applied_although_its_answer_was_lost_costs_nothing(que
 def test_a_claim_that_nobody_heard_of_before_its_lease_ended_costs_nothing_either(queue: Queue, observer: Engine) -> None:
     """The database was away for longer than that."""
     ids = put(observer, queue, max_attempts=1) + put(observer, queue, priority=5, attempts=2)
-    with at_commit(consumer_of(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))) as trap, pytest.raises(DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))) as trap, pytest.raises(DBAPIError):
         queue.claim(limit=5, lease=1)
     assert trap.sprung == 1
     until = max(row["available_at"] for row in jobs_in(observer, queue).values())
@@ -145,7 +145,7 @@ def test_a_claim_that_nobody_heard_of_before_its_lease_ended_costs_nothing_eithe
 
 def test_a_claim_that_was_rolled_back_leaves_nothing_to_give_back(queue: Queue, observer: Engine) -> None:
     (id,) = put(observer, queue)
-    with at_commit(consumer_of(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
         queue.claim()
     assert [delivery.id for delivery in queue.claim()] == [id]
     assert jobs_in(observer, queue)[id]["attempts"] == 1
@@ -153,42 +153,42 @@ def test_a_claim_that_was_rolled_back_leaves_nothing_to_give_back(queue: Queue, 
 
 def test_a_connection_that_is_lost_before_the_commit_is_nobody_s_concern(queue: Queue, observer: Engine) -> None:
     (id,) = put(observer, queue)
-    with at_statement(consumer_of(queue).engine, Trap(cut(observer)), "UPDATE") as trap:
+    with at_statement(own_database(queue).engine, Trap(cut(observer)), "UPDATE") as trap:
         (delivery,) = queue.claim()
     assert (trap.sprung, delivery.id, delivery.attempt) == (1, id, 1)
-    assert not consumer_of(queue)._lost_claims
-    with at_statement(consumer_of(queue).engine, Trap(lose)):
+    assert not consumer_of(queue).writer._lost_claims
+    with at_statement(own_database(queue).engine, Trap(lose)):
         assert queue.renew(delivery).id == id
-    with at_statement(consumer_of(queue).engine, Trap(lose)):
+    with at_statement(own_database(queue).engine, Trap(lose)):
         assert queue.clear("other") == 0
 
 
 def test_a_commit_that_comes_after_its_connection_is_gone_is_noticed_too(queue: Queue, observer: Engine) -> None:
     (id,) = put(observer, queue, max_attempts=1)
-    with at_commit(consumer_of(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
         queue.claim()
-    token = consumer_of(queue)._lost_claims[0][1][0].delivery.token
+    token = consumer_of(queue).writer._lost_claims[0][1][0].delivery.token
     queue.claim()  # looks, and finds nothing yet
     change(observer, queue, [id], reserved_token=token)  # as a server that was still at it would leave the row
     (delivery,) = queue.claim()
     assert (delivery.id, delivery.attempt) == (id, 1)
-    assert not consumer_of(queue)._lost_claims
+    assert not consumer_of(queue).writer._lost_claims
 
 
 def test_nobody_looks_for_ever(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
     put(observer, queue)
     monkeypatch.setattr(consumers, "LOST_CLAIM_TIME", -1.0)
-    with at_commit(consumer_of(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
         queue.claim()
     assert len(queue.claim()) == 1
-    assert not consumer_of(queue)._lost_claims
+    assert not consumer_of(queue).writer._lost_claims
 
 
 def test_what_somebody_has_locked_is_given_back_later(queue: Queue, observer: Engine, engine: Engine) -> None:
     if not can_lock_rows(engine):
         pytest.skip("nothing but the whole database can be locked")
     (id,) = put(observer, queue, max_attempts=1)
-    with at_commit(consumer_of(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
+    with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
         queue.claim(lease=600)
     with holding(engine, lock_of(tables_of(queue).jobs, tables_of(queue).jobs.c.id == id)):
         assert queue.claim() == []
@@ -199,7 +199,7 @@ def test_what_somebody_has_locked_is_given_back_later(queue: Queue, observer: En
 
 def test_a_worker_gives_back_what_it_claimed_unheard(queue: Queue, observer: Engine) -> None:
     (id,) = put(observer, queue, max_attempts=1)
-    with at_commit(consumer_of(queue).engine, Trap(apply_and_lose, at=3)) as trap:  # after a look around and a look for lanes
+    with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=3)) as trap:  # after a look around and a look for lanes
         summary = work_off(queue)
     assert trap.sprung == 1
     assert summary.counts == {"done": 1}

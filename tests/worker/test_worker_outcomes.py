@@ -19,7 +19,7 @@ from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Reason, Release, Steps, Worker
-from tests.support.internals import DEFAULT_ATTEMPTS, backoff_of, consumer_of, tables_of
+from tests.support.internals import DEFAULT_ATTEMPTS, backoff_of, consumer_of, own_database, tables_of
 from tests.support.rows import listening, unheard
 from tests.support.workers import PATIENCE, change, failures, jobs, make_due, push, work_off
 
@@ -409,7 +409,7 @@ def test_an_outcome_that_cannot_be_written_does_not_take_the_others_with_it(queu
         if "INTO sqlqueue_failed" in statement and "unwritable" in str(parameters):
             raise sa.exc.IntegrityError(statement, None, Exception("not this one"))
 
-    with listening(consumer_of(queue).engine, "before_cursor_execute", refuse):
+    with listening(own_database(queue).engine, "before_cursor_execute", refuse):
         assert work_off(queue).counts == {"done": 20, "failed": 1, "lost": 1}
     assert [row["id"] for row in jobs(observer, queue)] == [first]
     assert [row["id"] for row in failures(observer, queue)] == [second]
@@ -419,13 +419,13 @@ def test_a_settlement_whose_answer_was_lost_is_known_as_settled(queue: Queue, ob
     queue.job(name="done")(lambda: None)
     queue.job(name="back", backoff=Fixed(3600))(raises)
     queue.job(name="bad", max_attempts=1)(raises)
-    settle = consumer_of(queue).settle
+    settle = consumer_of(queue).writer.settle
     groups: list[int] = []
 
     def settle_unheard(group: Any, **options: Any) -> Any:
         groups.append(len(group))
         if len(groups) % 2:
-            with unheard(consumer_of(queue).engine):
+            with unheard(own_database(queue).engine):
                 return settle(group, **options)
         return settle(group, **options)
 

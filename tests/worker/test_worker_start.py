@@ -17,7 +17,6 @@ import pytest
 from sqlalchemy import make_url
 
 from sqlqueue import Queue, UnusableDatabase, Worker
-from tests.support.internals import consumer_of
 from tests.support.servers import Database, free_port
 from tests.support.workers import PATIENCE, eventually, push, run_beside
 
@@ -71,7 +70,7 @@ def test_a_database_that_comes_up_later_is_waited_for(queue: Queue, database: Da
     with forwarding(port, database):
         assert ran.wait(PATIENCE)
         worker.stop(PATIENCE)
-        consumer_of(early).close()
+        early.close()
     assert worker.summary is not None
     assert worker.summary.counts == {"done": 1}
 
@@ -92,4 +91,4 @@ def test_a_host_that_no_name_server_knows_is_waited_for(
         Worker(queue, wait_for_database=0.5).run()
     assert time.monotonic() - began >= 0.5
     assert "trouble with the database, trying again" in caplog.text
-    consumer_of(queue).close()
+    queue.close()

@@ -19,7 +19,7 @@ from sqlalchemy import Engine, create_engine, event, make_url, text
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import JobContext, NotConfigured, Queue, UnusableDatabase, Worker
-from tests.support.internals import READS, consumer_of, shorten_lock_waits
+from tests.support.internals import READS, consumer_of, own_database, shorten_lock_waits
 from tests.support.rows import Trap, apply_and_lose, at_statement, lose
 from tests.support.servers import Database, Server, free_port
 from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, run_beside, work_off, working
@@ -57,7 +57,7 @@ def test_a_database_that_cannot_be_reached_is_waited_for_and_given_up(database: 
     with pytest.raises(UnusableDatabase, match="cannot be reached"):
         Worker(queue, wait_for_database=0.5).run()
     assert 0.5 <= time.monotonic() - began < PATIENCE
-    consumer_of(queue).close()
+    queue.close()
 
 
 @SERVERS
@@ -67,7 +67,7 @@ def test_a_stop_ends_the_waiting(database: Database) -> None:
     worker.start()
     worker.stop(PATIENCE)
     assert worker.summary is not None
-    consumer_of(queue).close()
+    queue.close()
 
 
 @SERVERS
@@ -76,7 +76,7 @@ def test_a_wrong_password_is_told_at_once(database: Database) -> None:
     with pytest.raises(UnusableDatabase, match="refuses us") as found:
         Worker(queue, wait_for_database=3600).run()
     assert "wrong" not in str(found.value)
-    consumer_of(queue).close()
+    queue.close()
 
 
 def test_missing_tables_are_told_at_once(fresh_database: Database) -> None:
@@ -85,14 +85,14 @@ def test_missing_tables_are_told_at_once(fresh_database: Database) -> None:
         Worker(queue, wait_for_database=3600).run()
     with pytest.raises(UnusableDatabase, match="tables are missing"):
         Worker(queue, wait_for_database=3600).run_once()
-    consumer_of(queue).close()
+    queue.close()
 
 
 def test_a_folder_that_is_not_there_is_waited_for(tmp_path: Path) -> None:
     queue = Queue(f"sqlite:///{tmp_path}/mounted/later/queue.db")
     with pytest.raises(UnusableDatabase, match="cannot be reached"):
         Worker(queue, wait_for_database=0.2).run()
-    consumer_of(queue).close()
+    queue.close()
 
 
 def test_a_queue_without_a_database() -> None:
@@ -117,14 +117,14 @@ def test_tables_that_are_dropped_end_the_worker(fresh_database: Database, busy: 
     if busy:
         gate.await_arrivals()
     else:
-        eventually(lambda: consumer_of(queue).soonest(("default",)) is None and consumer_of(queue)._lanes)
+        eventually(lambda: consumer_of(queue).lanes.soonest(("default",)) is None and consumer_of(queue).lanes)
     for table in reversed(queue.metadata.sorted_tables):
         with engine.begin() as connection:  # one at a time: holding the locks of several could deadlock with the worker
             connection.execute(sa.schema.DropTable(table))
     with pytest.raises(UnusableDatabase, match="tables are missing"):
         ended.result(PATIENCE)
     gate.open()
-    consumer_of(queue).close()
+    queue.close()
     engine.dispose()
 
 
@@ -205,7 +205,7 @@ def test_a_claim_that_is_cut_off_costs_no_attempt(queue: Queue, observer: Engine
             cuts.append(kill_connections(observer))
 
     push(queue, "note")
-    event.listen(consumer_of(queue).engine, "commit", cut)
+    event.listen(own_database(queue).engine, "commit", cut)
     assert work_off(queue).counts == {"done": 1}
     assert cuts
     assert seen == [1]
@@ -229,7 +229,7 @@ def test_a_settlement_that_is_cut_off_is_written_once(queue: Queue, engine: Engi
 
     ids = push(queue, "note", 20)
     engine.dispose()
-    event.listen(consumer_of(queue).engine, "commit", cut)
+    event.listen(own_database(queue).engine, "commit", cut)
     summary = work_off(queue, concurrency=1)
     assert len(cuts) == 2
     assert summary.counts["done"] == 20
@@ -254,7 +254,7 @@ def test_a_pool_that_is_smaller_than_the_concurrency(queue: Queue, database: Dat
     ids = push(queue, "note", 60)
     assert work_off(tight, concurrency=12).counts == {"done": 60}
     assert runs == Counter(ids)
-    consumer_of(tight).close()
+    tight.close()
 
 
 def test_ten_handlers_that_renew_and_settle_share_one_connection(queue: Queue, database: Database) -> None:
@@ -280,7 +280,7 @@ def test_ten_handlers_that_renew_and_settle_share_one_connection(queue: Queue, d
     ids = push(queue, "renew", 10, max_attempts=1)
     with working(tight, concurrency=10, lease=4) as worker:
         all_run.wait(PATIENCE)
-        connection = eventually(lambda: _taken_from(consumer_of(tight).engine))
+        connection = eventually(lambda: _taken_from(own_database(tight).engine))
         eventually(lambda: answers[False] >= 5)
         connection.close()
         assert queue.wait_empty(PATIENCE)
@@ -290,7 +290,7 @@ def test_ten_handlers_that_renew_and_settle_share_one_connection(queue: Queue, d
     assert runs == Counter(ids)
     assert lost == [False] * 10
     assert answers[True] > 10
-    consumer_of(tight).close()
+    tight.close()
 
 
 def test_a_pool_that_is_empty_for_a_while_is_survived(queue: Queue, database: Database) -> None:
@@ -300,14 +300,14 @@ def test_a_pool_that_is_empty_for_a_while_is_survived(queue: Queue, database: Da
     tight.job(name="noop")(ran.set)
     queue.job(name="noop")(lambda: None)
     with working(tight, notify=False) as worker:  # what waits for pushes has a connection of its own
-        eventually(lambda: consumer_of(tight)._lanes)
-        connection = eventually(lambda: _taken_from(consumer_of(tight).engine))
+        eventually(lambda: consumer_of(tight).lanes)
+        connection = eventually(lambda: _taken_from(own_database(tight).engine))
         push(queue, "noop")
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.outages._failing_since)
+        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.outages._failing_since)
         assert not ran.is_set()
         connection.close()
         assert ran.wait(PATIENCE)
-    consumer_of(tight).close()
+    tight.close()
 
 
 def _taken_from(engine: Engine) -> sa.Connection | None:
@@ -361,7 +361,7 @@ def test_a_server_restart_under_a_running_worker(server: Server, queue: Queue, e
         gate.await_arrivals(2)
         getattr(server.instance, how)()
         gate.open()  # so that it has to settle, and to look for more, while nobody answers
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.outages._failing_since)
+        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.outages._failing_since)
         server.instance.start()
         observer.dispose()
         push(queue, "late")
@@ -402,14 +402,14 @@ def test_a_server_that_crashes_at_any_moment(server: Server, queue: Queue, engin
     ids = push(queue, "note") if stage != "idle" else []
     engine.dispose()
     if stage != "idle":
-        event.listen(consumer_of(queue).engine, "commit", crash)
+        event.listen(own_database(queue).engine, "commit", crash)
     with working(queue) as worker:
         if stage == "idle":
-            eventually(lambda: consumer_of(queue)._lanes)
+            eventually(lambda: consumer_of(queue).lanes)
             instance.kill()
             crashed.set()
         assert crashed.wait(PATIENCE)
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.outages._failing_since)
+        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.outages._failing_since)
         instance.start()
         observer.dispose()
         ids = ids or push(queue, "note")
@@ -442,7 +442,7 @@ def test_a_renewal_that_is_cut_off_costs_no_lease(queue: Queue, engine: Engine, 
                 cuts.append(kill_connections(observer))
 
     push(queue, "wait")
-    event.listen(consumer_of(queue).engine, "commit", cut)
+    event.listen(own_database(queue).engine, "commit", cut)
     with working(queue, lease=3) as worker:
         gate.await_arrivals()
         assert renewed.wait(PATIENCE)
@@ -502,7 +502,7 @@ def test_a_started_worker_waits_for_tables_that_are_made_later(fresh_database: D
     assert ran.wait(PATIENCE)
     worker.stop(PATIENCE)
     assert worker.status == "stopped"
-    consumer_of(queue).close()
+    queue.close()
     engine.dispose()
 
 
@@ -517,7 +517,7 @@ def test_a_started_worker_outlasts_any_trouble_with_its_database(
     push(queue, "wait")
     with working(queue, notify=False, poll_max=0.05) as worker:
         gate.await_arrivals()
-        with at_statement(consumer_of(queue).engine, Trap(lose, times=sys.maxsize)) as trap:
+        with at_statement(own_database(queue).engine, Trap(lose, times=sys.maxsize)) as trap:
             gate.open()
             eventually(lambda: trap.sprung > 20)  # both who claims and who settles has tried again
             assert worker.status.startswith("no database: ")
@@ -538,7 +538,7 @@ def test_stopping_a_worker_whose_database_is_away_neither_raises_nor_takes_for_e
     worker = Worker(queue, notify=False)
     worker.start()
     gate.await_arrivals()
-    with at_statement(consumer_of(queue).engine, Trap(lose, times=sys.maxsize)):
+    with at_statement(own_database(queue).engine, Trap(lose, times=sys.maxsize)):
         gate.open()
         eventually(lambda: worker.status.startswith("no database: "))
         worker.stop()

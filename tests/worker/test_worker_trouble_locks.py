@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from sqlalchemy import Engine, create_engine, make_url
 
 from sqlqueue import JobContext, Queue
-from tests.support.internals import consumer_of, shorten_lock_waits, tables_of, transactions
+from tests.support.internals import own_database, shorten_lock_waits, tables_of, transactions
 from tests.support.rows import before_each, can_lock_rows, holding, listening, lock_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, working
@@ -61,7 +61,7 @@ def refusals_of(queue: Queue) -> Iterator[Counter[str]]:
         assert "database is locked" in str(context.original_exception)
         refusals[threading.current_thread().name] += 1
 
-    with listening(consumer_of(queue).engine, "handle_error", refused):
+    with listening(own_database(queue).engine, "handle_error", refused):
         yield refusals
 
 
@@ -229,7 +229,7 @@ def test_columns_that_are_added_under_a_running_worker(fresh_database: Database)
 
     with ExitStack() as stack:
         for word in moments:
-            stack.enter_context(before_each(consumer_of(queue).engine, word, lambda connection, word=word: executing(word)))  # type: ignore[misc]
+            stack.enter_context(before_each(own_database(queue).engine, word, lambda connection, word=word: executing(word)))  # type: ignore[misc]
         with working(queue, concurrency=2) as worker:
             eventually(push_until_all_is_changed)
             for thread in changes:
@@ -245,7 +245,7 @@ def test_columns_that_are_added_under_a_running_worker(fresh_database: Database)
     assert jobs(observer, queue) == []
     assert queue.failed.count() == len(bads)
     assert queue.failed.retry(all=True) == len(bads)
-    consumer_of(queue).close()
+    queue.close()
     observer.dispose()
     engine.dispose()
 
@@ -279,5 +279,5 @@ def test_a_column_that_is_made_wider_under_a_running_worker(fresh_database: Data
         assert worker.summary is not None
         assert worker.summary.counts == {"done": len(ids)}
     assert runs == Counter(ids)
-    consumer_of(queue).close()
+    queue.close()
     engine.dispose()

@@ -22,7 +22,7 @@ import sqlalchemy as sa
 from sqlalchemy import Engine, event, make_url
 
 from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
-from tests.support.internals import consumer_of, outages
+from tests.support.internals import consumer_of, outages, own_database
 from tests.support.rows import driver_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, run_beside, working
@@ -148,7 +148,7 @@ def far(network: Network, database: Database, queue: Queue) -> Iterator[Queue]:
     url = make_url(database.url)
     far = Queue(url.set(host="127.0.0.1", port=network.port).update_query_dict(SHORT[url.get_backend_name()]))
     yield far
-    consumer_of(far).close()
+    far.close()
 
 
 def test_an_idle_worker_whose_connections_went_dark(far: Queue, queue: Queue, network: Network) -> None:
@@ -156,7 +156,7 @@ def test_an_idle_worker_whose_connections_went_dark(far: Queue, queue: Queue, ne
     for one in (far, queue):
         one.job(name="note")(ran.set)
     with working(far):
-        eventually(lambda: consumer_of(far)._lanes)
+        eventually(lambda: consumer_of(far).lanes)
         network.swallow()
         push(queue, "note")
         assert ran.wait(PATIENCE)
@@ -180,11 +180,11 @@ def test_a_settlement_whose_connection_went_dark_is_written_once(
             network.swallow_answers() if applied else network.swallow()
 
     ids = push(queue, "note", max_attempts=1)
-    event.listen(consumer_of(far).engine, "commit", go_dark)
+    event.listen(own_database(far).engine, "commit", go_dark)
     with working(far, concurrency=1) as worker:
         assert swallowed.wait(PATIENCE)
         assert queue.wait_empty(PATIENCE)
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.in_flight.counts)
+        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.in_flight.counts)
         ids += push(queue, "note", max_attempts=1)
         assert queue.wait_empty(PATIENCE)
         worker.stop(PATIENCE)
@@ -222,21 +222,21 @@ def patient(network: Network, database: Database, queue: Queue) -> Iterator[Queu
     patient = Queue(make_url(database.url).set(host="127.0.0.1", port=network.port))
     yield patient
     eventually(lambda: not any(thread.name.startswith("sqlqueue-") for thread in threading.enumerate()))
-    consumer_of(patient).close()
+    patient.close()
 
 
 @pytest.mark.parametrize("source", ["url", "engine"])
 def test_a_connection_that_is_silent_for_half_a_minute_is_given_up(database: Database, source: str) -> None:
     """By the kernel: an answer may take its time, but the other end's kernel acknowledges, and answers probes."""
     queue = Queue(database.url if source == "url" else sa.create_engine(database.url))
-    with consumer_of(queue).engine.connect() as connection:
+    with own_database(queue).engine.connect() as connection:
         driver: Any = driver_of(connection)
         descriptor = driver.fileno() if hasattr(driver, "fileno") else driver._sock.fileno()
         with socket.socket(fileno=os.dup(descriptor)) as one:
             assert one.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
             assert one.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) <= 30
             assert 0 < one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) <= 30_000
-    consumer_of(queue).close()
+    queue.close()
 
 
 def test_a_host_that_has_gone_dark_keeps_its_locks_for_ten_minutes_at_most(database: Database) -> None:
@@ -247,9 +247,9 @@ def test_a_host_that_has_gone_dark_keeps_its_locks_for_ten_minutes_at_most(datab
         "mariadb": "SELECT @@idle_transaction_timeout",
     }
     queue = Queue(database.url)
-    with consumer_of(queue).engine.connect() as connection:
+    with own_database(queue).engine.connect() as connection:
         assert 0 < connection.exec_driver_sql(settings[database.name]).scalar_one() <= 600
-    consumer_of(queue).close()
+    queue.close()
 
 
 @pytest.mark.chaos
@@ -258,7 +258,7 @@ def test_a_worker_survives_a_network_that_went_dark_without_any_settings(patient
     for one in (patient, queue):
         one.job(name="note")(ran.set)
     with working(patient):
-        eventually(lambda: consumer_of(patient)._lanes)
+        eventually(lambda: consumer_of(patient).lanes)
         network.swallow()
         push(queue, "note")
         survived = ran.wait(60)
@@ -271,7 +271,7 @@ def test_a_worker_that_gets_no_answer_at_all_ends_loudly(patient: Queue, network
     monkeypatch.setattr(outages, "LONGEST_OUTAGE", 0.5)
     worker = Worker(patient)
     ended = run_beside(worker)
-    eventually(lambda: consumer_of(patient)._lanes)
+    eventually(lambda: consumer_of(patient).lanes)
     until = time.monotonic() + PATIENCE
     while not ended.done() and time.monotonic() < until:
         network.swallow()  # new connections, too

@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from sqlalchemy import Engine, create_engine, event, make_url
 
 from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
-from tests.support.internals import consumer_of, tables_of
+from tests.support.internals import own_database, tables_of
 from tests.support.rows import driver_of, troubles_of
 from tests.support.servers import Database, Server
 from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, jobs, push, run_beside, work_off, working
@@ -34,7 +34,7 @@ def plain(engine: Engine, observer: Engine, database: Database, queue: Queue) ->
     administrator.create_user()
     plain = Queue(make_url(database.url).set(username=USER, password="plain"))
     yield plain
-    consumer_of(plain).close()
+    plain.close()
     plain._database.new_session().get_bind().engine.dispose()
     administrator.drop_user()
 
@@ -89,7 +89,7 @@ def read_only(observer: Engine, queue: Queue) -> Iterator[None]:
         def borrowed(connection: sa.Connection) -> None:
             driver_of(connection).execute(f"PRAGMA query_only = {int(forbid[0])}")
 
-        event.listen(consumer_of(queue).engine, "engine_connect", borrowed)
+        event.listen(own_database(queue).engine, "engine_connect", borrowed)
         yield
         forbid[0] = False
         return
@@ -158,7 +158,7 @@ def test_a_database_that_is_read_only_for_a_while(
         settling.await_arrivals()
         running.await_arrivals()
         ids += push(queue, "late", delay=0.2, max_attempts=1)
-        with read_only(observer, restricted), troubles_of(consumer_of(restricted).engine) as refused:
+        with read_only(observer, restricted), troubles_of(own_database(restricted).engine) as refused:
             settling.open()
             eventually(lambda: caplog.text.count("trouble with the database") >= 1)
             supervisor = worker._supervisor
@@ -200,8 +200,8 @@ def test_connections_that_still_lead_to_the_old_primary_are_given_up(queue: Queu
             driver.commit()
 
     push(queue, "wait", 2, max_attempts=1)
-    event.listen(consumer_of(moved).engine, "connect", connected)
-    event.listen(consumer_of(moved).engine, "engine_connect", borrowed)
+    event.listen(own_database(moved).engine, "connect", connected)
+    event.listen(own_database(moved).engine, "engine_connect", borrowed)
     with working(moved, concurrency=2):
         gate.await_arrivals(2)
         failed_over.set()
@@ -210,7 +210,7 @@ def test_connections_that_still_lead_to_the_old_primary_are_given_up(queue: Queu
         if not survived:
             for driver in old:
                 driver.close()  # so that the worker can end
-    consumer_of(moved).close()
+    moved.close()
     assert survived
 
 
@@ -311,7 +311,7 @@ def test_a_failed_table_that_is_gone_ends_the_worker_and_loses_no_job(fresh_data
     expire(observer, queue)
     work_off(queue)
     assert [row["id"] for row in failures(observer, queue)] == [id]
-    consumer_of(queue).close()
+    queue.close()
     observer.dispose()
     engine.dispose()
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 import pytest
 
 from sqlqueue import ArgumentError, JobContext, OptionError, batch, chain
-from tests.support.internals import consumer_of, nesting
+from tests.support.internals import nesting, own_database
 from tests.support.rows import statements_of
 from tests.support.workers import change, work_off
 
@@ -68,7 +68,7 @@ def test_added_batches_cost_the_same_statements_at_any_depth_up_to_the_limit(que
         batch([deeper.bind()]).push(session)
     costs = []
     for _ in range(19):
-        with statements_of(consumer_of(queue).engine) as sent:
+        with statements_of(own_database(queue).engine) as sent:
             queue.drain(limit=1).assert_all_done()
         costs.append(len(sent))
     assert costs[3] == costs[-1]

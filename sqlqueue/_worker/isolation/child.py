@@ -16,10 +16,10 @@ from ..._execution.event_loop import HandlerLoop
 from ..._execution.loop_pools import use_separate_pools
 from ..._execution.runner import Application, run_delivery, run_delivery_async
 from ..._execution.timeouts import Timeouts
-from ..._jobs.context import RunningJob
 from ..._jobs.failure import words_of
 from ..._jobs.outcomes import DONE, Outcome
 from ..._queue import parts_of
+from ..._runs.handler_run import HandlerRun
 from ...errors import RegistrationError
 from ..channel import Channel
 from ..memory import memory_in_use
@@ -43,7 +43,8 @@ def serve(loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | 
         place = traceback.extract_tb(error.__traceback__)[-1]
         channel.send(Loaded(f"{words_of(error)} ({place.filename}:{place.lineno})"))
         return
-    app, link = parts_of(queue), WorkerLink(channel)
+    app = parts_of(queue)
+    link = WorkerLink(channel, app.database.store)
     timeouts = ReportedTimeouts(link)
     forward_unhandled(log_levels, link.send)
     use_separate_pools()  # a plain handler may call asyncio.run()
@@ -51,15 +52,15 @@ def serve(loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | 
     with queue, in_main_thread(SimpleQueue()), closing(HandlerLoop(lifespan=app.registry.lifespan)) as loop, contextlib.suppress(EOFError):
         channel.send(Loaded())
         while True:
-            link.finish(_finished(_run(app, link.next_job(), timeouts, loop), max_memory))
+            link.finish(_finished(_run(app, link.next_run(), timeouts, loop), max_memory))
 
 
-def _run(app: Application, running: RunningJob, timeouts: Timeouts, loop: HandlerLoop) -> Outcome:
-    if running.delivery.name not in app.registry.async_names:
-        return run_delivery(app, running, timeouts=timeouts, loop=loop)
+def _run(app: Application, run: HandlerRun, timeouts: Timeouts, loop: HandlerLoop) -> Outcome:
+    if run.delivery.name not in app.registry.async_names:
+        return run_delivery(app, run, timeouts=timeouts, loop=loop)
     outcomes: list[Outcome] = []
     in_thread = loop.blocking_calls.run
-    await_on(loop, run_delivery_async(app, running, ended=outcomes.append, lifespan=loop.lifespan, in_thread=in_thread, timeouts=timeouts))
+    await_on(loop, run_delivery_async(app, run, ended=outcomes.append, lifespan=loop.lifespan, in_thread=in_thread, timeouts=timeouts))
     return outcomes[0]
 
 

@@ -8,11 +8,12 @@ import math
 import os
 import threading
 import time
-from functools import partial
 
+from ..._execution.checkpoints import save_checkpoint
 from ..._execution.timeouts import Timeouts, Watch
-from ..._jobs.context import Progress, RunningJob
 from ..._jobs.delivery import Delivery
+from ..._runs.handler_run import HandlerRun, Host, Store
+from ..._runs.held_job import HeldJob
 from ..channel import Channel
 from ..child_process import die_with_subprocesses
 from .messages import AskLease, Finished, Run, RunState
@@ -22,35 +23,41 @@ __all__ = ["ReportedTimeouts", "WorkerLink"]
 SYNC_SECONDS = 0.1
 
 
-class WorkerLink:
+class WorkerLink(Host):
     """
-    Keeps the child's copy of the running job in step with the worker's. Any thread of the handler may use it.
+    The host in a child process. Keeps the child's copy of the running job in step with the worker's.
+
+    Any thread of the handler may use it.
     """
 
-    def __init__(self, channel: Channel) -> None:
+    is_child = True
+    save_checkpoint = staticmethod(save_checkpoint)
+
+    def __init__(self, channel: Channel, store: Store | None) -> None:
+        self.store = store
         self._channel = channel
         self._pid = os.getpid()
         self._lock = threading.RLock()
-        self._running: RunningJob | None = None
+        self._held: HeldJob | None = None
         self._reported: RunState | None = None
         self._timeout_at = math.inf
-        self._next_progress = 0.0
+        self._next_progress = self._progress_interval = 0.0
         self._is_busy = threading.Event()
         threading.Thread(target=self._sync, name="sqlqueue-sync", daemon=True).start()
 
-    def next_job(self) -> RunningJob:
+    def next_run(self) -> HandlerRun:
         """
         Raises:
             EOFError: there are no more.
         """
         run: Run = self._channel.receive()
-        running = RunningJob(Delivery(*run.delivery), run.confirmed, run.lease_seconds, renew=self._ask, on_change=self._report)
-        running.emit_progress = partial(self._note_progress, 0.0 if run.wants_all_progress else SYNC_SECONDS)
+        held = HeldJob(Delivery(*run.delivery), run.confirmed)
+        self.is_stopping, self._progress_interval = False, 0.0 if run.wants_all_progress else SYNC_SECONDS
         self._timeout_at, self._next_progress = math.inf, 0.0
-        self._reported, self._running = RunState.of(running, math.inf), running
+        self._reported, self._held = RunState.of(held, math.inf), held
         if not self._is_busy.is_set():
             self._is_busy.set()
-        return running
+        return HandlerRun(held, self)
 
     def finish(self, message: Finished) -> None:
         if os.getpid() != self._pid:  # the handler has forked, and returned in both processes
@@ -58,8 +65,8 @@ class WorkerLink:
         with self._lock:
             if self._reported is not None:  # the end of the timeout is not worth a message now
                 self._timeout_at = self._reported.timeout_at
-            self._report()
-            self._running = None
+            self.report_state()
+            self._held = None
             self._channel.send(message)
 
     def send(self, message: object) -> bool:
@@ -69,43 +76,47 @@ class WorkerLink:
         if os.getpid() != self._pid:
             return False
         with self._lock:
-            if self._running is not None:
+            if self._held is not None:
                 self._channel.send(message)
-            return self._running is not None
+            return self._held is not None
 
     def set_timeout(self, at: float) -> None:
         self._timeout_at = at
-        self._report()
+        self.report_state()
 
     def clear_timeout(self) -> None:
         self._timeout_at = math.inf  # the next sync comes before the kill would
 
-    def _note_progress(self, interval: float, progress: Progress) -> None:
+    def report_progress(self, held: HeldJob, /) -> None:
         if (now := time.monotonic()) >= self._next_progress:  # otherwise the next sync sends it
-            self._next_progress = now + interval
-            self._report()
+            self._next_progress = now + self._progress_interval
+            self.report_state()
 
-    def _report(self) -> None:
+    def report_state(self) -> None:
         if os.getpid() != self._pid:
             return
         with self._lock:
-            if (running := self._running) is None:
+            if (held := self._held) is None:
                 return
-            if (state := RunState.of(running, self._timeout_at)) != self._reported:
+            if (state := RunState.of(held, self._timeout_at)) != self._reported:
                 self._channel.send(state)
                 self._reported = state
-            if (progress := running.progress) is not running.written_progress:
-                running.written_progress = progress
+            if (progress := held.progress) is not held.written_progress:
+                held.written_progress = progress
                 self._channel.send(progress)
 
-    def _ask(self, running: RunningJob, *, renew: bool = True) -> bool:
+    def renew(self, held: HeldJob, /) -> bool:
+        return self._ask(held, renew=True)
+
+    def _ask(self, held: HeldJob, *, renew: bool) -> bool:
         with self._lock:
-            if running is not self._running or not self.send(AskLease(renew)):
+            if held is not self._held or not self.send(AskLease(renew)):
                 return False
             while (state := self._channel.receive(SYNC_SECONDS)) is None:
-                if running.lease_left < 0 and not running.has_lock():  # the worker may be frozen
-                    running.lost_because, running.lost = "its lease could not be confirmed in time", True
-            state.apply(running)
+                if held.lease_left < 0 and not held.has_lock():  # the worker may be frozen
+                    held.lost_because, held.lost = "its lease could not be confirmed in time", True
+            state.apply(held)
+            self.is_stopping = state.is_stopping
             return bool(state.renewed)
 
     def _sync(self) -> None:
@@ -113,10 +124,10 @@ class WorkerLink:
             while self._is_busy.wait():
                 time.sleep(SYNC_SECONDS)
                 self._is_busy.clear()
-                if (running := self._running) is not None:
+                if (held := self._held) is not None:
                     self._is_busy.set()
-                    self._report()
-                    self._ask(running, renew=False)
+                    self.report_state()
+                    self._ask(held, renew=False)
         except EOFError:
             die_with_subprocesses()
 

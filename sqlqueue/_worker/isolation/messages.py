@@ -10,9 +10,9 @@ from dataclasses import fields
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from ..._jobs.context import RunningJob
 from ..._jobs.delivery import Delivery
 from ..._jobs.outcomes import Outcome
+from ..._runs.held_job import HeldJob
 from .exceptions import PackedError
 
 __all__ = ["AskLease", "Finished", "LeaseState", "Loaded", "Run", "RunState"]
@@ -38,12 +38,11 @@ class Run(NamedTuple):
     """Its fields, which are pickled several times faster than the object."""
     confirmed: float
     """The monotonic clock is the same for all processes of a host."""
-    lease_seconds: float
     wants_all_progress: bool
 
     @classmethod
-    def of(cls, held: RunningJob, *, wants_all_progress: bool) -> Run:
-        return cls(_all_fields(held.delivery), held.confirmed, held.lease_seconds, wants_all_progress)
+    def of(cls, held: HeldJob, *, wants_all_progress: bool) -> Run:
+        return cls(_all_fields(held.delivery), held.confirmed, wants_all_progress)
 
 
 class RunState(NamedTuple):
@@ -58,14 +57,14 @@ class RunState(NamedTuple):
     timeout_at: float
 
     @classmethod
-    def of(cls, running: RunningJob, timeout_at: float) -> RunState:
-        return cls(_changed_by_run(running.delivery), running.has_lock(), running.has_place, running.is_committing, timeout_at)
+    def of(cls, held: HeldJob, timeout_at: float) -> RunState:
+        return cls(_changed_by_run(held.delivery), held.has_lock(), held.has_place, held.is_committing, timeout_at)
 
-    def apply(self, running: RunningJob) -> None:
+    def apply(self, held: HeldJob) -> None:
         for name, value in zip(CHANGED_BY_RUN, self.delivery, strict=True):
-            setattr(running.delivery, name, value)
-        running.has_lock = lambda: self.has_lock
-        running.has_place, running.is_committing = self.has_place, self.is_committing
+            setattr(held.delivery, name, value)
+        held.has_lock = lambda: self.has_lock
+        held.has_place, held.is_committing = self.has_place, self.is_committing
 
 
 class AskLease(NamedTuple):
@@ -79,20 +78,18 @@ class LeaseState(NamedTuple):
 
     renewed: bool
     confirmed: float
-    lease_seconds: float
     lost: bool
     lost_because: str | None
     is_withdrawn: bool
     is_stopping: bool
 
     @classmethod
-    def of(cls, held: RunningJob, *, renewed: bool) -> LeaseState:
-        return cls(renewed, held.confirmed, held.lease_seconds, held.lost, held.lost_because, held.is_withdrawn, held.is_stopping())
+    def of(cls, held: HeldJob, *, renewed: bool, is_stopping: bool) -> LeaseState:
+        return cls(renewed, held.confirmed, held.lost, held.lost_because, held.is_withdrawn, is_stopping)
 
-    def apply(self, running: RunningJob) -> None:
-        running.confirmed, running.lease_seconds = self.confirmed, self.lease_seconds
-        running.lost_because, running.lost, running.is_withdrawn = self.lost_because, self.lost, self.is_withdrawn
-        running.is_stopping = lambda: self.is_stopping
+    def apply(self, held: HeldJob) -> None:
+        held.confirmed = self.confirmed
+        held.lost_because, held.lost, held.is_withdrawn = self.lost_because, self.lost, self.is_withdrawn
 
 
 class Finished(NamedTuple):

@@ -14,8 +14,9 @@ from functools import cache, partial
 from ..._database import database_of, first_line
 from ..._database.dialects.orphans import end_marked
 from ..._execution.runner import Application
-from ..._jobs.context import RunningJob
 from ..._jobs.outcomes import RETURNED, Outcome, Status
+from ..._runs.handler_run import Host
+from ..._runs.held_job import HeldJob
 from ..._telemetry.event_bus import Listeners
 from ..._telemetry.logs import log
 from ...errors import OptionError, RegistrationError
@@ -60,7 +61,7 @@ class ChildPool:
         self._max_memory = settings.max_child_memory or settings.max_memory
         self._guard = threading.Lock()
         self._idle: list[ChildProcess] = []
-        self._busy: dict[RunningJob, ChildProcess] = {}
+        self._busy: dict[HeldJob, ChildProcess] = {}
         self._is_closed = False
 
     def is_isolated(self, name: str) -> bool:
@@ -79,13 +80,13 @@ class ChildPool:
             raise OptionError("isolated jobs need a POSIX system")
         self._find_loader()
 
-    def run(self, held: RunningJob) -> Outcome:
+    def run(self, held: HeldJob, host: Host) -> Outcome:
         """
         Run a job in a child, and wait for it.
         """
         held.interrupt = partial(self._kill, held.lease)
         try:
-            child = self._take_idle(held) or self._start(held)
+            child = self._take_idle(held) or self._start(held, host)
         except OSError as error:
             log.error("job %d (%s) waits, as no process could be started for it: %s", *held.label, error, job=held.delivery)
             return NO_CHILD
@@ -94,7 +95,7 @@ class ChildPool:
             return NO_CHILD
         if child is None:
             return RETURNED
-        run = IsolatedRun(self._app, child, held)
+        run = IsolatedRun(self._app, child, held, host)
         outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds) if held.may_start else RETURNED
         if child.is_killed:
             self._end_transaction(held)
@@ -120,7 +121,7 @@ class ChildPool:
         while any(held in self._busy for held in busy) and time.monotonic() < until:  # their slots end their transactions
             time.sleep(0.01)
 
-    def _end_transaction(self, held: RunningJob) -> None:
+    def _end_transaction(self, held: HeldJob) -> None:
         database = self._app.database
         try:
             # A COMMIT is left to finish. Behind a pooler its session is about to be another client's.
@@ -137,7 +138,7 @@ class ChildPool:
                 if held.lease == lease:
                     child.kill()
 
-    def _take_idle(self, held: RunningJob) -> ChildProcess | None:
+    def _take_idle(self, held: HeldJob) -> ChildProcess | None:
         with self._guard:
             while self._idle:
                 if (child := self._idle.pop()).wait() is None:
@@ -146,14 +147,14 @@ class ChildPool:
                 child.close()
         return None
 
-    def _start(self, held: RunningJob) -> ChildProcess | None:
+    def _start(self, held: HeldJob, host: Host) -> ChildProcess | None:
         """
         Returns None if the worker stops before the child has loaded the application.
         """
         child = ChildProcess(partial(serve, self._find_loader(), logger_levels(), self._max_memory), "sqlqueue isolated")
         with contextlib.ExitStack() as unless_loaded:
             unless_loaded.callback(child.close)
-            if not _await_loading(child, held.is_stopping):
+            if not _await_loading(child, host):
                 return None
             unless_loaded.pop_all()
         with self._guard:
@@ -161,11 +162,11 @@ class ChildPool:
         return child
 
 
-def _await_loading(child: ChildProcess, is_stopping: Callable[[], bool]) -> bool:
+def _await_loading(child: ChildProcess, host: Host) -> bool:
     until = time.monotonic() + LOAD_SECONDS
     try:
         while (loaded := child.channel.receive(TICK)) is None:
-            if is_stopping():
+            if host.is_stopping:
                 return False
             if time.monotonic() > until:
                 raise ChildProcessError(f"it has not loaded the application in {LOAD_SECONDS:g} s")

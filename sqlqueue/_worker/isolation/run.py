@@ -13,9 +13,10 @@ from dataclasses import replace
 from ..._execution.errors import retry_or_fail
 from ..._execution.runner import Application
 from ..._execution.transactional import was_committed
-from ..._jobs.context import CANCELLED, Progress, RunningJob
 from ..._jobs.failure import Failure, Reason
 from ..._jobs.outcomes import DONE, Outcome, Status
+from ..._runs.handler_run import Host
+from ..._runs.held_job import CANCELLED, HeldJob, Progress
 from ..._telemetry.logs import log
 from ...errors import JobTimeout
 from ..child_process import ChildProcess, describe_exit
@@ -36,10 +37,11 @@ class IsolatedRun:
     Gives a job to an idle child, and serves the child until the job has an outcome.
     """
 
-    def __init__(self, app: Application, child: ChildProcess, held: RunningJob) -> None:
+    def __init__(self, app: Application, child: ChildProcess, held: HeldJob, host: Host) -> None:
         self._app = app
         self._child = child
         self._held = held
+        self._host = host
         self._timeout_at = math.inf
         self.is_too_large = False
 
@@ -82,10 +84,11 @@ class IsolatedRun:
                 message.apply(held)
                 self._timeout_at = message.timeout_at
             case AskLease(renew):
-                self._child.channel.send(LeaseState.of(held, renewed=renew and held.renew(held)))
+                renewed = renew and self._host.renew(held)
+                self._child.channel.send(LeaseState.of(held, renewed=renewed, is_stopping=self._host.is_stopping))
             case Progress():
                 held.progress = message
-                held.emit_progress(message)
+                self._host.report_progress(held)
             case Logged():
                 with contextlib.suppress(BaseException):  # logging never changes an outcome
                     message.emit()

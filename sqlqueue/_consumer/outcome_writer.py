@@ -1,0 +1,136 @@
+"""
+Writes the outcomes of deliveries, exactly once also when a COMMIT gets no answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+import sqlalchemy as sa
+
+from .._database import MAX_IDS_PER_STATEMENT
+from .._database.errors import may_be_of_one_row
+from .._database.queue_database import QueueDatabase
+from .._jobs.outcomes import RETURNED
+from .._jobs.registry import Registry
+from .._lifecycle.transition import FollowUp, Transition
+from .._telemetry.event_bus import Listeners
+from .claims import Claim
+from .lanes import LaneCache
+from .leases import Lane
+from .repairs import Repairs
+from .requests import ClaimRequest
+from .settlements import Results, Settlement, settle
+
+__all__ = ["OutcomeWriter"]
+
+MAX_MAYBE_APPLIED = 10_000  # more than a worker ever has unsettled
+LOST_CLAIM_TIME = 5.0  # seconds for which a server may be busy with a COMMIT whose connection is gone
+
+
+class OutcomeWriter:
+    """
+    Settles deliveries in short transactions, and remembers the COMMITs whose answers were lost.
+    """
+
+    def __init__(
+        self,
+        database: QueueDatabase,
+        registry: Registry,
+        listeners: Listeners,
+        *,
+        lanes: LaneCache,
+        repairs: Repairs,
+        clock: Callable[[], float],
+    ) -> None:
+        self._database = database
+        self._tables = database.tables
+        self._registry = registry
+        self._listeners = listeners
+        self._lanes = lanes
+        self._repairs = repairs
+        self._clock = clock
+        self._lost_claims: list[tuple[float, list[Settlement]]] = []
+        """Claims whose COMMIT got no answer: until when to try, and what returns their jobs."""
+        self._maybe_applied: dict[tuple[int, str], None] = {}
+        """Leases whose settlement got no answer to its COMMIT. If such a job is gone, that may be the settlement's own work."""
+
+    def settle(
+        self, group: Sequence[Settlement], *, worker: str, is_last_try: bool = False, handover: ClaimRequest | None = None
+    ) -> Results:
+        """
+        Settle deliveries, at most one of each job. Each succeeds or fails alone. The caller has to fold the batches of the result.
+
+        Args:
+            is_last_try: let jobs end although their unique keys are locked elsewhere.
+            handover: also lease jobs that have waited for these.
+        """
+        results = Results()
+        for start in range(0, len(group), MAX_IDS_PER_STATEMENT):
+            try:
+                found = self._settle(group[start : start + MAX_IDS_PER_STATEMENT], worker, is_last_try=is_last_try, handover=handover)
+            except Exception:
+                if not start:
+                    raise
+                # Return what was settled. The error shows again at the next try.
+                results.blocked.update(settlement.delivery.id for settlement in group[start:])
+                break
+            results.add(found)
+        return results
+
+    def _settle(self, group: Sequence[Settlement], worker: str, *, is_last_try: bool, handover: ClaimRequest | None) -> Results:
+        maybe_applied = self._maybe_applied
+        claims: list[Claim] = []
+
+        def note() -> None:
+            maybe_applied.update(dict.fromkeys((one.id, one.token) for one, _ in group))
+            while len(maybe_applied) > MAX_MAYBE_APPLIED:  # some never ask again
+                del maybe_applied[next(iter(maybe_applied))]
+            if claims:
+                self.note_lost(claims[-1])
+
+        def write(connection: sa.Connection) -> tuple[Results, FollowUp]:
+            repeated = {one.id for one, _ in group if (one.id, one.token) in maybe_applied} if maybe_applied else frozenset()
+            transition = Transition(connection, self._tables, self._registry)
+            results = settle(transition, group, worker, repeated=repeated, is_last_try=is_last_try)
+            if handover is not None:
+                claims.append(claim := Claim(transition, handover, self._clock))
+                # Only within the lanes of the settled jobs: the worker serves these, and no priority is overtaken.
+                lanes = sorted({(one.queue, one.priority) for one, _ in group if one.is_gated})
+                claim.take_successors(self._lanes.open([Lane(*lane) for lane in lanes]))
+                claim.admit()
+                results.successors = claim.deliveries
+            return results, transition.finish()
+
+        try:
+            results, work = self._database.write(write, maybe_applied=note)
+        except Exception as error:
+            if handover is None or not may_be_of_one_row(error):
+                raise
+            return self._settle(group, worker, is_last_try=is_last_try, handover=None)  # a successor may be the cause
+        if handover is not None:
+            claims[-1].report(self._listeners)
+        results.batches = work.batches
+        results.has_woken = self._repairs.follow_up(FollowUp(keys=work.keys, has_woken=work.has_woken or results.has_woken))
+        for one, _ in group if maybe_applied else ():
+            if one.id not in results.blocked:
+                maybe_applied.pop((one.id, one.token), None)
+        return results
+
+    def note_lost(self, claim: Claim) -> None:
+        """
+        A claim may have been committed. Nobody would run its jobs, and when their leases end they would count as abandoned.
+        """
+        self._lost_claims.append((self._clock() + LOST_CLAIM_TIME, [Settlement(delivery, RETURNED) for delivery in claim.deliveries]))
+
+    def give_back(self) -> None:
+        """
+        Return the jobs of claims whose COMMIT got no answer, if it was applied.
+        """
+        for lost in list(self._lost_claims):
+            until, back = lost
+            results = self.settle(back, worker="")
+            if not results.blocked and (results.settled or self._clock() > until):
+                with suppress(ValueError):  # another thread has done it
+                    self._lost_claims.remove(lost)

@@ -1,0 +1,129 @@
+"""
+A claimed job and the state of its lease.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from .._jobs.delivery import Delivery
+from .._jobs.outcomes import Outcome
+from .._telemetry.logs import log
+
+__all__ = ["CANCELLED", "HeldJob", "Progress"]
+
+CANCELLED = "it was cancelled"
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """
+    How far a running job is, as its handler has said.
+    """
+
+    done: float
+    total: float | None = None
+    note: str = ""
+
+    @property
+    def percent(self) -> int | None:
+        """
+        None if the total is not known.
+        """
+        return int(100 * self.done / self.total) if self.total else None
+
+
+@dataclass(slots=True, eq=False)
+class HeldJob:
+    """
+    A job that this process holds, from its claim until its outcome is written. Times are by the clock of its delivery.
+
+    It is waiting until it has `started`, running until it has an `outcome`, and then ended. While waiting or running it can be `lost`.
+    """
+
+    delivery: Delivery
+    confirmed: float
+    """When the lease was last known to be ours. It lasts `delivery.lease_seconds` from then on."""
+
+    # Written by the slot.
+    started: float | None = None
+    took: float = 0.0
+    outcome: Outcome | None = None
+
+    # Written by renewal and steering.
+    lost: bool = False
+    """Another worker may have it by now."""
+    lost_because: str | None = None
+    is_withdrawn: bool = False
+    """Its queue was paused or its batch has stopped since the claim. A handler that is already running continues."""
+    written_progress: Progress | None = None
+    """The last persisted progress."""
+    is_start_written: bool = False
+
+    # Written by the handler's run.
+    progress: Progress | None = None
+    has_place: bool = False
+    """It holds a slot of a concurrency limit, as long as its lease has never ended."""
+    has_lock: Callable[[], bool] = lambda: False
+    """Whether the handler's own transaction has locked the job's row. Then nobody else can take it, whatever the lease says."""
+    is_committing: bool = False
+    """The transaction that completes it has reached its COMMIT."""
+    interrupt: Callable[[], object] = lambda: None
+    """Cancels an async handler, or kills an isolated one."""
+
+    @property
+    def lease(self) -> tuple[int, str]:
+        return self.delivery.id, self.delivery.token
+
+    @property
+    def label(self) -> tuple[int, str]:
+        """
+        Id and name, for the log.
+        """
+        return self.delivery.id, self.delivery.name
+
+    @property
+    def lease_left(self) -> float:
+        """
+        Seconds until the lease ends, as far as we know without asking the database.
+        """
+        return self.confirmed + self.delivery.lease_seconds - self.delivery.clock()
+
+    @property
+    def may_start(self) -> bool:
+        """
+        Whether the claim still stands. The job may have waited since, or the process may have been frozen.
+
+        A job past its deadline is only returned. The next claim fails it, by the database's clock.
+        """
+        return not (self.lost or self.is_withdrawn or self.lease_left < 0 or self.delivery.expires_within(0))
+
+    def confirm(self, asked: float) -> None:
+        """
+        Note a renewal that was sent at the time `asked`.
+        """
+        if self.has_place and asked > self.confirmed + self.delivery.lease_seconds:
+            self.mark_lost("its lease had ended, and another job may have taken its place of a limit")
+        self.confirmed = asked
+        # A job that had a slot of a concurrency limit stays lost: another job may have taken the slot.
+        if self.lost and self.outcome is None and not self.has_place and self.lost_because != CANCELLED:
+            self.lost, self.lost_because = False, None
+            log.warning("job %d (%s) is still ours, and goes on: its lease is renewed", *self.label, job=self.delivery)
+
+    def mark_lost(self, why: str) -> None:
+        """
+        Note that another worker may have the job.
+        """
+        if self.outcome is None and not self.lost:
+            self.lost, self.lost_because = True, why
+            log.warning("job %d (%s) may run elsewhere now: %s", *self.label, why, job=self.delivery)
+
+    def cancel(self) -> None:
+        """
+        Tell the handler that the job was cancelled. It is in the failed table already.
+        """
+        if self.outcome is None and self.lost_because != CANCELLED:
+            self.lost, self.lost_because = True, CANCELLED
+            log.warning("job %d (%s) is cancelled", *self.label, job=self.delivery)
+            self.interrupt()

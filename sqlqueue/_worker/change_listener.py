@@ -1,0 +1,134 @@
+"""
+Hears of pushes by other processes, on PostgreSQL and SQLite.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+
+from .._admin.workers import set_asleep
+from .._consumer.job_source import JobSource
+from .._consumer.requests import ClaimRequest
+from .._database import CannotListen, Listener, database_of
+from .._database.queue_database import QueueDatabase
+from .._jobs.delivery import Delivery
+from .._telemetry.logs import log
+from .outages import OutageMonitor, first_line
+from .settings import Environment, Settings
+from .wakeups import SocketWakeup
+
+__all__ = ["ChangeListener"]
+
+RETRY_PAUSE = 60.0
+
+
+class ChangeListener:
+    """
+    Lets the claimer sleep until there may be something new to claim. A worker without threads does not sleep, and only polls.
+
+    On PostgreSQL pushes send a NOTIFY only while a worker is registered as idle. After a worker has registered, it polls once more: a push
+    that was committed before has sent no NOTIFY. Nor has a transaction that began before and commits later, so the worker goes on polling,
+    at intervals that grow slowly.
+    """
+
+    def __init__(
+        self, settings: Settings, environment: Environment, *, database: QueueDatabase, source: JobSource, outages: OutageMonitor
+    ) -> None:
+        self._settings = settings
+        self._clock = environment.clock
+        self._database = database
+        self._source = source
+        self._outages = outages
+        self.wakeup = environment.new_wakeup()
+        self.is_listening = False
+        """Any push ends a sleep."""
+        self._watch: Listener | None = None
+        self._retry_at = -math.inf if settings.notify and not settings.stop_when_empty else math.inf
+
+    def start_listening(self) -> bool:
+        """
+        Returns True if it has not listened before, and does now.
+        """
+        if self.is_listening or self._clock() < self._retry_at or not isinstance(self.wakeup, SocketWakeup):
+            return False
+        try:
+            with self._outages.asking():
+                if self._watch is None:
+                    engine, tables = self._database.engine, self._database.tables
+                    self._watch = database_of(engine.dialect).listen(engine, tables, self._settings.queues, self.wakeup.socket)
+                if self._watch is None:  # where only polls help, they always will
+                    self._retry_at = math.inf
+                self._register(is_idle=True)
+        except CannotListen as error:
+            self._retry_at = math.inf
+            log.info("looking for new jobs at intervals: %s", error)
+        except Exception as error:  # also the driver's own, and those of the operating system: jobs are found without it
+            self._lose(error)
+        return self.is_listening
+
+    def stop_listening(self) -> None:
+        try:
+            self._register(is_idle=False)
+        except Exception as error:
+            self._lose(error)
+
+    def wait(self, seconds: float, *, for_pushes: bool) -> bool:
+        """
+        Sleep until the wakeup is set, at most so long. Returns True if a change in the database has ended the sleep.
+        """
+        assert isinstance(self.wakeup, SocketWakeup)
+        if self._watch is None or not for_pushes:
+            self.wakeup.wait(seconds)
+            return False
+        try:
+            has_changed = self._watch.wait(seconds)
+        except Exception as error:
+            self._lose(error)
+            has_changed = True
+        if not has_changed:
+            self.wakeup.wait(0)  # or its byte would end the next sleep too
+        return has_changed
+
+    def take_announced(self) -> tuple[str, int] | None:
+        """
+        The lane that notifications have named since the last call, if it was only one.
+        """
+        lanes = [] if self._watch is None else self._watch.announced()
+        return lanes[0] if len(lanes) == 1 else None
+
+    def claim(self, lane: tuple[str, int] | None, request: ClaimRequest) -> list[Delivery]:
+        """
+        Claim in an announced lane, on the connection that has received the notification. This saves the search for lanes.
+        """
+        if self._watch is None or self._watch.connection is None or lane is None or not request.limit:
+            return []
+        try:
+            return self._source.claim_announced(self._watch.connection, lane, request)
+        except Exception as error:
+            self._lose(error)
+            return []
+
+    def _register(self, *, is_idle: bool) -> None:
+        """
+        Register the worker as idle or busy, where pushes ask for that.
+        """
+        if self._watch is not None:
+            if self._watch.connection is not None:
+                set_asleep(self._watch.connection, self._database.tables, self._settings.name, asleep=is_idle)
+                self._watch.connection.commit()
+            self.is_listening = is_idle
+
+    def _lose(self, error: Exception) -> None:
+        """
+        Close the connection, and only poll for a while.
+        """
+        log.info("pushes cannot wake this worker at present, it looks at intervals: %s", first_line(error))
+        self._retry_at = self._clock() + RETRY_PAUSE
+        self.close()
+
+    def close(self) -> None:
+        watch, self._watch, self.is_listening = self._watch, None, False
+        if watch is not None:
+            with contextlib.suppress(Exception):
+                watch.close()

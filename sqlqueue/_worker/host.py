@@ -1,0 +1,117 @@
+"""
+The worker as the host of its handlers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from .._execution.checkpoints import save_checkpoint
+from .._execution.event_loop import HandlerLoop
+from .._execution.runner import run_delivery
+from .._execution.timeouts import Timeouts
+from .._jobs.delivery import Delivery
+from .._jobs.outcomes import Outcome
+from .._queue import QueueParts
+from .._runs.handler_run import HandlerRun, Host
+from .._runs.held_job import HeldJob
+from .async_jobs import AsyncJobs, End
+from .isolation.loading import QueueLoader
+from .isolation.pool import ChildPool
+from .policy.shutdown import GRACE
+from .settings import Settings
+
+__all__ = ["WorkerHost"]
+
+
+def _raise(error: BaseException) -> None:
+    raise error
+
+
+class WorkerHost(Host):
+    """
+    Calls each handler where it belongs: in the calling thread, on the event loop, or in a child process.
+
+    Args:
+        find_loader: how a child process finds the queue. Without it, isolated jobs run in this process.
+        task: the application's task, whose event loop runs async handlers.
+        fail: ends the worker with an error of its own.
+        on_stuck: called when a handler does not react to its timeout.
+    """
+
+    save_checkpoint = staticmethod(save_checkpoint)
+
+    def __init__(
+        self,
+        settings: Settings,
+        parts: QueueParts,
+        renew: Callable[[HeldJob], bool],
+        *,
+        find_loader: Callable[[], QueueLoader] | None = None,
+        task: asyncio.Task[None] | None = None,
+        fail: Callable[[BaseException], None] = _raise,
+        on_stuck: Callable[[Delivery], None] = lambda delivery: None,
+    ) -> None:
+        self.store = parts.database.store
+        self._name = settings.name
+        self._parts = parts
+        self._registry, self._listeners = parts.registry, parts.listeners
+        self._renew = renew
+        self._timeouts = Timeouts(on_stuck)
+        self._loop = HandlerLoop(task, lifespan=parts.registry.lifespan, on_death=fail)
+        self._children = (
+            None if find_loader is None else ChildPool(settings, app=parts, listeners=parts.listeners, find_loader=find_loader, fail=fail)
+        )
+        self._async = AsyncJobs(settings, app=parts, timeouts=self._timeouts, loop=self._loop, fail=fail)
+
+    def has_isolated_jobs(self) -> bool:
+        return self._children is not None and self._children.is_needed()
+
+    def check(self) -> None:
+        """
+        Raises:
+            RegistrationError: a child process could not find the queue.
+        """
+        if self._children is not None and self._children.is_needed():
+            self._children.check()
+
+    def call(self, run: HandlerRun) -> Outcome:
+        """
+        Run a handler, and wait for it.
+        """
+        name = run.held.delivery.name
+        if self._children is not None and self._children.is_isolated(name) and not run.members:
+            return self._children.run(run.held, self)
+        if name in self._registry.async_names:
+            return self._async.run_and_wait(run)
+        return run_delivery(self._parts, run, timeouts=self._timeouts, loop=self._loop)
+
+    def start_async(self, run: HandlerRun, start_by: float, end: End) -> bool:
+        """
+        Start an async handler without waiting for its end. Returns False if it has to be `call`ed instead.
+        """
+        if self._children is not None and self._children.is_isolated(run.held.delivery.name):
+            return False
+        self._async.start(run, start_by, end)
+        return True
+
+    def renew(self, held: HeldJob, /) -> bool:
+        return self._renew(held)
+
+    def report_progress(self, held: HeldJob, /) -> None:
+        self._listeners.emit_progress(held.delivery, self._name, held.progress)
+
+    def stop(self) -> None:
+        self.is_stopping = True
+
+    def close(self) -> None:
+        """
+        Cancel async handlers and kill isolated ones. Call it after the last settlement: the cancellation of a job that must not be
+        repeated would be settled as a retry.
+        """
+        self._timeouts.close()
+        self._loop.close(GRACE)
+        self._registry.close_outlets()
+        if self._children is not None:
+            self._children.close()

@@ -1,0 +1,121 @@
+"""
+How jobs enter a worker, from a claim or from the settlement of their predecessors.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+from .._consumer.consumer import Consumer
+from .._consumer.requests import ClaimRequest
+from .._consumer.settlements import Settlement
+from .._execution.limit_keys import find_limits
+from .._jobs.delivery import Delivery
+from .._jobs.outcomes import RETURNED, Outcome, Status
+from .._jobs.registry import Registry
+from .._runs.held_job import HeldJob
+from ..events import WorkerLooping
+from .ended_jobs import EndedJobs
+from .in_flight import InFlight
+from .outages import DATABASE_ERRORS
+from .policy.claiming import MAX_GATED_PREFETCH
+from .settings import Emit, Environment, Settings
+from .slots import Slots
+
+__all__ = ["Intake"]
+
+STILL_RUNS_DELAY = 1.0
+
+
+class Intake:
+    """
+    Says what this worker may lease, and gives leased jobs to the slots.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        environment: Environment,
+        *,
+        consumer: Consumer,
+        registry: Registry,
+        emit: Emit,
+        in_flight: InFlight,
+        ended: EndedJobs,
+        slots: Slots,
+    ) -> None:
+        self._settings = settings
+        self._lanes, self._writer = consumer.lanes, consumer.writer
+        self._registry = registry
+        self._find_limits = partial(find_limits, registry, clock=environment.clock)
+        self._emit = emit
+        self._in_flight = in_flight
+        self._ended = ended
+        self._slots = slots
+        self.is_open = True
+
+    def close(self) -> None:
+        """
+        Take no more jobs. Those of a claim that is under way are returned.
+        """
+        self.is_open = False
+
+    def begin_claim(self, free: int, prefetch: int = 0, **options: Any) -> ClaimRequest:
+        """
+        Emit that the worker claims for so many free slots, and return the request.
+        """
+        self._emit(WorkerLooping, free=free)
+        return self._request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), **options)
+
+    def successor_request(self, count: int) -> ClaimRequest | None:
+        """
+        What a settlement may lease in place of so many jobs. They may have to wait for a slot.
+        """
+        return self._request(0, prefetch=min(count, MAX_GATED_PREFETCH)) if self.is_open and self._settings.max_jobs is None else None
+
+    def _request(self, limit: int, **options: Any) -> ClaimRequest:
+        settings = self._settings
+        return ClaimRequest(
+            settings.queues,
+            limit,
+            settings.lease,
+            settings.name,
+            never_rerun=self._registry.not_repeated(),
+            count_failed=self._in_flight.count_failed,
+            find_limits=self._find_limits,
+            held=self._in_flight,
+            chunk_sizes=self._registry.chunk_sizes,
+            **options,
+        )
+
+    def start(self, deliveries: Sequence[Delivery]) -> None:
+        """
+        Add leased jobs to those in flight, and let them wait for a slot.
+        """
+        if not deliveries:
+            return
+        if not self.is_open:  # returned here, as the settler may have ended
+            with contextlib.suppress(*DATABASE_ERRORS):  # then they come back when their leases end
+                results = self._writer.settle([Settlement(one, RETURNED) for one in deliveries], worker=self._settings.name)
+                self._in_flight.count(Status.RETURNED, len(results.settled))
+            return
+        claimed: list[HeldJob] = []
+        held_up: set[str | None] = set()
+        for delivery in deliveries:
+            held = HeldJob(delivery, delivery.claimed_at)
+            earlier = self._in_flight.get(delivery.id)
+            # It was lost, but its handler goes on. The jobs behind it in its chunk must not overtake it.
+            if (earlier is not None and earlier.outcome is None) or (held_up and delivery.ordered_by in held_up):
+                held_up |= {delivery.ordered_by} - {None}
+                held.outcome = Outcome(Status.RELEASED, STILL_RUNS_DELAY)
+                self._ended.put(held)
+            else:
+                claimed.append(held)
+        self._in_flight.add(*claimed)
+        if paused := self._lanes.paused:  # read last: steering has marked only the jobs that were in flight
+            for held in claimed:
+                held.is_withdrawn |= held.delivery.queue in paused
+        self._slots.put(claimed)

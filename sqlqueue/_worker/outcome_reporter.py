@@ -1,0 +1,72 @@
+"""
+Logs, emits and counts how jobs have ended, once that is written.
+"""
+
+from __future__ import annotations
+
+import logging
+
+from .._consumer.settlements import Results
+from .._jobs.failure import one_line
+from .._jobs.outcomes import Outcome, Status
+from .._runs.held_job import CANCELLED, HeldJob
+from .._telemetry.event_bus import Listeners
+from .._telemetry.logs import fields_of, job_log, log, log_ended
+from .._telemetry.tracing import report_failure
+from .in_flight import InFlight
+
+__all__ = ["OutcomeReporter"]
+
+LEVELS = {Status.FAILED: logging.ERROR, Status.RETRYING: logging.WARNING}
+
+
+class OutcomeReporter:
+    """
+    Reports settled jobs, and removes them from those in flight.
+    """
+
+    def __init__(self, worker: str, listeners: Listeners, in_flight: InFlight) -> None:
+        self._worker = worker
+        self._listeners = listeners
+        self._in_flight = in_flight
+
+    def finish(self, group: list[HeldJob], results: Results, problem: str = "") -> None:
+        """
+        Args:
+            problem: what to say of the outcomes that were not written.
+        """
+        reports_all = bool(self._listeners.kinds) or job_log.speaks(logging.INFO)
+        statuses = []
+        for held in group:
+            if (outcome := held.outcome) is not None and held.delivery.id not in results.blocked:
+                is_written = outcome.committed or held.delivery.id in results.settled
+                if reports_all or not is_written or outcome.status in LEVELS:
+                    self._report(held, outcome, None if is_written else problem)
+                statuses.append((held, outcome.status if is_written else Status.LOST))
+        self._in_flight.remove(statuses)
+
+    def _report(self, held: HeldJob, outcome: Outcome, problem: str | None) -> None:
+        """
+        Log how a job has ended, and emit its event.
+
+        Args:
+            problem: why the outcome is not written.
+        """
+        delivery = held.delivery
+        if problem is not None and held.lost_because == CANCELLED:
+            problem = f"is not written: {CANCELLED}"
+        if problem is not None:
+            if outcome.failure is not None:  # it is recorded nowhere else
+                problem += f"; the attempt had failed with {one_line(outcome.failure.last_error)}"
+            text = "the outcome of job %d (%s, attempt %d) %s"
+            log.log(logging.WARNING, text, *held.label, delivery.attempt, problem, job=delivery, exc_info=outcome.error)
+        elif job_log.speaks(level := LEVELS.get(outcome.status, logging.INFO)):
+            attempt = f", attempt {delivery.attempt} of {delivery.max_attempts}" if delivery.max_attempts > 1 else ""
+            took = "" if held.started is None else f" in {held.took:.3f} s"
+            note = f": {outcome.note}" if outcome.note else ""
+            log_ended(level, outcome.status, f"{attempt}{took}{note}", fields_of(delivery), outcome.error)
+        if problem is None and outcome.failure is not None:
+            report_failure(fields_of(delivery), outcome)
+        listeners = self._listeners
+        if listeners.kinds and held.started is not None:  # of a job that had not started there is nothing to tell
+            listeners.emit_outcome(delivery, self._worker, outcome, lost=problem is not None)

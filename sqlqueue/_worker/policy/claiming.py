@@ -1,0 +1,291 @@
+"""
+When a worker claims, and how many jobs.
+
+How many: one for each free slot, and as many more as it can start in `PREFETCH_SECONDS`. When: that depends on its `Mode`.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import NamedTuple, TypeAlias
+
+__all__ = [
+    "MAX_GATED_PREFETCH",
+    "MAX_JOBS",
+    "MAX_WAIT",
+    "Claim",
+    "ClaimPolicy",
+    "Found",
+    "Load",
+    "Mode",
+    "ReturnWaiting",
+    "Stop",
+    "StopListening",
+    "Wait",
+]
+
+MAX_JOBS = "max jobs"
+
+MAX_CLAIM_SIZE = 999  # the rows of one statement
+PREFETCH_SECONDS = 0.1
+MAX_PREFETCHED = 3000
+MAX_GATED_PREFETCH = 300
+MAX_UNSETTLED = 3000  # ended jobs keep their payloads in memory
+MAX_WAIT = 0.5  # seconds after which a job that has not started is returned, because the estimate was wrong
+RUNS_PER_PREFETCH = 4  # after such a return, the prefetch grows by one job for so many runs
+MIN_SAMPLES = 6
+PLAIN_CLAIM_EVERY = 1.0  # seconds. Prefetching passes over jobs that may not wait, so now and then a claim goes without it
+
+FIRST_POLL = 0.02  # seconds after the last job. Polls back off from there
+MAX_NOTIFIED_POLL = 3.0
+NOTIFIED_BACKOFF = 0.5  # while pushes notify, polls back off as if no job had come for so many seconds
+MAX_WAKEUP_DELAY = 0.05
+BUSY_AFTER = 0.25  # seconds without an empty claim after which pushes need not notify this worker
+ERROR_PAUSE = 0.5
+RECHECK_BUSY, RECHECK_FREE = 0.1, 1.0  # the longest sleep without and with free slots, for changes that send no wakeup
+
+
+class Mode(Enum):
+    """
+    How the last claim went.
+    """
+
+    IDLE = auto()
+    """It found nothing. Claim after a wakeup, when the next known job is due, and at intervals that grow."""
+    POLLING = auto()
+    """It found fewer jobs than it asked for. As above, and the interval starts over."""
+    SATURATED = auto()
+    """It found all that it asked for. Claim as soon as a slot is free, or half of the prefetched jobs are gone."""
+    BACKING_OFF = auto()
+    """It failed. Claim after a pause that no wakeup shortens."""
+
+
+class Load(NamedTuple):
+    """
+    What a worker has in hand. A chunk counts as one for `busy`.
+    """
+
+    busy: int = 0
+    """Jobs that have a slot or wait for one."""
+    waiting_since: float = math.inf
+    """Since when the oldest of them waits."""
+    last_start: float = 0.0
+    runs: int = 0
+    """All runs that have ended so far."""
+    run_seconds: float = 0.0
+    """How long they took together."""
+    overdue: int = 0
+    """How often so far a slot has found that a job had waited too long."""
+    unwritten: int = 0
+    """Ended jobs that are about to be settled."""
+    unsettled: int = 0
+    """Those, and the ones whose settlement has to be repeated."""
+    jobs_left: float = math.inf
+    """Of `max_jobs`."""
+    may_return_jobs: bool = False
+    """Some that count for `max_jobs` have not started yet."""
+    memory: float = 0.0
+    is_listening: bool = False
+    """Every push wakes this worker."""
+
+
+class Found(NamedTuple):
+    """
+    The result of a claim.
+    """
+
+    jobs: int
+    took: float = 0.0
+    gated: int = 0
+    """How many have an order key or a limit."""
+    all_may_wait: bool = True
+    was_announced: bool = False
+    """They were taken without a search for lanes."""
+    may_have_more: bool = False
+    """Claim again at once, whatever was found."""
+    due_in: float | None = None
+    """Seconds until the next known job is due."""
+    is_listening: bool = False
+    poll_max: float = math.inf
+    """The longest interval on this database, if pushes do not notify."""
+    jitter: float = 0.5
+    """Random, from 0 to 1."""
+
+
+@dataclass(slots=True)
+class Claim:
+    free: int
+    prefetch: int
+    announced: bool = False
+    """Try the lane that a notification has named, before a search."""
+
+
+@dataclass(slots=True)
+class Wait:
+    until: float
+    wake_at: int = -1
+    """Or until so few jobs are left."""
+    for_pushes: bool = False
+
+
+@dataclass(slots=True)
+class ReturnWaiting:
+    """
+    Other workers can take the jobs then, and the next claim applies pauses, priorities and cancelled batches afresh.
+    """
+
+
+@dataclass(slots=True)
+class StopListening:
+    """
+    Pushes need not pay for notifications to a worker that claims all the time anyway.
+    """
+
+
+@dataclass(slots=True)
+class Stop:
+    reason: str
+
+
+Action: TypeAlias = Claim | Wait | ReturnWaiting | StopListening | Stop
+
+
+class ClaimPolicy:
+    """
+    Call `decide`, do what it says, and report the result of each claim and every wakeup.
+    """
+
+    def __init__(
+        self, concurrency: int, *, max_time: float | None = None, max_memory: int | None = None, poll_max: float | None = None
+    ) -> None:
+        self.mode = Mode.IDLE
+        self._concurrency = concurrency
+        self._max_time = math.inf if max_time is None else max_time
+        self._max_memory = math.inf if max_memory is None else max_memory
+        self._poll_max = poll_max
+        self._estimate = _PrefetchEstimate(concurrency)
+        self._began: float | None = None
+        self._last_found = 0.0
+        self._next_poll = self._not_before = self._prefetch_until = -math.inf
+        self._busy_since = self._listening_since = self._search_by = math.inf
+        self._was_woken = False
+        self._is_gated = False
+        """Most jobs of the last claim have an order key or a limit."""
+
+    def decide(self, now: float, load: Load) -> Action:
+        if self._began is None:
+            self._began = self._last_found = now
+        if (reason := self._reached_limit(now - self._began, load)) is not None:
+            return Stop(reason)
+        self._estimate.update(load)
+        if now >= load.waiting_since + MAX_WAIT:
+            self._estimate.start_over()
+            return ReturnWaiting()
+        listen_until = self._busy_since + BUSY_AFTER if load.is_listening else math.inf
+        if now >= listen_until:
+            self.observe_wakeup()  # the interval was chosen for a worker that is notified
+            return StopListening()
+
+        # A gated job counts until it is settled: a claim would only park its successor.
+        busy = load.busy + (load.unwritten if self._is_gated else 0)
+        prefetch = self._estimate.size(now, load) if now < self._prefetch_until else 0
+        prefetch = min(prefetch, MAX_GATED_PREFETCH) if self._is_gated else prefetch
+        refill_at = self._concurrency + prefetch // 2  # so that claims are few and large
+        wanted = self._concurrency + prefetch - busy if busy <= refill_at and load.unsettled < MAX_UNSETTLED else 0
+        wanted = int(min(wanted, MAX_CLAIM_SIZE, load.jobs_left))
+        free = min(max(self._concurrency - busy, 0), wanted)
+
+        is_saturated = self.mode is Mode.SATURATED
+        if wanted > 0 and (now >= self._next_poll or (is_saturated and (prefetch or not busy))):
+            # After a full claim there may be more urgent jobs than the announced ones.
+            return Claim(free, wanted - free, announced=not is_saturated and now < self._search_by)
+        until = min(now + (RECHECK_FREE if free else RECHECK_BUSY), load.waiting_since + MAX_WAIT, listen_until)
+        wake_at = refill_at if is_saturated and prefetch else (0 if is_saturated else -1) if free else self._concurrency - 1
+        return Wait(min(until, self._next_poll) if wanted > 0 else until, wake_at, for_pushes=wanted > 0 and not is_saturated)
+
+    def observe(self, now: float, claim: Claim, found: Found) -> None:
+        self.mode = Mode.SATURATED if found.jobs >= claim.free + claim.prefetch else Mode.POLLING if found.jobs else Mode.IDLE
+        self._busy_since = min(self._busy_since, now) if found.jobs else math.inf
+        # Claims of announced jobs pass over other lanes, and over jobs with keys.
+        self._search_by = min(self._search_by, now + FIRST_POLL) if found.was_announced else math.inf
+        self._estimate.observe_claim(found.jobs)
+        if found.jobs:
+            self._last_found, self._is_gated = now, 2 * found.gated > found.jobs
+        if claim.free:  # as long as plain claims bring jobs that may not wait, nothing overtakes those
+            self._prefetch_until = now + PLAIN_CLAIM_EVERY if found.all_may_wait else -math.inf
+        silence = now - self._last_found
+        # Slots that become free soon after a full claim share the next one. Wakeups for nothing back off.
+        delay = found.took if self.mode is Mode.SATURATED else silence / 20 if self._was_woken else 0.0
+        self._listening_since = min(self._listening_since, now) if found.is_listening else math.inf
+        if not found.jobs:  # once every push notifies, frequent polls find nothing, and a notification would have to wait for them
+            silence = max(silence, min(now - self._listening_since, NOTIFIED_BACKOFF))
+        self._not_before, self._was_woken = now + min(delay, MAX_WAKEUP_DELAY), False
+        if found.may_have_more:
+            self._next_poll = now
+        elif self.mode is Mode.SATURATED:
+            self._next_poll = self._not_before
+        else:
+            self._next_poll = min(now + self._interval(silence, found), self._search_by)
+
+    def observe_error(self, now: float) -> None:
+        self.mode = Mode.BACKING_OFF
+        self._next_poll = self._not_before = now + ERROR_PAUSE
+
+    def observe_wakeup(self) -> None:
+        """
+        A push, a settlement or a free slot may have made another claim worthwhile.
+        """
+        self._next_poll, self._was_woken = min(self._next_poll, self._not_before), True
+
+    def _interval(self, silence: float, found: Found) -> float:
+        """
+        Seconds until the next poll: the more, the longer no job was found. Never beyond the next due job.
+        """
+        growth, longest = (0.5, MAX_NOTIFIED_POLL) if found.is_listening else (0.025, found.poll_max)
+        interval = max(silence * growth, FIRST_POLL) * (0.75 + found.jitter / 2)
+        return min(interval, self._poll_max or longest, math.inf if found.due_in is None else max(found.due_in, 0.001))
+
+    def _reached_limit(self, seconds: float, load: Load) -> str | None:
+        if seconds >= self._max_time:
+            return "max time"
+        if load.jobs_left <= 0 and not load.may_return_jobs:
+            return MAX_JOBS
+        return "max memory" if load.memory > self._max_memory else None
+
+
+class _PrefetchEstimate:
+    """
+    How many jobs should wait in memory so that no slot is ever idle, from the moving average of their durations.
+    """
+
+    def __init__(self, concurrency: int) -> None:
+        self._concurrency = concurrency
+        self._average: float | None = None
+        self._window = concurrency + MIN_SAMPLES
+        self._seen = Load()
+        self._runs_at_overdue: int | None = None
+
+    def observe_claim(self, jobs: int) -> None:
+        # Wider after a large claim, where the few jobs that waited for the GIL would distort the average.
+        self._window = max(self._concurrency, jobs) + MIN_SAMPLES
+
+    def update(self, load: Load) -> None:
+        before, self._seen = self._seen, load
+        if runs := load.runs - before.runs:
+            mean, weight = (load.run_seconds - before.run_seconds) / runs, 1 - (1 - 1 / self._window) ** runs
+            self._average = mean if self._average is None else self._average + (mean - self._average) * weight
+        if load.overdue != before.overdue:
+            self.start_over()
+
+    def start_over(self) -> None:
+        self._runs_at_overdue = self._seen.runs
+
+    def size(self, now: float, load: Load) -> int:
+        is_stalled = load.busy >= self._concurrency and now - load.last_start > PREFETCH_SECONDS
+        if self._average is None or is_stalled:
+            return 0
+        size = min(int(self._concurrency * PREFETCH_SECONDS / max(self._average, 1e-6)), MAX_PREFETCHED)
+        # Grow back slowly, or a workload that keeps fooling the estimate would be claimed and returned over and over.
+        return size if self._runs_at_overdue is None else min(size, (load.runs - self._runs_at_overdue) // RUNS_PER_PREFETCH)

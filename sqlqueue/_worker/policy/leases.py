@@ -1,0 +1,64 @@
+"""
+Which leases a worker renews, and when it gives one up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Protocol, TypeVar
+
+__all__ = ["due", "expired", "interval"]
+
+MAX_INTERVAL = 5.0  # operators see progress this often
+LONG_RUN = 15.0  # seconds after which they also see since when a job runs
+
+
+class Held(Protocol):
+    """
+    What these rules need to know of a `HeldJob`.
+    """
+
+    confirmed: float
+    started: float | None
+    is_start_written: bool
+
+    def has_lock(self) -> bool: ...
+    @property
+    def outcome(self) -> object: ...
+    @property
+    def progress(self) -> object: ...
+    @property
+    def written_progress(self) -> object: ...
+
+
+H = TypeVar("H", bound=Held)
+
+
+def interval(lease: float, *, after_failure: bool = False) -> float:
+    """
+    Seconds between two checks. A lease that could not be renewed has two thirds left, enough for several more tries.
+    """
+    return min(lease / 3, MAX_INTERVAL) / (4 if after_failure else 1)
+
+
+def due(now: float, jobs: Iterable[H], lease: float) -> list[H]:
+    """
+    Running jobs before a third of their lease is over, or when they have news for operators. Waiting and ended jobs only after a third, as
+    they are many and are about to go.
+    """
+    next_check = now + interval(lease)
+
+    def is_due(job: H) -> bool:
+        if job.started is None or job.outcome is not None:
+            return now - job.confirmed > lease / 3
+        shows_start = now - job.started > LONG_RUN and not job.is_start_written and not job.has_lock()
+        return next_check - job.confirmed > lease / 3 or job.progress is not job.written_progress or shows_start
+
+    return [job for job in jobs if is_due(job)]
+
+
+def expired(now: float, jobs: Iterable[H], lease: float) -> list[H]:
+    """
+    The jobs that another worker may have by now. Not one whose row its own handler has locked: renewals skip it, and so does everybody.
+    """
+    return [job for job in jobs if job.outcome is None and now - job.confirmed > lease and not job.has_lock()]

@@ -1,0 +1,98 @@
+"""
+When a worker writes the outcomes of ended jobs, and when it folds their batches.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from typing import NamedTuple
+
+__all__ = ["Fold", "Settle", "SettlePolicy", "Settled", "Wait", "may_hand_over"]
+
+MAX_GROUP_SIZE = 500  # the ids of one statement
+PACE, CHAIN_PACE = 0.02, 0.005  # the least seconds from one group to the next, and while the next links of chains wait for it
+GATHER_SECONDS = 0.001  # for which gated jobs, which are not paced, wait for the other running jobs
+RETRY_PAUSE = 0.1
+FOLD_AFTER = 0.05  # seconds from the end of a member until its batch is folded, if no other member ends here meanwhile
+FOLD_EVERY = 1.0
+HANDOVER_SECONDS = 0.5
+
+
+class Settled(NamedTuple):
+    """
+    The result of settling a group.
+    """
+
+    blocked: int = 0
+    """How many have to be tried again."""
+    has_gated: bool = False
+    """Other jobs may be parked behind some of them."""
+    has_chained: bool = False
+    has_members: bool = False
+    has_failures: bool = False
+
+
+@dataclass(slots=True)
+class Settle:
+    count: int
+    """How many ended jobs to take, besides those that are tried again."""
+
+
+@dataclass(slots=True)
+class Fold:
+    pass
+
+
+@dataclass(slots=True)
+class Wait:
+    until: float
+    wake_at: int
+    """Or until so many jobs have ended."""
+
+
+class SettlePolicy:
+    """
+    Groups that follow each other more slowly are larger, and cost fewer statements. Jobs that others wait for are not held back.
+    """
+
+    def __init__(self) -> None:
+        self._began = self._not_before = -math.inf
+        self._retry_at = self._fold_at = self._fold_by = self._gather_until = math.inf
+        self._is_gated = False
+
+    def decide(self, now: float, *, ended: int, held: int, is_closing: bool = False) -> Settle | Fold | Wait:
+        """
+        Args:
+            held: all jobs of the worker that are not waiting for another try, the ended ones included.
+        """
+        if now >= self._fold_at or (is_closing and not ended and self._fold_at < math.inf):
+            self._fold_at = self._fold_by = math.inf
+            return Fold()
+        until, wake_at = min(self._retry_at, self._fold_at), 1
+        if now < self._not_before and not is_closing:  # asleep, or each job that ends would cost a switch of threads
+            until, wake_at = min(until, self._not_before), MAX_GROUP_SIZE
+        elif ended and self._is_gated and not is_closing:
+            self._gather_until = min(self._gather_until, now + GATHER_SECONDS)
+            until, wake_at = min(until, self._gather_until), min(max(held, 1), MAX_GROUP_SIZE)
+        if ended < wake_at and now < until:
+            return Wait(until, wake_at)
+        self._began, self._gather_until = now, math.inf
+        return Settle(min(ended, MAX_GROUP_SIZE))
+
+    def observe(self, now: float, settled: Settled) -> None:
+        self._is_gated = settled.has_gated
+        self._not_before = self._began + (0.0 if settled.has_gated else CHAIN_PACE if settled.has_chained else PACE)
+        self._retry_at = now + RETRY_PAUSE if settled.blocked else math.inf
+        if settled.has_members:
+            # While members end here all the time, none is the last one, and nobody waits for the count. A failure may stop its batch.
+            self._fold_by = min(self._fold_by, now + FOLD_EVERY)
+            self._fold_at = now if settled.has_failures else min(now + FOLD_AFTER, self._fold_by)
+
+
+def may_hand_over(now: float, first_claimed: float) -> bool:
+    """
+    Whether a settlement may lease the successors of its jobs. After a while they go through a claim again, which puts more urgent jobs
+    first.
+    """
+    return now - first_claimed < HANDOVER_SECONDS

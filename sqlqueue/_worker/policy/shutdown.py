@@ -1,0 +1,52 @@
+"""
+When a worker stops waiting for its jobs.
+
+It ends in two steps. First it claims nothing more, and running jobs go on. Then it closes: after the last job, or by handing them back.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from typing import NamedTuple
+
+__all__ = ["GRACE", "Close", "HandBack", "Situation", "Wait", "decide"]
+
+GRACE = 5.0  # seconds that the database has for the last claim, and then for the last outcomes
+ENDING_TICK = 0.02
+
+
+class Situation(NamedTuple):
+    is_claiming: bool
+    jobs: int
+    """How many the worker holds. Stuck ones do not count: nobody waits for them."""
+    asked_at: float = math.inf
+    """When it was first asked to stop. A limit such as `max_time` does not ask, so it leaves running jobs their time."""
+    aborted_because: str | None = None
+    has_failed: bool = False
+
+
+@dataclass(slots=True)
+class Wait:
+    seconds: float
+
+
+@dataclass(slots=True)
+class HandBack:
+    why: str
+
+
+@dataclass(slots=True)
+class Close:
+    pass
+
+
+def decide(now: float, worker: Situation, *, lease: float, timeout: float | None) -> Wait | HandBack | Close:
+    may_get_jobs = worker.is_claiming and now < worker.asked_at + GRACE
+    if worker.has_failed or not (may_get_jobs or worker.jobs):
+        return Close()
+    if worker.aborted_because is not None:
+        return HandBack(worker.aborted_because)
+    if timeout is not None and now >= worker.asked_at + timeout:
+        return HandBack(f"{timeout:g} s to shut down are over")
+    return Wait(min(1.0, lease / 12) if worker.is_claiming and worker.asked_at == math.inf else ENDING_TICK)

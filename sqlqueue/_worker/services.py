@@ -1,0 +1,226 @@
+"""
+A worker without threads: its parts, wired together.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from .._consumer.consumer import Consumer
+from .._jobs.outcomes import Outcome, Status
+from .._queue import QueueParts
+from .._runs.held_job import HeldJob
+from .._schedules.scheduler import Scheduler
+from .._telemetry.logs import log
+from ..events import WorkerStopping
+from .change_listener import ChangeListener
+from .claimer import Claimer
+from .ended_jobs import EndedJobs
+from .host import WorkerHost
+from .in_flight import InFlight
+from .intake import Intake
+from .lease_renewer import LeaseRenewer
+from .maintenance import Maintenance
+from .outages import DATABASE_ERRORS, LONGEST_OUTAGE, OutageMonitor
+from .outcome_reporter import OutcomeReporter
+from .periodic import Periodic, Task
+from .policy.claiming import MAX_JOBS
+from .settings import Environment, Settings
+from .settler import Settler
+from .slots import Slots
+from .startup import start_up
+from .steering import STEER_EVERY, Steering
+
+__all__ = ["Services"]
+
+HAND_BACK_DELAY = 5.0
+SCHEDULE_JITTER = 0.2
+
+
+class Services:
+    """
+    `claimer`, `settler`, `renewer`, `steering`, `maintenance` and `scheduling` each have `step(now)`, which returns its next deadline.
+    Whoever calls those and serves `slots` is the worker: the supervisor's threads, `queue.drain()`, or a simulation.
+
+    Args:
+        patience: seconds for which the database may be away at the start.
+        restart: called when an operator asks for one. By default the worker stops.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        parts: QueueParts,
+        environment: Environment,
+        *,
+        make_host: Callable[[Settings, QueueParts, Callable[[HeldJob], bool]], WorkerHost] = WorkerHost,
+        patience: float = LONGEST_OUTAGE,
+        restart: Callable[[], object] | None = None,
+    ) -> None:
+        database, registry, listeners = parts.database, parts.registry, parts.listeners
+        self._settings, self._parts, self._random = settings, parts, environment.random
+        self.emit = emit = partial(listeners.emit, worker=settings.name, queues=settings.queues)
+        self.reason: str | None = None
+        """Why the worker ends."""
+        self.has_started = False
+        """The database and its tables have been found."""
+        self.stopping = threading.Event()
+        self.in_flight = in_flight = InFlight()
+        self.outages = outages = OutageMonitor(patience, environment.clock)
+        self.consumer = consumer = Consumer(database, registry, listeners, environment.clock)
+        self.ended = ended = EndedJobs(environment.new_wakeup())
+        self._listener = listener = ChangeListener(settings, environment, database=database, source=consumer.source, outages=outages)
+        wakeup, reporter = listener.wakeup, OutcomeReporter(settings.name, listeners, in_flight)
+
+        self.renewer = LeaseRenewer(settings, environment, database=database, in_flight=in_flight, outages=outages)
+        self.host = make_host(settings, parts, self.renewer.renew_one)
+        self.slots = slots = Slots(
+            settings,
+            environment,
+            registry=registry,
+            listeners=listeners,
+            host=self.host,
+            in_flight=in_flight,
+            ended=ended,
+            reporter=reporter,
+            claim_wakeup=wakeup,
+        )
+        self.intake = intake = Intake(
+            settings, environment, consumer=consumer, registry=registry, emit=emit, in_flight=in_flight, ended=ended, slots=slots
+        )
+        self.settler = Settler(
+            settings,
+            environment,
+            consumer=consumer,
+            emit=emit,
+            in_flight=in_flight,
+            ended=ended,
+            intake=intake,
+            reporter=reporter,
+            outages=outages,
+            claim_wakeup=wakeup,
+        )
+        self.claimer = Claimer(
+            settings,
+            environment,
+            database=database,
+            consumer=consumer,
+            intake=intake,
+            slots=slots,
+            settler=self.settler,
+            outages=outages,
+            listener=listener,
+            finish=self._finish,
+        )
+
+        self.controls = Steering(
+            database,
+            consumer.lanes,
+            in_flight,
+            restart=restart or partial(self.stop, "restart"),
+            wake=wakeup.set,
+            has_children=self.host.has_isolated_jobs,
+        )
+        self.scheduler = Scheduler(database, parts.pusher, parts.schedules, environment.clock)
+        self._chores = Maintenance(
+            settings,
+            environment,
+            database=database,
+            repairs=consumer.repairs,
+            in_flight=in_flight,
+            listener=listener,
+            keep_failed=parts.keep_failed,
+        )
+        # Three loops: a pause must take effect within two seconds and a schedule on time, while maintenance can wait for a lock.
+        self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
+        self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
+        self.maintenance = Periodic(environment, self._chores.tasks)
+
+    @property
+    def is_claiming(self) -> bool:
+        return self.intake.is_open
+
+    def start(self) -> bool:
+        """
+        Wait for a database that can be used, and read the controls. Returns False if the worker was stopped before.
+
+        Raises:
+            UnusableDatabase: it cannot be reached in time, or cannot be used.
+        """
+        parts = self._parts
+        self.has_started = start_up(
+            self._settings, parts.database, parts.registry, emit=self.emit, outages=self.outages, stop=self.stopping
+        )
+        if self.has_started:
+            with contextlib.suppress(*DATABASE_ERRORS):
+                self.controls.run()  # before the first claim, as a queue may be paused
+        return self.has_started
+
+    def _fire_schedules(self) -> float:
+        return self.scheduler.try_to_run(self.stopping) + self._random() * SCHEDULE_JITTER
+
+    def register(self) -> None:
+        self.maintenance.attempt("register", self._chores.register)
+
+    @contextlib.contextmanager
+    def claiming(self) -> Iterator[None]:
+        """
+        Step the claimer inside this block, while `is_claiming`.
+        """
+        settings, pushes = self._settings, self._parts.pusher.local_wakeups
+        try:
+            self._fire_schedules()  # before the first claim, which may be the last with stop_when_empty
+            with pushes.subscribe(settings.queues, self.claimer.wakeup.set) if settings.notify else contextlib.nullcontext():
+                yield
+            with contextlib.suppress(*DATABASE_ERRORS):
+                self.consumer.writer.give_back()
+        finally:
+            self._listener.close()
+            self.emit(WorkerStopping, reason=self.reason or "error")
+
+    def stop(self, reason: str | None) -> None:
+        """
+        Claim nothing more, return the jobs that wait for a slot, and let the running ones finish.
+        """
+        self.reason = self.reason or reason
+        self.stopping.set()
+        self.intake.close()
+        self.outages.limit_patience()
+        self.slots.drain()
+        self.claimer.wakeup.set()
+
+    def _finish(self, limit: str) -> None:
+        self.reason = self.reason or limit
+        self.intake.close()
+        if limit != MAX_JOBS:
+            self.slots.drain()
+
+    def hand_back(self, why: str, jobs: list[HeldJob]) -> None:
+        """
+        Return running jobs to the database. Async handlers are cancelled, isolated ones are killed, plain ones go on.
+        """
+        # A job that must not be repeated is cut off in the middle, as by the death of its worker.
+        once = self._parts.registry.not_repeated()
+        repeated = [held for held in jobs if held.delivery.name not in once]
+        log.warning("%s: handing back %d running jobs, due again in %g s", why, len(repeated), HAND_BACK_DELAY)
+        for held in repeated:
+            held.mark_lost("its worker has stopped")
+            if self.in_flight.end(held, Outcome(Status.RELEASED, HAND_BACK_DELAY)):
+                self.ended.put(held)
+                held.interrupt()  # now, as its transaction may hold a lock that the settlement needs
+
+    def deregister(self) -> None:
+        """
+        After the last step of `maintenance`.
+        """
+        self.maintenance.attempt("history", self._chores.write_history)
+        self.maintenance.attempt("deregister", self._chores.deregister)
+
+    def withdraw_schedules(self) -> None:
+        """
+        After the last step of `scheduling`. If this fails, the worker's rules expire by themselves.
+        """
+        self.scheduling.attempt("schedules", self.scheduler.withdraw)

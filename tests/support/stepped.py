@@ -1,0 +1,111 @@
+"""
+A real worker without threads, on a clock that the test moves.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections import Counter
+from collections.abc import Callable
+from contextlib import ExitStack
+from typing import Any
+
+from sqlqueue import Queue, Worker
+from tests.support.internals import Environment, services_for
+
+SERVICES = ("settler", "renewer", "steering", "claimer", "scheduling", "maintenance")
+MAX_STEPS = 1_000_000
+
+
+class SteppedWorker:
+    """
+    Takes the options of `Worker`, and is a context manager. Its clock stands still until the worker has nothing left to do, so the load of
+    the machine changes none of its decisions. The database keeps its own clock.
+
+    Handlers run one after another, on the caller's stack. One that calls `advance` takes so long: the other services and slots go on.
+    """
+
+    def __init__(self, queue: Queue, queues: Any = None, **options: Any) -> None:
+        self.now = 1000.0
+        self.worker = Worker(queue, queues, **options)
+        self.services = services_for(self.worker, Environment(lambda: self.now, random.Random(0).random))
+        self.deadlines = dict.fromkeys(SERVICES, -math.inf)
+        self.stalled: set[str] = set()
+        """Names of services, or "slots", that do nothing for now."""
+        self._running = 0
+        self._stepping: set[str] = set()
+        self._claiming = ExitStack()
+
+    @property
+    def counts(self) -> Counter[str]:
+        return self.services.in_flight.counts
+
+    def __enter__(self) -> SteppedWorker:
+        if self.services.start():
+            self.services.register()
+            self._claiming.enter_context(self.services.claiming())
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        services = self.services
+        services.stop("asked to")
+        self._claiming.close()
+        services.settler.close()
+        self.stalled = set(SERVICES) - {"settler"}
+        if error[0] is None:
+            self.advance(0)
+        services.settler.settle_rest()
+        services.host.close()
+        services.deregister()
+        services.withdraw_schedules()
+
+    def step(self, name: str) -> None:
+        """One step of one service, due or not."""
+        self._stepping.add(name)  # a listener or a hook of the test may call `advance` inside it
+        try:
+            self.deadlines[name] = getattr(self.services, name).step(self.now)
+        finally:
+            self._stepping.remove(name)
+
+    def run_slot(self) -> bool:
+        """Run the next waiting job or chunk, if a slot is free."""
+        if self._running >= self.worker.concurrency or (waiting := self.services.slots.take()) is None:
+            return False
+        self._running += 1
+        try:
+            self.services.slots.run(waiting)
+        finally:
+            self._running -= 1
+        return True
+
+    def advance(self, seconds: float) -> None:
+        """Do all that is due until so much later."""
+        self._run(self.now + seconds, lambda: False)
+
+    def run_until(self, condition: Callable[[], Any], within: float = 600.0) -> None:
+        assert self._run(self.now + within, condition), f"it did not come true within {within} s of the worker's clock"
+
+    def _run(self, until: float, condition: Callable[[], Any]) -> bool:
+        for _ in range(MAX_STEPS):
+            if condition():
+                return True
+            if "slots" not in self.stalled and self.run_slot():
+                continue
+            if not self.services.is_claiming:
+                self._claiming.close()
+                self.stalled.add("claimer")
+            due = {name: self._due(name) for name in SERVICES if name not in self.stalled and name not in self._stepping}
+            name = min(due, key=due.__getitem__, default=None)
+            if name is None or due[name] > until:
+                self.now = max(self.now, until)
+                return bool(condition())
+            self.now = due[name]
+            self.step(name)
+            if name == "settler" and self.services.settler.is_closed:
+                self.stalled.add(name)
+        raise AssertionError("the worker never comes to rest")
+
+    def _due(self, name: str) -> float:
+        wakeup = getattr(getattr(self.services, name), "wakeup", None)
+        return self.now if wakeup is not None and wakeup.is_set else max(self.deadlines[name], self.now)
