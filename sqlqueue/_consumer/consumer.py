@@ -34,8 +34,8 @@ class Consumer:
     ) -> None:
         self.lanes = lanes = LaneCache(database.tables, registry.held_queues, clock)
         self.repairs = repairs = Repairs(database, lanes)
-        self.writer = OutcomeWriter(database, registry, listeners, lanes=lanes, repairs=repairs, clock=clock)
-        self.source = JobSource(database, registry, listeners, lanes=lanes, repairs=repairs, writer=self.writer, clock=clock)
+        self.writer = OutcomeWriter(database, registry, listeners, clock, lanes, repairs)
+        self.source = JobSource(database, registry, listeners, clock, lanes, repairs, self.writer)
         self.close = database.close  # for programs that use the deprecated `queue.consumer`
 
 

@@ -8,7 +8,7 @@ import math
 import secrets
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
@@ -37,30 +37,22 @@ REFUSED_PAUSE = 60.0
 MAX_REFUSED = 100  # rows that one claim passes over before it raises the error instead
 
 
+@dataclass(eq=False)
 class JobSource:
     """
     Claims jobs, and passes over rows that the database refuses.
     """
 
-    def __init__(
-        self,
-        database: QueueDatabase,
-        registry: Registry,
-        listeners: Listeners,
-        *,
-        lanes: LaneCache,
-        repairs: Repairs,
-        writer: OutcomeWriter,
-        clock: Callable[[], float],
-    ) -> None:
-        self._database = database
-        self._tables = database.tables
-        self._registry = registry
-        self._listeners = listeners
-        self._lanes = lanes
-        self._repairs = repairs
-        self._writer = writer
-        self._clock = clock
+    _database: QueueDatabase
+    _registry: Registry
+    _listeners: Listeners
+    _clock: Callable[[], float]
+    _lanes: LaneCache
+    _repairs: Repairs
+    _writer: OutcomeWriter
+
+    def __post_init__(self) -> None:
+        self._tables = self._database.tables
         self.lookahead: int = 0
         """Above 0 while claims find mostly blocked jobs."""
         self._refused: dict[int, float] = {}

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 import sqlalchemy as sa
 
@@ -29,28 +30,21 @@ MAX_MAYBE_APPLIED = 10_000  # more than a worker ever has unsettled
 LOST_CLAIM_TIME = 5.0  # seconds for which a server may be busy with a COMMIT whose connection is gone
 
 
+@dataclass(eq=False)
 class OutcomeWriter:
     """
     Settles deliveries in short transactions, and remembers the COMMITs whose answers were lost.
     """
 
-    def __init__(
-        self,
-        database: QueueDatabase,
-        registry: Registry,
-        listeners: Listeners,
-        *,
-        lanes: LaneCache,
-        repairs: Repairs,
-        clock: Callable[[], float],
-    ) -> None:
-        self._database = database
-        self._tables = database.tables
-        self._registry = registry
-        self._listeners = listeners
-        self._lanes = lanes
-        self._repairs = repairs
-        self._clock = clock
+    _database: QueueDatabase
+    _registry: Registry
+    _listeners: Listeners
+    _clock: Callable[[], float]
+    _lanes: LaneCache
+    _repairs: Repairs
+
+    def __post_init__(self) -> None:
+        self._tables = self._database.tables
         self._lost_claims: list[tuple[float, list[Settlement]]] = []
         """Claims whose COMMIT got no answer: until when to try, and what returns their jobs."""
         self._maybe_applied: dict[tuple[int, str], None] = {}

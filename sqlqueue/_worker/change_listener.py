@@ -6,6 +6,8 @@ from __future__ import annotations
 
 import contextlib
 import math
+from collections.abc import Callable
+from dataclasses import dataclass
 
 from .._admin.workers import set_asleep
 from .._consumer.job_source import JobSource
@@ -15,14 +17,15 @@ from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
 from .._telemetry.logs import log
 from .outages import OutageMonitor, first_line
-from .settings import Environment, Settings
-from .wakeups import SocketWakeup
+from .settings import Settings
+from .wakeups import SocketWakeup, Wakeup
 
 __all__ = ["ChangeListener"]
 
 RETRY_PAUSE = 60.0
 
 
+@dataclass(eq=False)
 class ChangeListener:
     """
     Lets the claimer sleep until there may be something new to claim. A worker without threads does not sleep, and only polls.
@@ -32,19 +35,18 @@ class ChangeListener:
     at intervals that grow slowly.
     """
 
-    def __init__(
-        self, settings: Settings, environment: Environment, *, database: QueueDatabase, source: JobSource, outages: OutageMonitor
-    ) -> None:
-        self._settings = settings
-        self._clock = environment.clock
-        self._database = database
-        self._source = source
-        self._outages = outages
-        self.wakeup = environment.new_wakeup()
+    _settings: Settings
+    _clock: Callable[[], float]
+    _database: QueueDatabase
+    _source: JobSource
+    _outages: OutageMonitor
+    wakeup: Wakeup
+
+    def __post_init__(self) -> None:
         self.is_listening = False
         """Any push ends a sleep."""
         self._watch: Listener | None = None
-        self._retry_at = -math.inf if settings.notify and not settings.stop_when_empty else math.inf
+        self._retry_at = -math.inf if self._settings.notify and not self._settings.stop_when_empty else math.inf
 
     def start_listening(self) -> bool:
         """

@@ -4,9 +4,9 @@ Claims jobs when `policy/claiming.py` says so.
 
 from __future__ import annotations
 
-import math
 import sys
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from .._consumer.consumer import Consumer
 from .._consumer.requests import ClaimRequest
@@ -25,41 +25,27 @@ from .slots import Slots
 __all__ = ["Claimer"]
 
 
+@dataclass(eq=False)
 class Claimer:
     """
-    Args:
-        finish: called with the reason when a limit is reached.
+    Calls `finish` with the reason when a limit is reached.
     """
 
-    def __init__(
-        self,
-        settings: Settings,
-        environment: Environment,
-        *,
-        database: QueueDatabase,
-        consumer: Consumer,
-        intake: Intake,
-        slots: Slots,
-        settler: Settler,
-        outages: OutageMonitor,
-        listener: ChangeListener,
-        finish: Callable[[str], object],
-    ) -> None:
-        self._settings = settings
-        self._clock, self._random = environment.clock, environment.random
-        self._database = database
-        self._lanes, self._source, self._repairs = consumer.lanes, consumer.source, consumer.repairs
-        self._intake = intake
-        self._slots = slots
-        self._settler = settler
-        self._outages = outages
-        self._listener = listener
-        self._finish = finish
-        self._policy = ClaimPolicy(
-            settings.concurrency, max_time=settings.max_time, max_memory=settings.max_memory, poll_max=settings.poll_max
-        )
+    _settings: Settings
+    _environment: Environment
+    _database: QueueDatabase
+    _consumer: Consumer
+    _intake: Intake
+    _slots: Slots
+    _settler: Settler
+    _outages: OutageMonitor
+    _listener: ChangeListener
+    _finish: Callable[[str], object]
+
+    def __post_init__(self) -> None:
+        settings, self.wakeup = self._settings, self._listener.wakeup
+        self._policy = ClaimPolicy(settings.concurrency, settings.max_time, settings.max_memory, settings.poll_max)
         self._waits_for_pushes = False
-        self.wakeup = listener.wakeup
 
     def step(self, now: float) -> float:
         """
@@ -69,7 +55,7 @@ class Claimer:
             self._policy.observe_wakeup()
         match self._policy.decide(now, load := self._load()):
             case Claim() as claim:
-                self._claim(now, claim)
+                self._claim(now, claim, load)
             case Wait(until, wake_at, for_pushes):
                 self._waits_for_pushes = for_pushes
                 self._slots.wake_at(wake_at)
@@ -93,21 +79,18 @@ class Claimer:
         settings, slots = self._settings, self._slots
         may_return_jobs = settings.max_jobs is not None and slots.has_unstarted()  # first, as one may be returned meanwhile
         return Load(
-            slots.busy,
-            slots.waiting_since(),
-            *slots.timings(),
+            *slots.load(),
             unwritten=self._settler.unwritten,
             unsettled=self._settler.backlog,
-            jobs_left=math.inf if settings.max_jobs is None else settings.max_jobs - slots.given,
+            jobs_left=sys.maxsize if settings.max_jobs is None else settings.max_jobs - slots.given,
             may_return_jobs=may_return_jobs,
             memory=0.0 if settings.max_memory is None else memory_in_use(),
             is_listening=self._listener.is_listening,
         )
 
-    def _claim(self, began: float, claim: Claim) -> None:
+    def _claim(self, began: float, claim: Claim, load: Load) -> None:
         settings, listener = self._settings, self._listener
-        max_jobs = sys.maxsize if settings.max_jobs is None else settings.max_jobs - self._slots.given
-        request = self._intake.begin_claim(claim.free, claim.prefetch, best_effort=True, max_jobs=max_jobs)
+        request = self._intake.begin_claim(claim.free, claim.prefetch, best_effort=True, max_jobs=load.jobs_left)
         try:
             with self._outages.asking():
                 deliveries, was_announced = self._lease(request, announced_first=claim.announced)
@@ -116,10 +99,10 @@ class Claimer:
                 return
         except DATABASE_ERRORS as error:
             self._outages.failed(error)
-            self._policy.observe_error(self._clock())
+            self._policy.observe_error(self._environment.clock())
             return
         self._intake.start(deliveries)
-        took = self._clock() - began
+        took = self._environment.clock() - began
         has_begun_to_listen = not deliveries and listener.start_listening()
         found = Found(
             len(deliveries),
@@ -127,13 +110,13 @@ class Claimer:
             gated=len([one for one in deliveries if (one.ordered_by is not None or one.limits) and one.chunk is None]),
             all_may_wait=all(one.may_wait for one in deliveries),
             was_announced=was_announced,
-            may_have_more=has_begun_to_listen or self._source.lookahead > 0,
-            due_in=self._lanes.soonest(settings.queues),
+            may_have_more=has_begun_to_listen or self._consumer.source.lookahead > 0,
+            due_in=self._consumer.lanes.soonest(settings.queues),
             is_listening=listener.is_listening,
             poll_max=database_of(self._database.engine.dialect).poll_max,
-            jitter=self._random(),
+            jitter=self._environment.random(),
         )
-        self._policy.observe(self._clock(), claim, found)
+        self._policy.observe(self._environment.clock(), claim, found)
 
     def _lease(self, request: ClaimRequest, *, announced_first: bool) -> tuple[list[Delivery], bool]:
         """
@@ -143,7 +126,7 @@ class Claimer:
         if announced_first and (deliveries := self._listener.claim(lane, request)):
             return deliveries, True
         # An empty search may only have been postponed.
-        return self._source.claim(request) or self._listener.claim(None if announced_first else lane, request), False
+        return self._consumer.source.claim(request) or self._listener.claim(None if announced_first else lane, request), False
 
     def _is_empty(self) -> bool:
         """
@@ -151,5 +134,5 @@ class Claimer:
         """
         if not self._settler.is_idle:
             return False
-        due_in = self._source.due_in(self._settings.queues)
-        return (due_in is None or due_in > 0) and not self._repairs.repair()
+        due_in = self._consumer.source.due_in(self._settings.queues)
+        return (due_in is None or due_in > 0) and not self._consumer.repairs.repair()

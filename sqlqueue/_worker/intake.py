@@ -5,7 +5,8 @@ How jobs enter a worker, from a claim or from the settlement of their predecesso
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -22,7 +23,7 @@ from .ended_jobs import EndedJobs
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS
 from .policy.claiming import MAX_GATED_PREFETCH
-from .settings import Emit, Environment, Settings
+from .settings import Emit, Settings
 from .slots import Slots
 
 __all__ = ["Intake"]
@@ -30,32 +31,21 @@ __all__ = ["Intake"]
 STILL_RUNS_DELAY = 1.0
 
 
+@dataclass(eq=False)
 class Intake:
     """
     Says what this worker may lease, and gives leased jobs to the slots.
     """
 
-    def __init__(
-        self,
-        settings: Settings,
-        environment: Environment,
-        *,
-        consumer: Consumer,
-        registry: Registry,
-        emit: Emit,
-        in_flight: InFlight,
-        ended: EndedJobs,
-        slots: Slots,
-    ) -> None:
-        self._settings = settings
-        self._lanes, self._writer = consumer.lanes, consumer.writer
-        self._registry = registry
-        self._find_limits = partial(find_limits, registry, clock=environment.clock)
-        self._emit = emit
-        self._in_flight = in_flight
-        self._ended = ended
-        self._slots = slots
-        self.is_open = True
+    _settings: Settings
+    _clock: Callable[[], float]
+    _consumer: Consumer
+    _registry: Registry
+    _emit: Emit
+    _in_flight: InFlight
+    _ended: EndedJobs
+    _slots: Slots
+    is_open: bool = True
 
     def close(self) -> None:
         """
@@ -85,7 +75,7 @@ class Intake:
             settings.name,
             never_rerun=self._registry.not_repeated(),
             count_failed=self._in_flight.count_failed,
-            find_limits=self._find_limits,
+            find_limits=partial(find_limits, self._registry, clock=self._clock),
             held=self._in_flight,
             chunk_sizes=self._registry.chunk_sizes,
             **options,
@@ -99,7 +89,7 @@ class Intake:
             return
         if not self.is_open:  # returned here, as the settler may have ended
             with contextlib.suppress(*DATABASE_ERRORS):  # then they come back when their leases end
-                results = self._writer.settle([Settlement(one, RETURNED) for one in deliveries], worker=self._settings.name)
+                results = self._consumer.writer.settle([Settlement(one, RETURNED) for one in deliveries], worker=self._settings.name)
                 self._in_flight.count(Status.RETURNED, len(results.settled))
             return
         claimed: list[HeldJob] = []
@@ -115,7 +105,7 @@ class Intake:
             else:
                 claimed.append(held)
         self._in_flight.add(*claimed)
-        if paused := self._lanes.paused:  # read last: steering has marked only the jobs that were in flight
+        if paused := self._consumer.lanes.paused:  # read last: steering has marked only the jobs that were in flight
             for held in claimed:
                 held.is_withdrawn |= held.delivery.queue in paused
         self._slots.put(claimed)

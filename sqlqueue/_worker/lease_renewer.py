@@ -5,6 +5,8 @@ Renews the leases that `policy/leases.py` says are due.
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
+from dataclasses import dataclass
 
 from .._consumer.leases import Notes
 from .._consumer.renewals import renew_leases
@@ -15,26 +17,23 @@ from .._telemetry.logs import log
 from .in_flight import InFlight
 from .outages import DATABASE_ERRORS, OutageMonitor, first_line
 from .policy import leases
-from .settings import Environment, Settings
 
 __all__ = ["LeaseRenewer"]
 
 BLOCKED_PAUSE = 0.05
 
 
+@dataclass(eq=False)
 class LeaseRenewer:
     """
     Keeps the leases of all jobs in flight: waiting, running, and ended but not settled.
     """
 
-    def __init__(
-        self, settings: Settings, environment: Environment, *, database: QueueDatabase, in_flight: InFlight, outages: OutageMonitor
-    ) -> None:
-        self._lease = settings.lease
-        self._clock = environment.clock
-        self._database = database
-        self._in_flight = in_flight
-        self._outages = outages
+    _lease: float
+    _clock: Callable[[], float]
+    _database: QueueDatabase
+    _in_flight: InFlight
+    _outages: OutageMonitor
 
     def step(self, now: float) -> float:
         """

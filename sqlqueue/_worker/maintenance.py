@@ -5,13 +5,14 @@ Periodic work: the worker's heartbeat, expired keys, and the rows of workers tha
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
 from functools import partial
 
 import sqlalchemy as sa
 
 from .._admin.pruning import prune_failed, prune_finished, prune_keys, prune_statistics
 from .._admin.workers import delete_dead_workers, deregister_worker, register_worker, write_heartbeat
-from .._consumer.repairs import Repairs
 from .._database.controls import delete_old_controls
 from .._database.queue_database import QueueDatabase
 from .._finished.statistics import write_tallies
@@ -23,7 +24,7 @@ from .change_listener import ChangeListener
 from .in_flight import InFlight
 from .periodic import Task
 from .repairer import REPAIR_EVERY, Repairer
-from .settings import Environment, Settings
+from .settings import Settings
 
 __all__ = ["Maintenance"]
 
@@ -32,32 +33,25 @@ STEP_PAUSE = 0.02  # between two steps of a task, so that others get at SQLite's
 MAX_LISTED = 100
 
 
+@dataclass(eq=False)
 class Maintenance:
     """
     The tasks that keep the worker's row fresh and the tables small.
     """
 
-    def __init__(
-        self,
-        settings: Settings,
-        environment: Environment,
-        *,
-        database: QueueDatabase,
-        repairs: Repairs,
-        in_flight: InFlight,
-        listener: ChangeListener,
-        keep_failed: float | None,
-    ) -> None:
-        self._settings = settings
-        self._database = database
-        self._in_flight = in_flight
-        self._listener = listener
-        self._expired_since = LONGEST_AGO
-        self.tasks = [
+    _settings: Settings
+    _database: QueueDatabase
+    _in_flight: InFlight
+    _listener: ChangeListener
+    _expired_since: datetime = LONGEST_AGO
+
+    def tasks(self, repairer: Repairer, keep_failed: float | None) -> list[Task]:
+        database = self._database
+        tasks = [
             Task("heartbeat", HEARTBEAT, self._write_heartbeat),
             Task("expired keys", CLEANING, _in_steps(self._delete_expired_keys)),
             Task("dead workers", CLEANING, partial(self._write, delete_dead_workers)),
-            Task("repair", REPAIR_EVERY, Repairer(repairs, environment.clock, listener.wakeup.set).run),
+            Task("repair", REPAIR_EVERY, repairer.run),
             Task("leases of cancelled jobs", CLEANING, partial(self._write, delete_ended_leases)),
             Task("history", STATISTICS, self.write_history),
             Task("old history", CLEANING, _in_steps(partial(prune_statistics, database))),
@@ -67,7 +61,8 @@ class Maintenance:
             Task("old schedules", CLEANING, partial(self._write, delete_old_schedules)),
         ]
         if keep_failed is not None:
-            self.tasks.append(Task("old failed jobs", PRUNING, _in_steps(partial(prune_failed, database, keep_failed))))
+            tasks.append(Task("old failed jobs", PRUNING, _in_steps(partial(prune_failed, database, keep_failed))))
+        return tasks
 
     def register(self) -> None:
         self._write(register_worker, self._settings.name, self._settings.queues)

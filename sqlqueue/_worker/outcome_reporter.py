@@ -5,6 +5,7 @@ Logs, emits and counts how jobs have ended, once that is written.
 from __future__ import annotations
 
 import logging
+from dataclasses import dataclass
 
 from .._consumer.settlements import Results
 from .._jobs.failure import one_line
@@ -20,15 +21,15 @@ __all__ = ["OutcomeReporter"]
 LEVELS = {Status.FAILED: logging.ERROR, Status.RETRYING: logging.WARNING}
 
 
+@dataclass(eq=False)
 class OutcomeReporter:
     """
     Reports settled jobs, and removes them from those in flight.
     """
 
-    def __init__(self, worker: str, listeners: Listeners, in_flight: InFlight) -> None:
-        self._worker = worker
-        self._listeners = listeners
-        self._in_flight = in_flight
+    _worker: str
+    _listeners: Listeners
+    _in_flight: InFlight
 
     def finish(self, group: list[HeldJob], results: Results, problem: str = "") -> None:
         """

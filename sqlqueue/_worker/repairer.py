@@ -5,6 +5,7 @@ Recovers missed handovers and folds.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 
 from .._consumer.repairs import Repairs
 from .._lifecycle.follow_up import Stall
@@ -16,16 +17,16 @@ MAX_SHARE = 0.1  # of the time, for the search: it reads every order key and lim
 MAX_PAUSE = 30.0
 
 
+@dataclass(eq=False)
 class Repairer:
     """
     Repairs a stall when it sees it for the second time, and backs off if that does not help.
     """
 
-    def __init__(self, repairs: Repairs, clock: Callable[[], float], wake: Callable[[], object]) -> None:
-        self._repairs = repairs
-        self._clock = clock
-        self._wake = wake
-        self._sightings: dict[Stall, int] = {}
+    _repairs: Repairs
+    _clock: Callable[[], float]
+    _wake: Callable[[], object]
+    _sightings: dict[Stall, int] = field(default_factory=dict)
 
     def run(self) -> float | None:
         """

@@ -7,7 +7,7 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import cache, partial
 
 from .._consumer.consumer import Consumer
 from .._jobs.outcomes import Outcome, Status
@@ -28,6 +28,7 @@ from .outages import DATABASE_ERRORS, LONGEST_OUTAGE, OutageMonitor
 from .outcome_reporter import OutcomeReporter
 from .periodic import Periodic, Task
 from .policy.claiming import MAX_JOBS
+from .repairer import Repairer
 from .settings import Environment, Settings
 from .settler import Settler
 from .slots import Slots
@@ -61,6 +62,7 @@ class Services:
         restart: Callable[[], object] | None = None,
     ) -> None:
         database, registry, listeners = parts.database, parts.registry, parts.listeners
+        clock, wakeup = environment.clock, environment.new_wakeup()
         self._settings, self._parts, self._random = settings, parts, environment.random
         self.emit = emit = partial(listeners.emit, worker=settings.name, queues=settings.queues)
         self.reason: str | None = None
@@ -69,75 +71,27 @@ class Services:
         """The database and its tables have been found."""
         self.stopping = threading.Event()
         self.in_flight = in_flight = InFlight()
-        self.outages = outages = OutageMonitor(patience, environment.clock)
-        self.consumer = consumer = Consumer(database, registry, listeners, environment.clock)
+        self.outages = outages = OutageMonitor(patience, clock)
+        self.consumer = consumer = Consumer(database, registry, listeners, clock)
         self.ended = ended = EndedJobs(environment.new_wakeup())
-        self._listener = listener = ChangeListener(settings, environment, database=database, source=consumer.source, outages=outages)
-        wakeup, reporter = listener.wakeup, OutcomeReporter(settings.name, listeners, in_flight)
+        self._listener = listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
+        reporter = OutcomeReporter(settings.name, listeners, in_flight)
 
-        self.renewer = LeaseRenewer(settings, environment, database=database, in_flight=in_flight, outages=outages)
-        self.host = make_host(settings, parts, self.renewer.renew_one)
-        self.slots = slots = Slots(
-            settings,
-            environment,
-            registry=registry,
-            listeners=listeners,
-            host=self.host,
-            in_flight=in_flight,
-            ended=ended,
-            reporter=reporter,
-            claim_wakeup=wakeup,
-        )
-        self.intake = intake = Intake(
-            settings, environment, consumer=consumer, registry=registry, emit=emit, in_flight=in_flight, ended=ended, slots=slots
-        )
-        self.settler = Settler(
-            settings,
-            environment,
-            consumer=consumer,
-            emit=emit,
-            in_flight=in_flight,
-            ended=ended,
-            intake=intake,
-            reporter=reporter,
-            outages=outages,
-            claim_wakeup=wakeup,
-        )
-        self.claimer = Claimer(
-            settings,
-            environment,
-            database=database,
-            consumer=consumer,
-            intake=intake,
-            slots=slots,
-            settler=self.settler,
-            outages=outages,
-            listener=listener,
-            finish=self._finish,
-        )
+        self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages)
+        self.host = host = make_host(settings, parts, self.renewer.renew_one)
+        self.slots = slots = Slots(settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup)
+        self.intake = intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots)
+        self.settler = settler = Settler(settings.name, clock, consumer, emit, in_flight, intake, reporter, outages, ended, wakeup)
+        self.claimer = Claimer(settings, environment, database, consumer, intake, slots, settler, outages, listener, self._finish)
 
-        self.controls = Steering(
-            database,
-            consumer.lanes,
-            in_flight,
-            restart=restart or partial(self.stop, "restart"),
-            wake=wakeup.set,
-            has_children=self.host.has_isolated_jobs,
-        )
-        self.scheduler = Scheduler(database, parts.pusher, parts.schedules, environment.clock)
-        self._chores = Maintenance(
-            settings,
-            environment,
-            database=database,
-            repairs=consumer.repairs,
-            in_flight=in_flight,
-            listener=listener,
-            keep_failed=parts.keep_failed,
-        )
+        restart = restart or partial(self.stop, "restart")
+        self.controls = Steering(database, consumer.lanes, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs))
+        self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
+        self._chores = Maintenance(settings, database, in_flight, listener)
         # Three loops: a pause must take effect within two seconds and a schedule on time, while maintenance can wait for a lock.
         self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
         self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
-        self.maintenance = Periodic(environment, self._chores.tasks)
+        self.maintenance = Periodic(environment, self._chores.tasks(Repairer(consumer.repairs, clock, wakeup.set), parts.keep_failed))
 
     @property
     def is_claiming(self) -> bool:

@@ -5,6 +5,8 @@ Writes how jobs have ended, when `policy/settling.py` says so.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
+from dataclasses import dataclass
 
 from .._consumer.consumer import Consumer
 from .._consumer.settlements import Results, Settlement
@@ -19,51 +21,37 @@ from .intake import Intake
 from .outages import DATABASE_ERRORS, OutageMonitor, error_kind, first_line
 from .outcome_reporter import OutcomeReporter
 from .policy.settling import Fold, Settle, Settled, SettlePolicy, Wait, may_hand_over
-from .settings import Emit, Environment, Settings
+from .settings import Emit
 from .wakeups import Wakeup
 
 __all__ = ["Settler"]
 
 
+@dataclass(eq=False)
 class Settler:
     """
-    Settles ended jobs in groups.
-
-    Args:
-        claim_wakeup: set when a settlement may have made other jobs due.
+    Settles ended jobs in groups. Sets `claim_wakeup` when that may have made other jobs due.
     """
 
-    def __init__(
-        self,
-        settings: Settings,
-        environment: Environment,
-        *,
-        consumer: Consumer,
-        emit: Emit,
-        in_flight: InFlight,
-        ended: EndedJobs,
-        intake: Intake,
-        reporter: OutcomeReporter,
-        outages: OutageMonitor,
-        claim_wakeup: Wakeup,
-    ) -> None:
-        self._settings = settings
-        self._clock = environment.clock
-        self._writer, self._repairs = consumer.writer, consumer.repairs
-        self._emit = emit
-        self._in_flight = in_flight
-        self._ended = ended
-        self._intake = intake
-        self._reporter = reporter
-        self._outages = outages
-        self._claim_wakeup = claim_wakeup
+    _worker: str
+    _clock: Callable[[], float]
+    _consumer: Consumer
+    _emit: Emit
+    _in_flight: InFlight
+    _intake: Intake
+    _reporter: OutcomeReporter
+    _outages: OutageMonitor
+    _ended: EndedJobs
+    _claim_wakeup: Wakeup
+
+    def __post_init__(self) -> None:
+        self.wakeup = self._ended.wakeup
         self._policy = SettlePolicy()
         self._again: list[HeldJob] = []
         """Jobs whose settlement has to be tried again."""
         self._batches: set[int] = set()
         """Batches awaiting a fold."""
-        self._has_freed_jobs = self._is_closing = False
-        self.wakeup = ended.wakeup
+        self._has_freed_jobs = self._has_members = self._is_closing = False
 
     @property
     def unwritten(self) -> int:
@@ -108,7 +96,9 @@ class Settler:
             case Settle(count):
                 self._settle_next(count)
             case Fold():
-                self._fold()
+                self._consumer.repairs.follow_up(FollowUp(self._batches))
+                self._batches = set()
+                self._claim_wakeup.set()
             case Wait(until, wake_at):
                 self._ended.wake_at(wake_at)
                 return now if len(self._ended) >= wake_at or self.is_closed else until  # avoid a lost wakeup
@@ -129,29 +119,24 @@ class Settler:
 
     def _settle_next(self, count: int) -> None:
         group = self._again + self._ended.first(count)
-        self._again, has_members = self._settle(group)
+        self._has_freed_jobs = self._has_members = False
+        self._again = self._settle(group)
         self._ended.drop(count)
         gated = any(held.delivery.ordered_by is not None or held.delivery.limits for held in group)
         chained = any(held.delivery.is_chained for held in group)
-        has_failures = has_members and any(held.outcome is not None and held.outcome.status is Status.FAILED for held in group)
-        self._policy.observe(self._clock(), Settled(len(self._again), gated, chained, has_members, has_failures))
+        has_failures = self._has_members and any(held.outcome is not None and held.outcome.status is Status.FAILED for held in group)
+        self._policy.observe(self._clock(), Settled(len(self._again), gated, chained, self._has_members, has_failures))
         if self._has_freed_jobs:
-            self._has_freed_jobs = False
             self._claim_wakeup.set()
 
-    def _fold(self) -> None:
-        self._repairs.follow_up(FollowUp(self._batches))
-        self._batches = set()
-        self._claim_wakeup.set()
-
-    def _settle(self, group: list[HeldJob], *, is_last_try: bool = False) -> tuple[list[HeldJob], bool]:
+    def _settle(self, group: list[HeldJob], *, is_last_try: bool = False) -> list[HeldJob]:
         """
-        Write the outcomes of a group. Returns the jobs that have to be tried again, and whether batches have changed.
+        Write the outcomes of a group. Returns the jobs that have to be tried again.
         """
         first = {held.delivery.id: held for held in reversed(group)}
         if len(first) < len(group):  # a job was returned, and the handler that it was taken from has ended too
-            again, has_members = self._settle(list(first.values()), is_last_try=is_last_try)
-            return again + [held for held in group if first[held.delivery.id] is not held], has_members
+            again = self._settle(list(first.values()), is_last_try=is_last_try)
+            return again + [held for held in group if first[held.delivery.id] is not held]
         settlements = [
             Settlement(held.delivery, outcome)
             for held in group
@@ -167,17 +152,17 @@ class Settler:
             self._emit(SettlementFailed, jobs=len(settlements))
             if error_kind(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
                 self._outages.failed(error)
-                return group, False
+                return group
             if len(group) > 1:  # something in it cannot be written: find it, so that it does not take the others with it
-                singles = [self._settle([held]) for held in group]
-                return [held for again, _ in singles for held in again], any(has_members for _, has_members in singles)
+                return [again for held in group for again in self._settle([held])]
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
         self._batches |= results.batches
+        self._has_members |= bool(results.batches)
         self._reporter.finish(group, results, problem)
         following = sum(1 for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits)
         has_woken = results.has_woken and any(one.outcome.status is Status.FAILED for one in settlements)
         self._has_freed_jobs |= following > len(results.successors) or results.has_released or has_woken
-        return [held for held in group if held.delivery.id in results.blocked], bool(results.batches)
+        return [held for held in group if held.delivery.id in results.blocked]
 
     def _write(self, settlements: list[Settlement], *, is_last_try: bool) -> Results:
         """
@@ -186,7 +171,7 @@ class Settler:
         gated = [one for one, _ in settlements if one.ordered_by is not None or one.limits]
         began = min((one.handovers_began or one.claimed_at for one in gated), default=-math.inf)
         request = self._intake.successor_request(len(gated)) if may_hand_over(self._clock(), began) else None
-        results = self._writer.settle(settlements, worker=self._settings.name, is_last_try=is_last_try, handover=request)
+        results = self._consumer.writer.settle(settlements, worker=self._worker, is_last_try=is_last_try, handover=request)
         for successor in results.successors:
             successor.handovers_began = began
         self._intake.start(results.successors)

@@ -4,11 +4,12 @@ The slots: where claimed jobs wait for their turn, start and end.
 
 from __future__ import annotations
 
-import contextlib
 import math
 import threading
 from collections import deque
-from queue import Empty, SimpleQueue
+from collections.abc import Callable
+from dataclasses import dataclass
+from queue import SimpleQueue
 from typing import TypeAlias
 
 from .._consumer.settlements import Results
@@ -25,7 +26,7 @@ from .host import WorkerHost
 from .in_flight import InFlight
 from .outcome_reporter import OutcomeReporter
 from .policy.claiming import MAX_WAIT
-from .settings import Environment, Settings
+from .settings import Settings
 from .wakeups import Wakeup
 
 __all__ = ["Slots"]
@@ -36,41 +37,27 @@ Waiting: TypeAlias = tuple[list[HeldJob], float]
 """A single job or a chunk, and the time by which it has to start."""
 
 
+@dataclass(eq=False)
 class Slots:
     """
     A slot is whoever calls `take` and then `run`. An async job only starts there, and goes on on an event loop.
-
-    Args:
-        claim_wakeup: set when slots have become free.
     """
 
-    def __init__(
-        self,
-        settings: Settings,
-        environment: Environment,
-        *,
-        registry: Registry,
-        listeners: Listeners,
-        host: WorkerHost,
-        in_flight: InFlight,
-        ended: EndedJobs,
-        reporter: OutcomeReporter,
-        claim_wakeup: Wakeup,
-    ) -> None:
-        self._settings = settings
-        self._clock = environment.clock
-        self._registry = registry
-        self._listeners = listeners
-        self._host = host
-        self._in_flight = in_flight
-        self._ended = ended
-        self._reporter = reporter
-        self._claim_wakeup = claim_wakeup
+    _settings: Settings
+    _clock: Callable[[], float]
+    _registry: Registry
+    _listeners: Listeners
+    _host: WorkerHost
+    _in_flight: InFlight
+    _ended: EndedJobs
+    _reporter: OutcomeReporter
+    _claim_wakeup: Wakeup
+
+    def __post_init__(self) -> None:
         self._guard = threading.Lock()
-        self._waiting: SimpleQueue[Waiting | None] = SimpleQueue()
-        self._total_put = 0
-        self._claims: deque[tuple[float, int]] = deque()
-        """For each recent claim its time, and `_total_put` after it. A SimpleQueue cannot be inspected."""
+        self._waiting: deque[Waiting] = deque()
+        self._tickets: SimpleQueue[bool] = SimpleQueue()
+        """A semaphore that is written in C: True for each entry that was put in `_waiting`, and False to end a slot."""
         self._busy: deque[None] = deque()
         """A counter that needs no lock."""
         self._wake_at = -1
@@ -88,20 +75,15 @@ class Slots:
         """
         return len(self._busy)
 
-    def timings(self) -> tuple[float, int, float, int]:
+    def load(self) -> tuple[int, float, float, int, float, int]:
         """
-        When a job last started, how many have ended, how long those took, and how often one had waited too long.
+        The first fields of a `Load`.
         """
-        return self._last_start, self._runs, self._run_seconds, self._overdue
-
-    def waiting_since(self) -> float:
-        """
-        When the oldest job that waits for a slot was put here.
-        """
-        with self._guard:
-            while self._claims and self._waiting.qsize() <= self._total_put - self._claims[0][1]:
-                self._claims.popleft()
-            return self._claims[0][0] if self._claims else math.inf
+        try:
+            start_by = self._waiting[0][1]
+        except IndexError:
+            start_by = math.inf
+        return len(self._busy), start_by, self._last_start, self._runs, self._run_seconds, self._overdue
 
     def has_unstarted(self) -> bool:
         return any(held.started is None for held in self._in_flight.running())
@@ -122,20 +104,17 @@ class Slots:
         with self._guard:
             self._busy.extend([None] * len(runs))
             self.given += len(jobs)
-            for run in runs:
-                self._waiting.put((run, start_by))
-            self._total_put += len(runs)
-            self._claims.append((now, self._total_put))
+            self._waiting.extend([(run, start_by) for run in runs])
+        for _ in runs:
+            self._tickets.put(True)
 
     def return_waiting(self) -> None:
         """
         Return the jobs that wait for a slot to the database.
         """
-        with contextlib.suppress(Empty):
-            while (waiting := self._waiting.get_nowait()) is not None:
-                self._busy.pop()
-                self._return(waiting[0])
-            self._waiting.put(None)  # which asks a slot to end
+        while (waiting := self._next()) is not None:
+            self._busy.pop()
+            self._return(waiting[0])
 
     def drain(self) -> None:
         """
@@ -149,14 +128,23 @@ class Slots:
         Let `take` return None to all slots.
         """
         for _ in range(self._settings.concurrency):
-            self._waiting.put(None)
+            self._tickets.put(False)
 
     # --- for a slot
 
     def take(self, *, wait: bool = False) -> Waiting | None:
+        """
+        The next job or chunk. None if there is none, or with `wait` after `close`.
+        """
+        while (wait or not self._tickets.empty()) and self._tickets.get():
+            if (waiting := self._next()) is not None:  # else it was returned
+                return waiting
+        return None
+
+    def _next(self) -> Waiting | None:
         try:
-            return self._waiting.get(wait)
-        except Empty:
+            return self._waiting.popleft()
+        except IndexError:
             return None
 
     def run(self, waiting: Waiting, *, wait: bool = True) -> None:

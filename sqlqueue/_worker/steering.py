@@ -5,7 +5,7 @@ Carries out requests to all workers: paused queues, restarts, cancelled jobs.
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cache
+from dataclasses import dataclass
 
 from .._consumer.lanes import LaneCache
 from .._database.controls import CANCEL, RESTART, list_controls, paused_queues
@@ -18,6 +18,7 @@ __all__ = ["STEER_EVERY", "Steering"]
 STEER_EVERY = 1.0
 
 
+@dataclass(eq=False)
 class Steering:
     """
     Applies pauses, cancellations and restarts.
@@ -27,24 +28,14 @@ class Steering:
         wake: called when a queue is not paused any more.
     """
 
-    def __init__(
-        self,
-        database: QueueDatabase,
-        lanes: LaneCache,
-        in_flight: InFlight,
-        *,
-        restart: Callable[[], object],
-        wake: Callable[[], object],
-        has_children: Callable[[], bool],
-    ) -> None:
-        self._database = database
-        self._lanes = lanes
-        self._in_flight = in_flight
-        self._restart = restart
-        self._wake = wake
-        self._has_children = cache(has_children)
-        self._asked: str | None = None
-        self._has_looked = False
+    _database: QueueDatabase
+    _lanes: LaneCache
+    _in_flight: InFlight
+    _restart: Callable[[], object]
+    _wake: Callable[[], object]
+    _has_children: Callable[[], bool]
+    _asked: str | None = None
+    _has_looked: bool = False
 
     def run(self) -> float | None:
         """

@@ -7,6 +7,7 @@ How many: one for each free slot, and as many more as it can start in `PREFETCH_
 from __future__ import annotations
 
 import math
+import sys
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple, TypeAlias
@@ -69,8 +70,8 @@ class Load(NamedTuple):
 
     busy: int = 0
     """Jobs that have a slot or wait for one."""
-    waiting_since: float = math.inf
-    """Since when the oldest of them waits."""
+    start_by: float = math.inf
+    """When the first of those that wait will have waited for `MAX_WAIT`."""
     last_start: float = 0.0
     runs: int = 0
     """All runs that have ended so far."""
@@ -82,7 +83,7 @@ class Load(NamedTuple):
     """Ended jobs that are about to be settled."""
     unsettled: int = 0
     """Those, and the ones whose settlement has to be repeated."""
-    jobs_left: float = math.inf
+    jobs_left: int = sys.maxsize
     """Of `max_jobs`."""
     may_return_jobs: bool = False
     """Some that count for `max_jobs` have not started yet."""
@@ -158,7 +159,7 @@ class ClaimPolicy:
     """
 
     def __init__(
-        self, concurrency: int, *, max_time: float | None = None, max_memory: int | None = None, poll_max: float | None = None
+        self, concurrency: int, max_time: float | None = None, max_memory: int | None = None, poll_max: float | None = None
     ) -> None:
         self.mode = Mode.IDLE
         self._concurrency = concurrency
@@ -180,7 +181,7 @@ class ClaimPolicy:
         if (reason := self._reached_limit(now - self._began, load)) is not None:
             return Stop(reason)
         self._estimate.update(load)
-        if now >= load.waiting_since + MAX_WAIT:
+        if now >= load.start_by:
             self._estimate.start_over()
             return ReturnWaiting()
         listen_until = self._busy_since + BUSY_AFTER if load.is_listening else math.inf
@@ -194,14 +195,14 @@ class ClaimPolicy:
         prefetch = min(prefetch, MAX_GATED_PREFETCH) if self._is_gated else prefetch
         refill_at = self._concurrency + prefetch // 2  # so that claims are few and large
         wanted = self._concurrency + prefetch - busy if busy <= refill_at and load.unsettled < MAX_UNSETTLED else 0
-        wanted = int(min(wanted, MAX_CLAIM_SIZE, load.jobs_left))
+        wanted = min(wanted, MAX_CLAIM_SIZE, load.jobs_left)
         free = min(max(self._concurrency - busy, 0), wanted)
 
         is_saturated = self.mode is Mode.SATURATED
         if wanted > 0 and (now >= self._next_poll or (is_saturated and (prefetch or not busy))):
             # After a full claim there may be more urgent jobs than the announced ones.
             return Claim(free, wanted - free, announced=not is_saturated and now < self._search_by)
-        until = min(now + (RECHECK_FREE if free else RECHECK_BUSY), load.waiting_since + MAX_WAIT, listen_until)
+        until = min(now + (RECHECK_FREE if free else RECHECK_BUSY), load.start_by, listen_until)
         wake_at = refill_at if is_saturated and prefetch else (0 if is_saturated else -1) if free else self._concurrency - 1
         return Wait(min(until, self._next_poll) if wanted > 0 else until, wake_at, for_pushes=wanted > 0 and not is_saturated)
 
