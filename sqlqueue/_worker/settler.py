@@ -122,10 +122,9 @@ class Settler:
         self._has_freed_jobs = self._has_members = False
         self._again = self._settle(group)
         self._ended.drop(count)
-        gated = any(held.delivery.ordered_by is not None or held.delivery.limits for held in group)
-        chained = any(held.delivery.is_chained for held in group)
+        has_successors = any((one := held.delivery).is_chained or one.ordered_by is not None or one.limits for held in group)
         has_failures = self._has_members and any(held.outcome is not None and held.outcome.status is Status.FAILED for held in group)
-        self._policy.observe(self._clock(), Settled(len(self._again), gated, chained, self._has_members, has_failures))
+        self._policy.observe(self._clock(), Settled(len(self._again), has_successors, self._has_members, has_failures))
         if self._has_freed_jobs:
             self._claim_wakeup.set()
 

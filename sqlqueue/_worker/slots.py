@@ -61,8 +61,7 @@ class Slots:
         self._busy: deque[None] = deque()
         """A counter that needs no lock."""
         self._wake_at = -1
-        self._last_start = self._run_seconds = 0.0
-        self._runs = self._overdue = 0
+        self._runs, self._run_seconds = 0, 0.0
         self.given = 0
         """How many jobs have been put here and were not returned."""
 
@@ -75,15 +74,15 @@ class Slots:
         """
         return len(self._busy)
 
-    def load(self) -> tuple[int, float, float, int, float, int]:
+    def load(self) -> tuple[int, float, int, float]:
         """
-        The first fields of a `Load`.
+        `busy`, when the first waiting job has to start, how many runs have ended so far, and how long those took.
         """
         try:
             start_by = self._waiting[0][1]
         except IndexError:
             start_by = math.inf
-        return len(self._busy), start_by, self._last_start, self._runs, self._run_seconds, self._overdue
+        return len(self._busy), start_by, self._runs, self._run_seconds
 
     def has_unstarted(self) -> bool:
         return any(held.started is None for held in self._in_flight.running())
@@ -98,8 +97,7 @@ class Slots:
         """
         Run these jobs as soon as there is a slot for them.
         """
-        self._last_start = now = self._clock()  # the slots were not slow while they had nothing to start
-        start_by = now + MAX_WAIT  # not counted from the claim: on a slow database nothing would ever start
+        start_by = self._clock() + MAX_WAIT  # not counted from the claim: on a slow database nothing would ever start
         runs = into_runs(jobs)
         with self._guard:
             self._busy.extend([None] * len(runs))
@@ -156,10 +154,7 @@ class Slots:
         """
         (jobs, start_by), host = waiting, self._host
         held = jobs[0]
-        if (now := self._clock()) > start_by:
-            self._overdue += 1
-            self._return(jobs)
-        elif not self._start(jobs, now):
+        if (now := self._clock()) > start_by or not self._start(jobs, now):
             self._return(jobs)
         elif held.delivery.chunk is not None:
             for member, outcome in zip(jobs, run_chunk(self._registry, jobs, host, host.call), strict=True):
@@ -184,7 +179,6 @@ class Slots:
         """
         if self._host.is_stopping or not (jobs[0].delivery.chunk is not None or jobs[0].may_start):  # a chunk checks its own members
             return False
-        self._last_start = now
         for held in jobs:
             held.started = now
         if self._host.is_stopping:  # again: a worker that stops returns all jobs without `started`, and those must not run

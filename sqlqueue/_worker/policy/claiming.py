@@ -35,7 +35,6 @@ MAX_PREFETCHED = 3000
 MAX_GATED_PREFETCH = 300
 MAX_UNSETTLED = 3000  # ended jobs keep their payloads in memory
 MAX_WAIT = 0.5  # seconds after which a job that has not started is returned, because the estimate was wrong
-RUNS_PER_PREFETCH = 4  # after such a return, the prefetch grows by one job for so many runs
 MIN_SAMPLES = 6
 PLAIN_CLAIM_EVERY = 1.0  # seconds. Prefetching passes over jobs that may not wait, so now and then a claim goes without it
 
@@ -72,13 +71,10 @@ class Load(NamedTuple):
     """Jobs that have a slot or wait for one."""
     start_by: float = math.inf
     """When the first of those that wait will have waited for `MAX_WAIT`."""
-    last_start: float = 0.0
     runs: int = 0
     """All runs that have ended so far."""
     run_seconds: float = 0.0
     """How long they took together."""
-    overdue: int = 0
-    """How often so far a slot has found that a job had waited too long."""
     unwritten: int = 0
     """Ended jobs that are about to be settled."""
     unsettled: int = 0
@@ -166,7 +162,9 @@ class ClaimPolicy:
         self._max_time = math.inf if max_time is None else max_time
         self._max_memory = math.inf if max_memory is None else max_memory
         self._poll_max = poll_max
-        self._estimate = _PrefetchEstimate(concurrency)
+        self._average: float | None = None
+        """Of the seconds that a job takes."""
+        self._window, self._sampled = concurrency + MIN_SAMPLES, Load()
         self._began: float | None = None
         self._last_found = 0.0
         self._next_poll = self._not_before = self._prefetch_until = -math.inf
@@ -180,9 +178,9 @@ class ClaimPolicy:
             self._began = self._last_found = now
         if (reason := self._reached_limit(now - self._began, load)) is not None:
             return Stop(reason)
-        self._estimate.update(load)
+        self._update_average(load)
         if now >= load.start_by:
-            self._estimate.start_over()
+            self._average = None  # it was wrong. No prefetching until the next job has ended
             return ReturnWaiting()
         listen_until = self._busy_since + BUSY_AFTER if load.is_listening else math.inf
         if now >= listen_until:
@@ -191,8 +189,7 @@ class ClaimPolicy:
 
         # A gated job counts until it is settled: a claim would only park its successor.
         busy = load.busy + (load.unwritten if self._is_gated else 0)
-        prefetch = self._estimate.size(now, load) if now < self._prefetch_until else 0
-        prefetch = min(prefetch, MAX_GATED_PREFETCH) if self._is_gated else prefetch
+        prefetch = self._prefetch() if now < self._prefetch_until else 0
         refill_at = self._concurrency + prefetch // 2  # so that claims are few and large
         wanted = self._concurrency + prefetch - busy if busy <= refill_at and load.unsettled < MAX_UNSETTLED else 0
         wanted = min(wanted, MAX_CLAIM_SIZE, load.jobs_left)
@@ -211,7 +208,7 @@ class ClaimPolicy:
         self._busy_since = min(self._busy_since, now) if found.jobs else math.inf
         # Claims of announced jobs pass over other lanes, and over jobs with keys.
         self._search_by = min(self._search_by, now + FIRST_POLL) if found.was_announced else math.inf
-        self._estimate.observe_claim(found.jobs)
+        self._window = max(self._concurrency, found.jobs) + MIN_SAMPLES  # in a large claim, a few jobs wait long for the GIL
         if found.jobs:
             self._last_found, self._is_gated = now, 2 * found.gated > found.jobs
         if claim.free:  # as long as plain claims bring jobs that may not wait, nothing overtakes those
@@ -240,6 +237,21 @@ class ClaimPolicy:
         """
         self._next_poll, self._was_woken = min(self._next_poll, self._not_before), True
 
+    def _update_average(self, load: Load) -> None:
+        before, self._sampled = self._sampled, load
+        if runs := load.runs - before.runs:
+            mean, weight = (load.run_seconds - before.run_seconds) / runs, 1 - (1 - 1 / self._window) ** runs
+            self._average = mean if self._average is None else self._average + (mean - self._average) * weight
+
+    def _prefetch(self) -> int:
+        """
+        How many jobs should wait in memory, so that no slot is ever idle.
+        """
+        if self._average is None:
+            return 0
+        size = int(self._concurrency * PREFETCH_SECONDS / max(self._average, 1e-6))
+        return min(size, MAX_GATED_PREFETCH if self._is_gated else MAX_PREFETCHED)
+
     def _interval(self, silence: float, found: Found) -> float:
         """
         Seconds until the next poll: the more, the longer no job was found. Never beyond the next due job.
@@ -254,39 +266,3 @@ class ClaimPolicy:
         if load.jobs_left <= 0 and not load.may_return_jobs:
             return MAX_JOBS
         return "max memory" if load.memory > self._max_memory else None
-
-
-class _PrefetchEstimate:
-    """
-    How many jobs should wait in memory so that no slot is ever idle, from the moving average of their durations.
-    """
-
-    def __init__(self, concurrency: int) -> None:
-        self._concurrency = concurrency
-        self._average: float | None = None
-        self._window = concurrency + MIN_SAMPLES
-        self._seen = Load()
-        self._runs_at_overdue: int | None = None
-
-    def observe_claim(self, jobs: int) -> None:
-        # Wider after a large claim, where the few jobs that waited for the GIL would distort the average.
-        self._window = max(self._concurrency, jobs) + MIN_SAMPLES
-
-    def update(self, load: Load) -> None:
-        before, self._seen = self._seen, load
-        if runs := load.runs - before.runs:
-            mean, weight = (load.run_seconds - before.run_seconds) / runs, 1 - (1 - 1 / self._window) ** runs
-            self._average = mean if self._average is None else self._average + (mean - self._average) * weight
-        if load.overdue != before.overdue:
-            self.start_over()
-
-    def start_over(self) -> None:
-        self._runs_at_overdue = self._seen.runs
-
-    def size(self, now: float, load: Load) -> int:
-        is_stalled = load.busy >= self._concurrency and now - load.last_start > PREFETCH_SECONDS
-        if self._average is None or is_stalled:
-            return 0
-        size = min(int(self._concurrency * PREFETCH_SECONDS / max(self._average, 1e-6)), MAX_PREFETCHED)
-        # Grow back slowly, or a workload that keeps fooling the estimate would be claimed and returned over and over.
-        return size if self._runs_at_overdue is None else min(size, (load.runs - self._runs_at_overdue) // RUNS_PER_PREFETCH)

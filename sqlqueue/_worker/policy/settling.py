@@ -11,8 +11,8 @@ from typing import NamedTuple
 __all__ = ["Fold", "Settle", "SettlePolicy", "Settled", "Wait", "may_hand_over"]
 
 MAX_GROUP_SIZE = 500  # the ids of one statement
-PACE, CHAIN_PACE = 0.02, 0.005  # the least seconds from one group to the next, and while the next links of chains wait for it
-GATHER_SECONDS = 0.001  # for which gated jobs, which are not paced, wait for the other running jobs
+PACE = 0.02  # the least seconds from one group to the next
+GATHER_SECONDS = 0.001  # for which a group that is not paced waits for the other running jobs
 RETRY_PAUSE = 0.1
 FOLD_AFTER = 0.05  # seconds from the end of a member until its batch is folded, if no other member ends here meanwhile
 FOLD_EVERY = 1.0
@@ -26,9 +26,8 @@ class Settled(NamedTuple):
 
     blocked: int = 0
     """How many have to be tried again."""
-    has_gated: bool = False
-    """Other jobs may be parked behind some of them."""
-    has_chained: bool = False
+    has_successors: bool = False
+    """Other jobs may wait for some of them: parked ones, or the next links of chains."""
     has_members: bool = False
     has_failures: bool = False
 
@@ -59,7 +58,7 @@ class SettlePolicy:
     def __init__(self) -> None:
         self._began = self._not_before = -math.inf
         self._retry_at = self._fold_at = self._fold_by = self._gather_until = math.inf
-        self._is_gated = False
+        self._is_urgent = False
 
     def decide(self, now: float, *, ended: int, held: int, is_closing: bool = False) -> Settle | Fold | Wait:
         """
@@ -72,7 +71,7 @@ class SettlePolicy:
         until, wake_at = min(self._retry_at, self._fold_at), 1
         if now < self._not_before and not is_closing:  # asleep, or each job that ends would cost a switch of threads
             until, wake_at = min(until, self._not_before), MAX_GROUP_SIZE
-        elif ended and self._is_gated and not is_closing:
+        elif ended and self._is_urgent and not is_closing:
             self._gather_until = min(self._gather_until, now + GATHER_SECONDS)
             until, wake_at = min(until, self._gather_until), min(max(held, 1), MAX_GROUP_SIZE)
         if ended < wake_at and now < until:
@@ -81,8 +80,8 @@ class SettlePolicy:
         return Settle(min(ended, MAX_GROUP_SIZE))
 
     def observe(self, now: float, settled: Settled) -> None:
-        self._is_gated = settled.has_gated
-        self._not_before = self._began + (0.0 if settled.has_gated else CHAIN_PACE if settled.has_chained else PACE)
+        self._is_urgent = settled.has_successors
+        self._not_before = self._began + (0.0 if settled.has_successors else PACE)
         self._retry_at = now + RETRY_PAUSE if settled.blocked else math.inf
         if settled.has_members:
             # While members end here all the time, none is the last one, and nobody waits for the count. A failure may stop its batch.
