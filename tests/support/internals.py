@@ -99,6 +99,11 @@ from sqlqueue._worker.host import WorkerHost
 from sqlqueue._worker.isolation.loading import QueueLoader
 from sqlqueue._worker.memory import memory_in_use
 from sqlqueue._worker.outages import LONGEST_OUTAGE
+from sqlqueue._worker.periodic import Periodic, Task
+from sqlqueue._worker.policy import claiming as claim_policy
+from sqlqueue._worker.policy import leases as lease_policy
+from sqlqueue._worker.policy import settling as settle_policy
+from sqlqueue._worker.policy import shutdown as shutdown_policy
 from sqlqueue._worker.policy.claiming import MAX_PREFETCHED
 from sqlqueue._worker.services import Services
 from sqlqueue._worker.settings import Environment
@@ -155,6 +160,7 @@ __all__ = [
     "Listeners",
     "Outcome",
     "OutcomeWriter",
+    "Periodic",
     "Permit",
     "PushOptions",
     "Quarantine",
@@ -172,6 +178,7 @@ __all__ = [
     "Summary",
     "Supervisor",
     "Tables",
+    "Task",
     "ThreadWatch",
     "TimeoutWatch",
     "Timeouts",
@@ -186,6 +193,7 @@ __all__ = [
     "before",
     "build_tables",
     "claim_as_worker",
+    "claim_policy",
     "claiming",
     "clean_text",
     "closed_for",
@@ -213,6 +221,7 @@ __all__ = [
     "judge",
     "kind_of",
     "lanes",
+    "lease_policy",
     "leases",
     "listen",
     "listeners_of",
@@ -241,7 +250,9 @@ __all__ = [
     "scheduler_of",
     "seconds",
     "services_for",
+    "settle_policy",
     "shorten_lock_waits",
+    "shutdown_policy",
     "start",
     "steering",
     "store_jobs",
