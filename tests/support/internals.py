@@ -90,11 +90,12 @@ from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
 from sqlqueue._waiting.admission import acquire_slot
-from sqlqueue._worker import Summary, maintenance, outages, steering, wakeups
+from sqlqueue._worker import Summary, change_listener, maintenance, outages, steering, wakeups
 from sqlqueue._worker import claimer as claiming
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.change_listener import ChangeListener
 from sqlqueue._worker.claimer import Claimer
+from sqlqueue._worker.ended_jobs import EndedJobs
 from sqlqueue._worker.host import WorkerHost
 from sqlqueue._worker.isolation.loading import QueueLoader
 from sqlqueue._worker.memory import memory_in_use
@@ -142,6 +143,7 @@ __all__ = [
     "ClaimedRow",
     "Claimer",
     "Consumer",
+    "EndedJobs",
     "Environment",
     "ErrorKind",
     "Failure",
@@ -192,6 +194,7 @@ __all__ = [
     "backoff_of",
     "before",
     "build_tables",
+    "change_listener",
     "claim_as_worker",
     "claim_policy",
     "claiming",
@@ -214,6 +217,7 @@ __all__ = [
     "failing",
     "find_limits",
     "from_json",
+    "has_claimed",
     "has_v2",
     "held",
     "is_failover",
@@ -234,6 +238,7 @@ __all__ = [
     "now",
     "one_line",
     "operations",
+    "outage_clock",
     "outages",
     "outcome_writer",
     "own_database",
@@ -257,6 +262,7 @@ __all__ = [
     "steering",
     "store_jobs",
     "supervisor_for",
+    "supervisor_of",
     "sweep_keys",
     "tables_of",
     "take_permits",
@@ -354,6 +360,24 @@ def supervisor_for(queue: Queue, queues: Sequence[str] = ("default",), **options
     return Supervisor(
         settings_of(Worker(queue, queues, **options)), parts_of(queue), LONGEST_OUTAGE, find_loader=lambda: QueueLoader.of(queue, None)
     )
+
+
+def supervisor_of(worker: Worker) -> Supervisor:
+    """Of a worker that runs."""
+    assert worker._supervisor is not None
+    return worker._supervisor
+
+
+def has_claimed(worker: Worker) -> bool:
+    return worker._supervisor is not None and len(worker._supervisor.services.consumer.lanes) > 0
+
+
+def outage_clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Seconds to append: workers with threads that are made from now on measure their outages by a clock that has skipped them."""
+    skipped: list[float] = []
+    monitor = outages.OutageMonitor
+    monkeypatch.setattr("sqlqueue._worker.services.OutageMonitor", lambda most, clock: monitor(most, lambda: clock() + sum(skipped)))
+    return skipped
 
 
 def services_for(worker: Worker, environment: Environment, **options: Any) -> Services:

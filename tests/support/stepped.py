@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from sqlqueue import Queue, Worker
-from tests.support.internals import Environment, services_for
+from tests.support.internals import Environment, SocketWakeup, Wakeup, services_for
 
 SERVICES = ("settler", "renewer", "steering", "claimer", "scheduling", "maintenance")
 MAX_STEPS = 1_000_000
@@ -24,12 +24,15 @@ class SteppedWorker:
     the machine changes none of its decisions. The database keeps its own clock.
 
     Handlers run one after another, on the caller's stack. One that calls `advance` takes so long: the other services and slots go on.
+
+    With `listens` it registers for pushes of other processes, see `hear`. With `is_embedded` it outlasts any outage, as after `start()`.
     """
 
-    def __init__(self, queue: Queue, queues: Any = None, **options: Any) -> None:
+    def __init__(self, queue: Queue, queues: Any = None, *, listens: bool = False, is_embedded: bool = False, **options: Any) -> None:
         self.now = 1000.0
         self.worker = Worker(queue, queues, **options)
-        self.services = services_for(self.worker, Environment(lambda: self.now, random.Random(0).random))
+        environment = Environment(lambda: self.now, random.Random(0).random, SocketWakeup if listens else Wakeup)
+        self.services = services_for(self.worker, environment, **({"patience": math.inf} if is_embedded else {}))
         self.deadlines = dict.fromkeys(SERVICES, -math.inf)
         self.stalled: set[str] = set()
         """Names of services, or "slots", that do nothing for now."""
@@ -67,6 +70,11 @@ class SteppedWorker:
             self.deadlines[name] = getattr(self.services, name).step(self.now)
         finally:
             self._stepping.remove(name)
+
+    def hear(self, timeout: float) -> None:
+        """Sleep in real time until something wakes the claimer, and step it. The worker's clock stands still, so no poll becomes due."""
+        self.services.claimer.sleep(timeout)
+        self.step("claimer")
 
     def run_slot(self) -> bool:
         """Run the next waiting job or chunk, if a slot is free."""

@@ -65,6 +65,24 @@ def work_off(queue: Queue, **options: Any) -> Summary:
     return Summary(str(worker.services.reason), 0.0, worker.counts)
 
 
+@contextmanager
+def held_at(gate: Gate, worker: SteppedWorker, count: int = 1) -> Iterator[None]:
+    """The next jobs of a stepped worker wait at the gate, each in a thread, while the test steps the services. Then they end."""
+    threads = [threading.Thread(target=worker.run_slot, daemon=True) for _ in range(count)]
+    worker.stalled.add("slots")
+    worker.advance(0)
+    for thread in threads:
+        thread.start()
+        gate.await_arrivals()
+    worker.stalled.remove("slots")
+    try:
+        yield
+    finally:
+        gate.open()
+        for thread in threads:
+            thread.join(PATIENCE)
+
+
 def work_off_in_threads(queue: Queue, **options: Any) -> Summary:
     """
     `work_off` for handlers that need threads, processes or the real clock. On a busy machine it may return prefetched jobs and claim them
