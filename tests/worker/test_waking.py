@@ -9,13 +9,13 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
 import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine, event
-from sqlalchemy.orm import Session, sessionmaker
+from sqlalchemy.orm import Session, SessionEvents, sessionmaker
 
 from sqlqueue import Queue
 from tests.support.internals import (
@@ -458,10 +458,19 @@ def test_nothing_is_kept_of_sessions_that_have_pushed(runs: Runs, engine: Engine
         assert len(commits._open) <= left
 
 
-def test_a_session_that_nobody_listens_to_gets_no_listener(runs: Runs, engine: Engine) -> None:
-    with Session(engine) as session, session.begin():
-        runs.queue.push_named(session, "note", {})
-        assert not event.contains(session, "after_commit", commits._after_commit)
+def test_a_push_adds_no_listener_to_its_session_or_to_the_class(runs: Runs, engine: Engine) -> None:
+    """Those that the import has put on `Session` serve all pushes, whether or not a worker waits for them."""
+
+    def listeners(session: Session) -> dict[str, list[Any]]:
+        return {name: list(getattr(session.dispatch, name)) for name in vars(SessionEvents) if not name.startswith(("_", "dispatch"))}
+
+    with Session(engine) as session:
+        before = listeners(session)
+        assert commits._after_commit in before["after_commit"]
+        for worker in (nullcontext(), heard(runs.queue)):
+            with worker, session.begin():
+                runs.queue.push_named(session, "note", {})
+                assert listeners(session) == before
 
 
 # --- the register of sleepers

@@ -54,10 +54,9 @@ def test_what_an_application_has_frozen_stays_frozen(queue: Queue, frozen: list[
 
 
 def test_a_worker_beside_a_program_freezes_nothing(queue: Queue, frozen: list[int]) -> None:
-    with working(queue, stop_when_empty=True) as worker:
-        worker.stop()
-    work_in_thread = frozen or [0]
-    assert work_in_thread == [0]
+    with working(queue):
+        eventually(lambda: frozen)
+    assert frozen == [0]
     assert gc.get_freeze_count() == 0
 
 
