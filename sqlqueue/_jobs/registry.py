@@ -38,6 +38,11 @@ class Outlet(Protocol):
         Whether the handler would only release its jobs now.
         """
 
+    def shorten_pause(self, seconds: float, /) -> None:
+        """
+        A test has let this much time pass.
+        """
+
     def close(self) -> None: ...
 
 

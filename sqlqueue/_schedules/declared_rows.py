@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any
@@ -22,7 +22,7 @@ from .._database.schema import Tables, in_utc
 from .._producer.pusher import Pusher
 from .firing import Firing, LastRun, fire
 from .planning import Plan, Skip, hand_over
-from .rules import in_words
+from .rules import Rule, in_words
 from .values import Schedule, ScheduleInfo, describe_work
 
 __all__ = [
@@ -37,6 +37,8 @@ __all__ = [
     "lock_row",
     "read_clock",
     "set_seen",
+    "shift_declared",
+    "shift_of_declared",
     "write_notes",
 ]
 
@@ -99,21 +101,29 @@ def declare(
     if resumes or notes.get("replaced") == rule.text:
         # A rollback. The rule's times count from the last run, skip or change of rule, so that none falls between the two rules.
         values["next_at"] = rule.next_after(max((time for time in (row.last_at, noted_at) if time is not None), default=row.seen_at))
-    values["next_at"], skips = hand_over(row.rule, row.next_at, values["next_at"], moment)
+    values["next_at"], skips = hand_over(row.rule, _shift(notes), row.next_at, values["next_at"], moment)
     connection.execute(sa.update(table).where(table.c.name == name).values(values))
-    write_notes(connection, tables, name, moment, job=job, replaced=row.rule, **_skip_notes(skips))
+    write_notes(connection, tables, name, moment, job=job, replaced=row.rule, shift=None, **_skip_notes(skips))
     return skips
 
 
 def fire_declared(
-    connection: sa.Connection, tables: Tables, pusher: Pusher, schedule: Schedule, *, row: sa.Row[Any] | None, plan: Plan, moment: datetime
+    connection: sa.Connection,
+    tables: Tables,
+    pusher: Pusher,
+    schedule: Schedule,
+    *,
+    row: sa.Row[Any] | None,
+    plan_by: Callable[[Rule], Plan],
+    moment: datetime,
 ) -> Firing:
     """
-    Carry out a plan, and move the locked row on in the same transaction. So it happens once, however many workers try.
+    Make a plan and carry it out, and move the locked row on in the same transaction. So it happens once, however many workers try.
     """
     notes, _ = _read_notes(connection, tables, schedule.name)
     last = LastRun(None if row is None else row.last_job_id, bool(notes.get("is_batch")))
-    firing = Firing(schedule.name, schedule.work(), schedule.overlap, plan, last)
+    plan = plan_by(schedule.rule.shifted(shift := _shift(notes)))
+    firing = Firing(schedule.name, schedule.work(), schedule.overlap, plan, last, shift)
     fire(connection, tables, pusher, [firing])
     if row is None:
         return firing
@@ -191,6 +201,29 @@ def write_notes(connection: sa.Connection, tables: Tables, name: str, moment: da
     """
     notes = _read_notes(connection, tables, name)[0] | changes
     _write(connection, tables, _key(NOTES, name), {key: value for key, value in notes.items() if value is not None}, moment)
+
+
+def shift_of_declared(connection: sa.Connection, tables: Tables, name: str) -> timedelta:
+    """
+    See `Rule.shifted`.
+    """
+    return _shift(_read_notes(connection, tables, name)[0])
+
+
+def shift_declared(connection: sa.Connection, tables: Tables, by: timedelta) -> None:
+    """
+    Move the rules and the notes back, after `Clock` has moved the rows.
+    """
+    for name, seen_at in connection.execute(sa.select(tables.schedules.c.name, tables.schedules.c.seen_at)).all():
+        notes, noted_at = _read_notes(connection, tables, name)
+        skipped_at = (in_utc(notes["skipped_at"]) - by).isoformat() if "skipped_at" in notes else None
+        write_notes(
+            connection, tables, name, noted_at or seen_at, shift=(_shift(notes) + by) // timedelta.resolution, skipped_at=skipped_at
+        )
+
+
+def _shift(notes: Mapping[str, Any]) -> timedelta:
+    return timedelta(microseconds=notes.get("shift", 0))
 
 
 def _skip_notes(skips: Sequence[Skip]) -> dict[str, str]:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import cache
 from typing import NamedTuple
 
 import sqlalchemy as sa
@@ -48,6 +49,8 @@ class Firing:
     overlap: bool
     plan: Plan
     last: LastRun
+    shift: timedelta
+    """See `Rule.shifted`. Handlers see due times without it, so that each fits the rule and none repeats."""
     has_pushed: bool = False
     skips: tuple[Skip, ...] = ()
     obstacle: int | None = None
@@ -65,18 +68,18 @@ def fire(connection: sa.Connection, tables: Tables, pusher: Pusher, firings: Seq
     """
     Push the planned times of at most 500 schedules.
     """
+    stamp = cache(datetime.isoformat)
     for firing in firings:
         firing.skips = firing.plan.skips
     for turn in range(max((len(firing.plan.times) for firing in firings), default=0)):
         due = [(firing, firing.plan.times[turn]) for firing in firings if turn < len(firing.plan.times)]
         unfinished = _unfinished(connection, tables, [firing.last for firing, _ in due if not firing.overlap])
-        stamps = {time: time.isoformat() for time in {time for _, time in due}}
         jobs = []
         for firing, time in due:
             if not firing.overlap and firing.last in unfinished:
                 firing.skip(time, UNFINISHED, firing.last.id)
                 continue
-            work = with_headers(firing.work, {"schedule": firing.name, "scheduled_at": stamps[time]})
+            work = with_headers(firing.work, {"schedule": firing.name, "scheduled_at": stamp(time + firing.shift)})
             if isinstance(work, Chain) and not firing.overlap:
                 work = Batch((work,), firing.name)  # each link has a new id, and only a batch knows when the last has ended
             if isinstance(work.links[0] if isinstance(work, Chain) else work, BoundJob):

@@ -62,18 +62,19 @@ def plan(rule: Rule, due: datetime, moment: datetime, started: datetime, *, paus
     return Plan(tuple(times), skips, next_at)
 
 
-def hand_over(old_rule: str, due: datetime, first: datetime, moment: datetime) -> tuple[datetime, tuple[Skip, ...]]:
+def hand_over(old_rule: str, shift: timedelta, due: datetime, first: datetime, moment: datetime) -> tuple[datetime, tuple[Skip, ...]]:
     """
     The next due time after a change of rule, and what is skipped. The latest time that is due by the old rule is still to be pushed.
 
     Args:
+        shift: of the old rule. The new one starts without.
         due: the next time by the old rule.
         first: the next time by the new one. After a rollback it may have passed, and then takes the place of the old rule's.
     """
     if due > moment:
         return first, ()
     try:
-        rule = read_rule(old_rule)
+        rule = read_rule(old_rule).shifted(shift)
     except OptionError:
         return min(due, first), ()
     last = rule.last_between(due, moment)

@@ -18,7 +18,7 @@ from .._jobs.parsing import parse_duration, parse_timezone
 from ..errors import OptionError
 from .cron import normalize, split_timezone, surprises
 
-__all__ = ["Rule", "cron_rule", "in_words", "interval_rule", "read_rule", "warn"]
+__all__ = ["EPOCH", "Rule", "cron_rule", "in_words", "interval_rule", "read_rule", "warn"]
 
 EPOCH = datetime(2000, 1, 1, tzinfo=UTC)
 MAX_INTERVAL = 366 * 86_400
@@ -45,6 +45,12 @@ class Rule:
             middle = following + (until - following) / 2
             due, until = (later, until) if (later := self.next_after(middle)) <= until else (following, middle)
         return due
+
+    def shifted(self, shift: timedelta) -> Rule:
+        """
+        The rule of a row that a test's `Clock` has moved back: all its due times come that much earlier, not only the next one.
+        """
+        return Rule(self.text, self.words, lambda moment: self.next_after(moment + shift) - shift) if shift else self
 
 
 def cron_rule(name: str, cron: object, timezone: object = None, *, default: tzinfo = UTC) -> Rule:

@@ -130,8 +130,9 @@ class Scheduler:
             row = lock_row(connection, tables.schedules, name)
             if row is None or row.next_at > moment or row.rule != schedule.rule.text:
                 return ()  # another worker was faster
-            planned = plan(schedule.rule, row.next_at, moment, self._in_force_since[name], paused=row.paused, catch_up=schedule.catch_up)
-            return fire_declared(connection, tables, self._pusher, schedule, row=row, plan=planned, moment=moment).skips
+            started = self._in_force_since[name]
+            plan_by = partial(plan, due=row.next_at, moment=moment, started=started, paused=row.paused, catch_up=schedule.catch_up)
+            return fire_declared(connection, tables, self._pusher, schedule, row=row, plan_by=plan_by, moment=moment).skips
 
         def note(connection: sa.Connection, error: str) -> None:
             if (row := lock_row(connection, tables.schedules, name)) is not None and row.next_at <= moment:

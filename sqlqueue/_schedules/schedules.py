@@ -28,10 +28,10 @@ from .._jobs.workflows import Workflow
 from .._producer.pusher import Pusher
 from ..errors import OptionError
 from .declared import DeclaredSchedules
-from .declared_rows import LIVE, fire_declared, forget_declared, list_declared, lock_row, read_clock, write_notes
+from .declared_rows import LIVE, fire_declared, forget_declared, list_declared, lock_row, read_clock, shift_of_declared, write_notes
 from .planning import PAUSED, Plan
 from .rules import read_rule
-from .stored_rows import encode, list_stored, run_stored, store
+from .stored_rows import encode, list_stored, run_stored, shift_of_stored, store
 from .values import ScheduleInfo, ScheduleRecorder, make_schedule
 
 if TYPE_CHECKING:
@@ -213,7 +213,7 @@ class Schedules:
             if (schedule := declared.get(name)) is not None:
                 row, moment = lock_row(connection, tables.schedules, name, wait=True), read_clock(connection)
                 plan = Plan((moment,), (), moment if row is None else row.next_at)
-                return fire_declared(connection, tables, self._pusher, schedule, row=row, plan=plan, moment=moment).result
+                return fire_declared(connection, tables, self._pusher, schedule, row=row, plan_by=lambda rule: plan, moment=moment).result
             if _is_name(name) and has_v2(connection, tables) and (row := lock_row(connection, tables.stored_schedules, name, wait=True)):
                 return run_stored(connection, tables, self._pusher, row).result
             raise OptionError(f"the code of this process has no schedule {name}; it has: {', '.join(sorted(declared)) or 'none'}")
@@ -257,7 +257,8 @@ class Schedules:
             values: dict[str, Any] = {"paused": paused}
             if row.paused and row.next_at <= (moment := read_clock(connection)):  # no worker has skipped these times yet
                 with suppress(OptionError):
-                    rule = read_rule(row.rule)
+                    shift = shift_of_declared(connection, tables, name) if table is tables.schedules else shift_of_stored(row.payload)
+                    rule = read_rule(row.rule).shifted(shift)
                     values["next_at"], last = rule.next_after(moment), rule.last_between(row.next_at, moment)
                     if table is tables.schedules:
                         write_notes(connection, tables, name, moment, skipped_at=last.isoformat(), skip_reason=PAUSED)

@@ -5,11 +5,12 @@ The rows of schedules made at run time. Each holds what it pushes, so any worker
 from __future__ import annotations
 
 import json
+import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import cache
 from typing import Any
 
@@ -41,6 +42,8 @@ __all__ = [
     "record_error",
     "run_stored",
     "scheduled_jobs",
+    "shift_of_stored",
+    "shift_stored",
     "store",
 ]
 
@@ -48,6 +51,8 @@ GROUP_SIZE = 500
 MAX_BYTES = 256 * 1024
 TRACE_HEADERS = ("traceparent", "tracestate", "sentry-trace")
 """Not stored: every future run would join the trace of the request that made the schedule."""
+SHIFT, MAX_SHIFT_LENGTH = re.compile(r'\{"shift":(\d+),'), 40
+"""The start of a payload whose row `Clock` has moved back, in microseconds. There it costs no query, and `unpack` ignores it."""
 
 
 def encode(schedule: Schedule) -> dict[str, Any]:
@@ -95,6 +100,29 @@ def _decode(payload: str, unique_options: str | None, pusher: Pusher) -> Workflo
         raise ArgumentError("its stored job cannot be read") from None
 
 
+def shift_of_stored(payload: object) -> timedelta:
+    """
+    See `Rule.shifted`.
+    """
+    found = SHIFT.match(str(payload))
+    return timedelta(microseconds=int(found[1]) if found else 0)
+
+
+def shift_stored(connection: sa.Connection, tables: Tables, by: timedelta) -> None:
+    """
+    Move the rules back, after `Clock` has moved the rows.
+    """
+    table = tables.stored_schedules
+    for name, payload in connection.execute(sa.select(table.c.name, table.c.payload)).all() if has_v2(connection, tables) else ():
+        shifted = _with_shift(str(payload), shift_of_stored(payload) + by)
+        connection.execute(sa.update(table).where(table.c.name == name).values(payload=shifted))
+
+
+def _with_shift(payload: str, shift: timedelta) -> str:
+    rest = payload[found.end() :] if (found := SHIFT.match(payload)) else payload.removeprefix("{")
+    return f'{{"shift":{shift // timedelta.resolution},{rest}' if shift else payload
+
+
 def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definition: Mapping[str, Any]) -> None:
     """
     Create or change a schedule. It keeps its pause, its last run, and a due time that still waits for a worker.
@@ -103,14 +131,17 @@ def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definit
     first = schedule.rule.next_after(moment)
     values = {**definition, "set_at": moment, "error": None, "next_at": first, "available_at": first}
     database = database_of(connection.dialect)
-    current = database.lock(sa.select(table.c.rule, table.c.next_at).where(table.c.name == schedule.name), wait=True)
+    head = sa.func.substr(table.c.payload, 1, MAX_SHIFT_LENGTH).label("head")
+    current = database.lock(sa.select(table.c.rule, table.c.next_at, head).where(table.c.name == schedule.name), wait=True)
     while not database.insert_or_lock(connection, table, {"name": schedule.name, "paused": False, **values}):
         if (row := connection.execute(current).one_or_none()) is None:
             continue  # deleted between the two statements
-        next_at = row.next_at
-        if row.rule != schedule.rule.text:
+        next_at, shift = row.next_at, shift_of_stored(row.head)
+        if row.rule == schedule.rule.text:
+            values["payload"] = _with_shift(definition["payload"], shift)
+        else:
             moment = read_clock(connection)  # again: a worker may have pushed `first` while this waited for the lock
-            next_at, skips = hand_over(row.rule, row.next_at, schedule.rule.next_after(moment), moment)
+            next_at, skips = hand_over(row.rule, shift, row.next_at, schedule.rule.next_after(moment), moment)
             values |= {"skipped_at": skips[0].last, "skip_reason": skips[0].reason} if skips else {}
         connection.execute(sa.update(table).where(table.c.name == schedule.name), values | {"next_at": next_at, "available_at": next_at})
         return
@@ -176,8 +207,9 @@ def fire_due(
     """
 
     @cache
-    def plan_for(rule: str, due: datetime, paused: bool, catch_up: bool) -> Plan:
-        return plan(read_rule(rule), min(due, moment), moment, started or moment, paused=paused, catch_up=catch_up or started is None)
+    def plan_for(shift: timedelta, text: str, due: datetime, paused: bool, catch_up: bool) -> Plan:
+        rule = read_rule(text).shifted(shift)
+        return plan(rule, min(due, moment), moment, started or moment, paused=paused, catch_up=catch_up or started is None)
 
     columns = tables.stored_schedules.c
     needed = columns[
@@ -188,7 +220,8 @@ def fire_due(
     firings, errors = [], {}
     for name, payload, unique, overlap, last_id, is_batch, *timing in connection.execute(database_of(connection.dialect).lock(query)).all():
         try:
-            firings.append(Firing(name, _decode(payload, unique, pusher), overlap, plan_for(*timing), LastRun(last_id, bool(is_batch))))
+            work, shift = _decode(payload, unique, pusher), shift_of_stored(payload)
+            firings.append(Firing(name, work, overlap, plan_for(shift, *timing), LastRun(last_id, bool(is_batch)), shift))
         except Exception as error:
             errors[name] = first_line(error)
             record_error(connection, tables, name, errors[name], moment)
@@ -211,7 +244,8 @@ def run_stored(connection: sa.Connection, tables: Tables, pusher: Pusher, row: s
     Push a locked schedule now. Its next time stays.
     """
     moment, work = read_clock(connection), _decode(row.payload, row.unique_options, pusher)
-    firing = Firing(row.name, work, row.overlap, Plan((moment,), (), row.next_at), LastRun(row.last_job_id, bool(row.last_is_batch)))
+    last = LastRun(row.last_job_id, bool(row.last_is_batch))
+    firing = Firing(row.name, work, row.overlap, Plan((moment,), (), row.next_at), last, shift_of_stored(row.payload))
     fire(connection, tables, pusher, [firing])
     _move_on(connection, tables, [firing], moment)
     return firing

@@ -36,6 +36,9 @@ class Sender:
     def is_holding(self) -> bool:
         return self.captured is None and self._throttle.is_holding
 
+    def shorten_pause(self, seconds: float, /) -> None:
+        self._throttle.shorten_pause(seconds)
+
     def close(self) -> None:
         self._pool.close()
 

@@ -60,6 +60,10 @@ class Throttle:
                 self._is_congested = False
                 self._changed.notify_all()
 
+    def shorten_pause(self, seconds: float) -> None:
+        with self._changed:
+            self._resume_at -= seconds
+
     def succeeded(self) -> None:
         with self._changed:
             if self._has_warned and self.is_down:

@@ -4,17 +4,28 @@ Let time pass for the jobs in a database.
 
 from __future__ import annotations
 
-from datetime import timedelta
+import json
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import to_json
 from .._database import before
 from .._database.expressions import microseconds
 from .._database.schema import Instant, Tables
 from .._database.versions import existing_columns
 from .._jobs.backoff import seconds as duration
+from .._jobs.job import BoundJob
+from .._jobs.workflows import CALLBACKS, pack, replace_jobs, unpack
 from .._queue import Queue, parts_of
+from .._schedules.declared_rows import shift_declared
+from .._schedules.rules import EPOCH
+from .._schedules.stored_rows import shift_stored
+from ..errors import ArgumentError
 from ._transactions import Target, call_async, transactions_on
 
 if TYPE_CHECKING:
@@ -29,11 +40,11 @@ LONGEST = 1000 * 366 * 86_400.0
 
 class Clock:
     """
-    Lets time pass for the jobs that are there: delays, backoff, leases, deadlines, unique keys, failures.
+    Lets time pass for the jobs that are there: delays, backoff, leases, deadlines, unique keys, failures, schedules.
 
-    The database's clock does not change. Instead, all times in the queue's tables move back, in one transaction. This works for every
-    process that uses these tables. Times that a test computes for `available_at` are compared with the real clock. A worker
-    that is running may lose its leases this way.
+    The database's clock does not change. Instead, all times in the queue's tables move back, in one transaction, and so do all future
+    due times of their schedules. This works for every process that uses these tables. What a test adds afterwards starts from the real
+    clock: a time that it computes for `available_at`, a new schedule or a new rule. A worker that is running may lose its leases.
 
     Args:
         on: an Engine, or a Session or Connection of the test, in whose transaction the times move. Without it, the queue's own
@@ -71,7 +82,9 @@ class Clock:
 
     def _move(self, on: Target, length: float) -> None:
         with transactions_on(self._queue, on, "advance") as transactions:
-            transactions.run(lambda connection: move_back(connection, parts_of(self._queue).database.tables, length))
+            transactions.run(lambda connection: _move_back(connection, parts_of(self._queue).database.tables, length))
+        for outlet in parts_of(self._queue).registry.outlets.values():
+            outlet.shorten_pause(length)
 
 
 def _length(by: float | timedelta, days: float, hours: float, minutes: float, seconds: float) -> float:
@@ -79,10 +92,57 @@ def _length(by: float | timedelta, days: float, hours: float, minutes: float, se
     return duration(by, "by", maximum=LONGEST) + duration(units, "by", maximum=LONGEST)
 
 
-def move_back(connection: sa.Connection, tables: Tables, seconds: float) -> None:
+def _move_back(connection: sa.Connection, tables: Tables, seconds: float) -> None:
     """
-    Let every moment in the tables be so many seconds earlier: to the rows it is as if the clock had gone on by that.
+    Make every timestamp in the tables so many seconds earlier: to the rows it is as if the clock had gone on by that.
     """
-    for table in existing_columns(connection, tables):
-        if moments := [column for column in table.c if isinstance(column.type, Instant)]:
-            connection.execute(sa.update(table).values({column: before(column, microseconds(seconds)) for column in moments}))
+    length, existing = microseconds(seconds), existing_columns(connection, tables)
+    for table in existing:
+        if timestamps := [column for column in table.c if isinstance(column.type, Instant)]:
+            connection.execute(sa.update(table).values({column: before(column, length) for column in timestamps}))
+    # As the database has rounded it, or a rule would miss the due time in its row by a fraction, and fire for both.
+    by = EPOCH - connection.execute(sa.select(before(sa.literal(EPOCH, Instant()), length))).scalar_one()
+    shift_declared(connection, tables, by)
+    shift_stored(connection, tables, by)
+    for table, columns in existing.items():
+        if in_json := [column for column in columns if column.name in IN_JSON]:
+            _move_in_json(connection, table, in_json, by)
+
+
+def _move_in_json(connection: sa.Connection, table: sa.Table, columns: Sequence[sa.Column[Any]], by: timedelta) -> None:
+    query = sa.select(table.c.id, *columns).where(sa.or_(*(column.is_not(None) for column in columns)))
+    for id, *texts in connection.execute(query).all():
+        changes = {}
+        for column, text in zip(columns, texts, strict=True):
+            with suppress(ArgumentError, LookupError, OverflowError, TypeError, ValueError):  # NULL, damaged or without a timestamp
+                if (moved := IN_JSON[column.name](text, by)) != text:
+                    changes[column] = moved
+        if changes:
+            connection.execute(sa.update(table).where(table.c.id == id).values(changes))
+
+
+def _move_workflow(text: str, by: timedelta) -> str:
+    def move(job: BoundJob) -> BoundJob:
+        options = {name: getattr(job.options, name) for name in ("available_at", "deadline")}
+        moved: dict[str, Any] = {name: value - by for name, value in options.items() if isinstance(value, datetime)}
+        return replace(job, options=replace(job.options, **moved))
+
+    return pack(replace_jobs(unpack(text), move))
+
+
+def _move_errors(text: str, by: timedelta) -> str:
+    return json.dumps([entry | {"at": _move_text(entry["at"], by)} for entry in json.loads(text)], separators=(",", ":"))
+
+
+def _move_progress(text: str, by: timedelta) -> str:
+    note = json.loads(text)
+    token, started = note["run"]
+    return to_json(note | {"run": [token, _move_text(started, by)]})
+
+
+def _move_text(timestamp: str, by: timedelta) -> str:
+    return (datetime.fromisoformat(timestamp) - by).isoformat()
+
+
+IN_JSON = {"errors": _move_errors, "progress": _move_progress, **dict.fromkeys(("chain", *CALLBACKS), _move_workflow)}
+"""The columns whose JSON holds timestamps."""

@@ -4,7 +4,8 @@ A clock that tests move on, and workers that die.
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import UTC, datetime, time, timedelta
+from functools import partial
 from typing import Any
 
 import pytest
@@ -13,12 +14,15 @@ from sqlalchemy import Engine
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fixed, Job, OptionError, Queue, Reason, StaleDelivery
+from sqlqueue import Fixed, Job, JobContext, OptionError, Queue, Reason, StaleDelivery, batch, chain
+from sqlqueue.middleware import RateLimited
 from sqlqueue.testing import Clock, worker_dies
 from tests.producer.test_push_async import ASYNC_DRIVERS
-from tests.support.internals import Instant, tables_of
+from tests.relay.support import Scripted
+from tests.support.internals import Instant, scheduler_of, tables_of
 from tests.support.rows import HOUR, change, failed_in, jobs_in, put, put_key, rows
 from tests.support.servers import Database
+from tests.support.workers import eventually
 
 
 @pytest.fixture
@@ -149,6 +153,167 @@ def test_time_does_not_go_back(clock: Clock) -> None:
     for wrong in ({"seconds": -1}, {"days": 10**6}, {"hours": -1, "minutes": 30}):
         with pytest.raises(OptionError, match="by"):
             clock.advance(**wrong)
+
+
+def test_fixed_times_of_later_links_and_callbacks_pass_too(queue, clock, note, seen):
+    soon = datetime.now(UTC) + HOUR
+    due, late = note.options(available_at=soon), note.options(deadline=soon)
+    with queue.begin() as session:
+        chain(note.bind("first"), due.bind("link"), late.bind("late link")).push(session)
+        batch([note.bind("member")], on_finish=due.bind("end")).push(session)
+    clock.advance(hours=2)
+    assert [run.reason for run in queue.drain() if run.status != "done"] == [Reason.DEADLINE_EXCEEDED]
+    assert sorted(seen) == ["end", "first", "link", "member"]
+
+
+def test_the_errors_of_earlier_attempts_age(queue, clock):
+    with queue.begin() as session:
+        id = queue.job(name="break", max_attempts=3)(lambda: 1 / 0).push(session).id
+    for _ in range(2):
+        queue.drain()
+        clock.advance(days=1)
+    assert [(datetime.now(UTC) + HOUR - error.failed_at).days for error in queue.get(id).errors] == [2, 1]
+
+
+def test_a_rate_limit_gives_one_permit_for_each_interval(queue, clock):
+    job = queue.job(name="call", middleware=[RateLimited(1, per=86_400)])(lambda: None)
+    push(queue, *[job.bind()] * 5)
+    done = queue.drain().counts["done"]
+    for _ in range(10):
+        clock.advance(hours=5)
+        done += queue.drain().counts["done"]
+    assert done == 3
+
+
+def test_the_pause_of_a_relay_goes_by(queue, clock):
+    broker = Scripted()
+    broker.answer = broker.be_away
+    push(queue, queue.relay("events", broker, backoff=Fixed(600)).bind("topic", 1))
+    assert queue.drain().counts == {"released": 1}
+    broker.answer = broker.accept
+    clock.advance(minutes=11)
+    assert queue.drain().counts == {"done": 1}
+
+
+# --- schedules ----------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def tick(queue, seen):
+    @queue.job(name="tick")
+    def tick(context: JobContext) -> None:
+        seen.append(datetime.fromisoformat(context.headers["scheduled_at"]))
+
+    return tick
+
+
+def store(queue, *arguments, **options):
+    with queue.begin() as session:
+        queue.schedules.set(session, "s", *arguments, **options)
+
+
+def far_hour(offset=0):
+    """An hour that does not begin during the test, in a time zone with this offset."""
+    return (datetime.now(UTC).hour + offset + 12) % 24
+
+
+def until_due(queue):
+    return queue.schedules.get("s").next_at - datetime.now(UTC)
+
+
+@pytest.fixture(params=["stored and drained", "stored", "declared"])
+def schedule(request, queue, tick):
+    """Adds the schedule "s". Returns what pushes and runs its due times."""
+
+    def add(*rule, **options):
+        (partial(queue.schedule, "s") if request.param == "declared" else partial(store, queue))(*rule, tick.bind(), **options)
+        look()
+        return look
+
+    def look():
+        if request.param != "stored and drained":
+            scheduler_of(queue).run()
+        queue.drain()
+
+    return add
+
+
+@pytest.mark.parametrize("kind", ["cron", "time zone", "interval"])
+@pytest.mark.parametrize("earlier", [0, 5.5], ids=["", "set after an advance"])
+def test_a_daily_schedule_fires_once_a_day(queue, clock, schedule, seen, *, kind, earlier):
+    clock.advance(hours=earlier)
+    rule, options = {
+        "cron": ([f"0 {far_hour()} * * *"], {}),
+        "time zone": ([f"0 {far_hour(9)} * * *"], {"timezone": "Asia/Tokyo"}),
+        "interval": ([], {"every": 86_400}),
+    }[kind]
+    look = schedule(*rule, catch_up=True, **options)
+    first = queue.schedules.get("s").next_at
+    clock.advance(until_due(queue) + HOUR)
+    for _ in range(12):
+        look()
+        clock.advance(hours=4)
+    assert seen == [first, first + 24 * HOUR]
+
+
+def test_uneven_due_times_keep_their_distances(queue, clock, schedule, seen):
+    look = schedule(f"0 {far_hour()} * * mon,thu")
+    due, waits = [queue.schedules.get("s").next_at], []
+    for _ in range(4):
+        clock.advance(until_due(queue))  # to the microsecond, which SQLite rounds
+        eventually(lambda: until_due(queue) < timedelta(milliseconds=-2))
+        look()
+        waits.append(round(until_due(queue) / HOUR))
+        due.append(due[-1] + waits[-1] * HOUR)
+    assert waits in ([72, 96, 72, 96], [96, 72, 96, 72])
+    assert seen == due[:-1]
+
+
+@pytest.mark.parametrize("schedule", ["stored", "declared"], indirect=True)
+def test_a_worker_skips_what_it_is_too_late_for_and_the_skip_ages(queue, clock, schedule, seen):
+    look = schedule(f"0 {far_hour()} * * *")
+    clock.advance(until_due(queue) + 25 * HOUR)
+    look()
+    clock.advance(hours=2)
+    info = queue.schedules.get("s")
+    assert (seen, info.next_at - info.skipped_at, round(until_due(queue) / HOUR)) == ([], 24 * HOUR, 21)
+
+
+def test_a_pause_and_a_run_by_hand_keep_the_time_of_day(queue, clock, schedule, seen):
+    look = schedule(f"0 {far_hour()} * * *")
+    first = queue.schedules.get("s").next_at
+    queue.schedules.pause("s")
+    clock.advance(until_due(queue) + 2 * HOUR)
+    queue.schedules.resume("s")
+    queue.schedules.run("s")
+    look()
+    assert [round((one - first) / HOUR) for one in seen] == [2]
+    assert round(until_due(queue) / HOUR) == 22
+
+
+def test_setting_a_schedule_again_keeps_its_time_of_day_and_a_new_rule_starts_from_the_real_clock(queue, clock, tick, seen):
+    store(queue, f"0 {(hour := far_hour())} * * *", tick.bind())
+    clock.advance(until_due(queue) + 2 * HOUR)
+    store(queue, f"0 {hour} * * *", tick.bind())
+    queue.drain()
+    assert (len(seen), round(until_due(queue) / HOUR)) == (1, 22)
+    store(queue, f"30 {hour} * * *", tick.bind())
+    assert queue.schedules.get("s").next_at.time() == time(hour, 30)
+    clock.advance(until_due(queue) + HOUR)
+    queue.drain()
+    assert [one.time() for one in seen] == [time(hour), time(hour, 30)]
+
+
+def test_a_rollback_takes_back_the_time_of_schedules(queue, engine, tick, seen):
+    store(queue, f"0 {far_hour()} * * *", tick.bind())
+    first = queue.schedules.get("s").next_at
+    for _ in range(2):
+        with engine.connect() as connection:
+            for _ in range(48):
+                Clock(queue, connection).advance(hours=1)
+                queue.drain(connection)
+    assert seen == [first, first + 24 * HOUR] * 2
+    assert queue.schedules.get("s").next_at == first
 
 
 # --- workers that die ---------------------------------------------------------------------------------------------------
