@@ -90,14 +90,14 @@ def run_delivery(
     if timeouts is None:
         with closing(Timeouts()) as own:
             return run_delivery(app, run, caught=caught, timeouts=own, in_session=in_session, loop=loop)
-    if run.delivery.name in app.registry.async_names:
+    if run.held.delivery.name in app.registry.async_names:
         options = {"caught": caught, "timeouts": timeouts, "in_session": in_session}
         return await_only(_run_on_this_loop(app, run, **options)) if can_await() else _run_on_own_loop(app, run, **options)
     call = _Call(app, run, timeouts, caught)
     # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
     variables = contextvars.copy_context()
     try:
-        if CHECKPOINT_HEADER in run.delivery.headers:
+        if CHECKPOINT_HEADER in run.held.delivery.headers:
             load_cursor(run)
         variables.run(variables.run(call.prepare, in_session, loop))
     except BaseException as error:  # sys.exit() and KeyboardInterrupt of a handler end the job, not the worker
@@ -135,7 +135,7 @@ async def run_delivery_async(
         ended(RETURNED)
         return
     try:
-        if CHECKPOINT_HEADER in run.delivery.headers:
+        if CHECKPOINT_HEADER in run.held.delivery.headers:
             await in_thread(partial(load_cursor, run))
         try:
             await call.prepare(in_session)()
@@ -187,13 +187,13 @@ class _Call:
         self._database = app.database
         self._registry = app.registry
         self._run = run
-        self._delivery = run.delivery
-        self._options = app.registry.code(run.delivery.name)
-        self._timeout = run.delivery.timeout or self._options.timeout
+        self._delivery = delivery = run.held.delivery
+        self._options = app.registry.code(delivery.name)
+        self._timeout = delivery.timeout or self._options.timeout
         self._timeouts = timeouts
         self._caught = caught
         self._chunked: ChunkedJob | None = None
-        self._deliveries = [run.delivery]
+        self._deliveries = [delivery]
         self._watch: Watch | None = None
         self._trace: tracing.RunTrace | None = None
         self._is_sensitive = self._has_raised = False

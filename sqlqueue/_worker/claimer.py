@@ -7,6 +7,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from operator import attrgetter
 
 from .._consumer.consumer import Consumer
 from .._consumer.requests import ClaimRequest
@@ -108,7 +109,7 @@ class Claimer:
             len(deliveries),
             took,
             gated=len([one for one in deliveries if (one.ordered_by is not None or one.limits) and one.chunk is None]),
-            all_may_wait=all(one.may_wait for one in deliveries),
+            all_may_wait=all(map(attrgetter("may_wait"), deliveries)),
             was_announced=was_announced,
             may_have_more=has_begun_to_listen or self._consumer.source.lookahead > 0,
             due_in=self._consumer.lanes.soonest(settings.queues),

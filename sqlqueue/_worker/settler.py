@@ -51,7 +51,8 @@ class Settler:
         """Jobs whose settlement has to be tried again."""
         self._batches: set[int] = set()
         """Batches awaiting a fold."""
-        self._has_freed_jobs = self._has_members = self._is_closing = False
+        self._settled = Settled()
+        self._has_freed_jobs = self._is_closing = False
 
     @property
     def unwritten(self) -> int:
@@ -119,12 +120,10 @@ class Settler:
 
     def _settle_next(self, count: int) -> None:
         group = self._again + self._ended.first(count)
-        self._has_freed_jobs = self._has_members = False
+        self._has_freed_jobs, self._settled = False, Settled()
         self._again = self._settle(group)
         self._ended.drop(count)
-        has_successors = any((one := held.delivery).is_chained or one.ordered_by is not None or one.limits for held in group)
-        has_failures = self._has_members and any(held.outcome is not None and held.outcome.status is Status.FAILED for held in group)
-        self._policy.observe(self._clock(), Settled(len(self._again), has_successors, self._has_members, has_failures))
+        self._policy.observe(self._clock(), self._settled._replace(blocked=len(self._again)))
         if self._has_freed_jobs:
             self._claim_wakeup.set()
 
@@ -156,11 +155,11 @@ class Settler:
                 return [again for held in group for again in self._settle([held])]
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
         self._batches |= results.batches
-        self._has_members |= bool(results.batches)
         self._reporter.finish(group, results, problem)
-        following = sum(1 for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits)
-        has_woken = results.has_woken and any(one.outcome.status is Status.FAILED for one in settlements)
-        self._has_freed_jobs |= following > len(results.successors) or results.has_released or has_woken
+        following = len([one for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits])
+        has_failures = Status.FAILED in [outcome.status for _, outcome in settlements]
+        self._has_freed_jobs |= following > len(results.successors) or results.has_released or (has_failures and results.has_woken)
+        self._settled = Settled(0, following > 0, bool(results.batches) or self._settled.has_members, has_failures)
         return [held for held in group if held.delivery.id in results.blocked]
 
     def _write(self, settlements: list[Settlement], *, is_last_try: bool) -> Results:

@@ -110,9 +110,13 @@ class Slots:
         """
         Return the jobs that wait for a slot to the database.
         """
-        while (waiting := self._next()) is not None:
+        while self._waiting:
+            try:
+                jobs, _ = self._waiting.popleft()
+            except IndexError:  # a slot was faster
+                return
             self._busy.pop()
-            self._return(waiting[0])
+            self._return(jobs)
 
     def drain(self) -> None:
         """
@@ -135,15 +139,11 @@ class Slots:
         The next job or chunk. None if there is none, or with `wait` after `close`.
         """
         while (wait or not self._tickets.empty()) and self._tickets.get():
-            if (waiting := self._next()) is not None:  # else it was returned
-                return waiting
+            try:
+                return self._waiting.popleft()
+            except IndexError:  # it was returned
+                continue
         return None
-
-    def _next(self) -> Waiting | None:
-        try:
-            return self._waiting.popleft()
-        except IndexError:
-            return None
 
     def run(self, waiting: Waiting, *, wait: bool = True) -> None:
         """
