@@ -172,7 +172,7 @@ def test_the_errors_of_earlier_attempts_age(queue, clock):
     for _ in range(2):
         queue.drain()
         clock.advance(days=1)
-    assert [(datetime.now(UTC) + HOUR - error.failed_at).days for error in queue.get(id).errors] == [2, 1]
+    assert [(datetime.now(UTC) + HOUR - error.failed_at).days for error in queue.lookup(id).errors] == [2, 1]
 
 
 def test_a_rate_limit_gives_one_permit_for_each_interval(queue, clock):
