@@ -32,6 +32,7 @@ from tests.support.internals import (
     own_database,
     registry_of,
     renew_leases,
+    supervisor_of,
     tables_of,
 )
 from tests.support.rows import put_each
@@ -83,21 +84,14 @@ class Crowd:
         with self.queue.begin() as session:
             self.queue.push_many(session, [job.bind() for job in jobs for _ in range(count)])
         assert self.queue.wait_empty(PATIENCE * 10)
-        supervisor = self.worker._supervisor
-        assert supervisor is not None
-        eventually(lambda: not supervisor.in_flight, "everything is settled and forgotten")
-        assert (
-            supervisor.in_flight.all(),
-            supervisor._slots.busy,
-            supervisor._slots._waiting.qsize(),
-            supervisor._settler.backlog,
-        ) == ([], 0, 0, 0)
+        services = supervisor_of(self.worker).services
+        eventually(lambda: services.settler.is_idle and not services.slots.busy, "everything is settled and forgotten")
+        assert services.slots.take() is None
         assert self._seen == set()
         self.queue.failed.forget(all=True)
 
     def counts(self) -> Counter[str]:
-        assert self.worker._supervisor is not None
-        return self.worker._supervisor.services.in_flight.counts
+        return supervisor_of(self.worker).services.in_flight.counts
 
 
 @pytest.fixture

@@ -1,8 +1,8 @@
 """
 Prefetching is invisible, also when slow jobs follow no-op jobs, which have made the worker claim far ahead.
 
-Nothing here is timed. A slow job takes at least `SLOW` seconds, so the number of starts bounds the time from below: a busy machine only
-starts fewer.
+Plain handlers run in the stepped worker. Async ones need threads and an event loop, but are not timed either: a slow job takes at least
+`SLOW` seconds, so the number of starts bounds the time from below, and a busy machine only starts fewer.
 """
 
 import asyncio
@@ -15,11 +15,13 @@ from datetime import timedelta
 import pytest
 from sqlalchemy.orm import Session
 
-from sqlqueue import JobContext, LockTimeout, Queue, Worker, batch
+from sqlqueue import JobContext, LockTimeout, Queue, batch
 from sqlqueue.events import JobAttempted, JobProcessing
-from tests.support.internals import RETURNED, Settlement, claiming, consumer_of, lanes, maintenance, steering
-from tests.support.rows import moment_of, put
-from tests.support.workers import PATIENCE, Gate, eventually, jobs, push, run_beside, work_off, working
+from sqlqueue.testing import Clock
+from tests.support.internals import maintenance, own_database
+from tests.support.rows import Trap, at_commit, claims_commit, moment_of, put
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, Gate, eventually, held_at, jobs, push, working
 
 SLOW = 0.2
 SLOTS = {"concurrency": 2, "async_concurrency": 2}
@@ -52,7 +54,7 @@ class Workload:
         eventually(lambda: self.started)
 
 
-@pytest.fixture(params=["plain", "async", "blocking the loop"])
+@pytest.fixture(params=["async", "blocking the loop"])
 def workload(queue, request):
     return Workload(queue, request.param)
 
@@ -70,6 +72,38 @@ def await_standstill(observer, queue):
     eventually(lambda: not leased(observer, queue))
 
 
+@pytest.mark.parametrize("change", ["pause", "cancel", "cancel the batch", "an urgent job", "an urgent job with a single attempt"])
+def test_prefetched_jobs_give_way_within_two_seconds(queue, observer, change):
+    starts, urgent = {}, []
+
+    @queue.job(name="slow")
+    def slow(context: JobContext):
+        starts[context.id] = worker.now
+        if len(starts) == 1:
+            assert len(leased(observer, queue)) >= BACKLOG
+            if change == "pause":
+                queue.pause("default")
+            elif change == "cancel":
+                for id in range(context.id + 1, context.id + BACKLOG):
+                    queue.cancel(id)
+            elif change == "cancel the batch":
+                queue.batches.cancel(pushed.id)
+            else:
+                urgent.extend(push(queue, "slow", priority=100, max_attempts=1 if "single" in change else 5))
+        worker.advance(SLOW)
+
+    queue.job(name="noop")(lambda: None)
+    push(queue, "noop", 10)
+    with queue.begin() as session:
+        pushed = batch([slow.bind() for _ in range(BACKLOG)]).push(session)
+    with SteppedWorker(queue, concurrency=1) as worker:
+        began = worker.now
+        worker.run_until(lambda: worker.now > began + 3)
+    assert worker.counts["retrying"] == 0
+    assert (starts[urgent[0]] if urgent else max(starts.values())) <= began + 2
+    assert {row["attempts"] for row in jobs(observer, queue)} <= {0}
+
+
 def test_a_pause_stops_prefetched_jobs(queue, observer, workload):
     push(queue, "slow", BACKLOG)
     with working(queue, None, **workload.slots):
@@ -83,22 +117,21 @@ def test_a_pause_stops_prefetched_jobs(queue, observer, workload):
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")  # on SQLite the claim would lock out the pause
 def test_a_pause_that_is_seen_during_a_claim_stops_its_jobs(queue, observer):
-    claiming, ran = Gate(), []
-    queue.job(name="job", limit=1, limit_key=lambda context: claiming.pass_through() or "key")(lambda: ran.append(True))
-    push(queue, "job")
-    with working(queue):
-        claiming.await_arrivals()
+    def pause(context):
         queue.pause("default")
-        eventually(lambda: consumer_of(queue).paused)
-        claiming.open()
-        eventually(lambda: ran or any(row["reserved_token"] and not row["reserved_until"] for row in jobs(observer, queue)))
-    assert not ran
+        worker.services.controls.run()
+        return "key"
+
+    queue.job(name="job", limit=1, limit_key=pause)(lambda: None)
+    push(queue, "job")
+    with SteppedWorker(queue) as worker:
+        worker.advance(1)
+    assert worker.counts == {"returned": 1}
     assert [row["attempts"] for row in jobs(observer, queue)] == [0]
 
 
 def test_a_pause_does_not_wait_for_other_maintenance(queue, observer, monkeypatch):
     gate, workload = Gate(), Workload(queue, "plain")
-    monkeypatch.setattr(maintenance, "CLEANING", 0.1)
     monkeypatch.setattr(maintenance.Repairer, "run", lambda *arguments: gate.pass_through())
     push(queue, "slow", BACKLOG)
     with working(queue, None, **SLOTS):
@@ -145,9 +178,35 @@ def test_an_urgent_job_overtakes_prefetched_jobs(queue, workload, max_attempts):
     assert workload.started.index(urgent) - before <= STARTS_IN_TWO_SECONDS
 
 
-@pytest.mark.parametrize("kind", ["plain", "async"])
-def test_a_second_worker_gets_its_share(queue, kind):
-    workload, starts = Workload(queue, kind), Counter()
+def test_a_second_worker_gets_its_share(queue):
+    starts, ids = [], []
+
+    @queue.job(name="slow")
+    def slow(context: JobContext):
+        ids.append(context.id)
+        if starts[-1] == first.worker.name:
+            first.advance(SLOW)
+            second.advance(0)
+            second.run_slot()
+        else:
+            second.advance(SLOW)
+
+    queue.job(name="noop")(lambda: None)
+    queue.on(JobProcessing)(lambda event: starts.append(event.worker))
+    push(queue, "noop", 10)
+    pushed = push(queue, "slow", 20)
+    with SteppedWorker(queue, concurrency=1) as first, SteppedWorker(queue, concurrency=1) as second:
+        second.stalled.add("slots")
+        for _ in range(5):
+            first.advance(SLOW)
+            second.advance(SLOW)
+            second.run_slot()
+    assert starts.count(second.worker.name) >= 7
+    assert sorted(ids) == pushed
+
+
+def test_a_second_worker_gets_its_share_of_async_jobs(queue):
+    workload, starts = Workload(queue, "async"), Counter()
     queue.on(JobProcessing)(lambda event: starts.update([event.worker]))
     push(queue, "slow", BACKLOG)
     with working(queue, **SLOTS), contextlib.ExitStack() as stack:
@@ -158,41 +217,40 @@ def test_a_second_worker_gets_its_share(queue, kind):
     assert len(workload.started) == len(set(workload.started)) == BACKLOG
 
 
-@pytest.mark.databases("postgresql")
-def test_returned_jobs_wake_an_idle_worker(queue, observer, monkeypatch):
-    ran = threading.Event()
-    queue.job(name="job")(ran.set)
-    push(queue, "job")
-    (delivery,) = queue.claim(lease=3600)
-    polls = []
-    monkeypatch.setattr(lanes, "SHARE", 0)  # a postponed search would wait for the end of the pause
-    monkeypatch.setattr(claiming.Claimer, "_pause", lambda *arguments: polls.append(1) or 3600)
-    with working(queue):
-        eventually(lambda: len(polls) >= 2)  # before and after it has registered as idle
-        consumer_of(queue).writer.settle([Settlement(delivery, RETURNED)], worker="another")
-        assert ran.wait(PATIENCE)
+def test_no_job_starts_after_its_deadline(queue, observer):
+    """It passes between the claim and the start."""
+
+    def take_long(connection):
+        worker.now += 601
+
+    queue.job(name="late")(lambda: None)
+    put(observer, queue, 5, name="late", payload="{}", deadline=moment_of(observer) + timedelta(seconds=600))
+    with SteppedWorker(queue, lease=3600) as worker:
+        with at_commit(own_database(queue).engine, Trap(take_long, at=claims_commit(queue))):
+            worker.step("claimer")
+        Clock(queue).advance(601)
+        worker.advance(1)
+    assert worker.counts == {"returned": 5, "failed": 5}
+    assert [(job.reason, job.attempts) for job in queue.failed.list()] == [("deadline_exceeded", 0)] * 5
 
 
-@pytest.mark.parametrize("is_async", [False, True])
-def test_no_job_starts_after_its_deadline(queue, observer, is_async):
-    """The first job ends just after the deadline of those that were prefetched with it."""
+def test_no_async_job_starts_after_its_deadline(queue, observer):
+    """The first job blocks the loop until just after the deadline of those that wait there."""
     ran = []
     deadline = moment_of(observer) + timedelta(seconds=1.5)
 
-    def late():
+    @queue.job(name="first")
+    async def first():
+        eventually(lambda: moment_of(observer) > deadline)
+
+    @queue.job(name="late")
+    async def late():
         ran.append(1)
 
-    async def late_async():
-        late()
-
-    queue.job(name="noop")(lambda: None)
-    queue.job(name="first")(lambda: eventually(lambda: moment_of(observer) > deadline))
-    queue.job(name="late")(late_async if is_async else late)
     due = deadline - timedelta(seconds=0.2)
-    push(queue, "noop", 10, available_at=due)
     push(queue, "first", available_at=due)
     put(observer, queue, 5, name="late", payload="{}", available_at=due, due_at=due, deadline=deadline)
-    with working(queue, concurrency=1):
+    with working(queue):
         assert queue.wait_empty(PATIENCE)
     assert ran == []
     assert [(job.reason, job.attempts) for job in queue.failed.list()] == [("deadline_exceeded", 0)] * 5
@@ -200,11 +258,8 @@ def test_no_job_starts_after_its_deadline(queue, observer, is_async):
 
 @pytest.mark.parametrize("change", ["pause", "cancel the batch"])
 @pytest.mark.parametrize("waits_for", ["a connection", "the lifespan"])
-def test_a_job_that_has_a_slot_and_still_waits_is_withdrawn(queue, engine, observer, monkeypatch, change, waits_for):
-    gate, ran, looks = Gate(), [], []
-    list_controls = steering.list_controls
-    monkeypatch.setattr(maintenance, "STEERING", 0.02)
-    monkeypatch.setattr(steering, "list_controls", lambda *arguments: looks.append(1) or list_controls(*arguments))
+def test_a_job_that_has_a_slot_and_still_waits_is_withdrawn(queue, engine, observer, change, waits_for):
+    gate, ran = Gate(), []
 
     @contextlib.asynccontextmanager
     async def lifespan():
@@ -221,14 +276,10 @@ def test_a_job_that_has_a_slot_and_still_waits_is_withdrawn(queue, engine, obser
         job = slow.job(name="job")(transactional if waits_for == "a connection" else coroutine)
         with engine.begin() as connection:
             pushed = batch([job.bind()]).push(connection)
-        with working(slow):
-            gate.await_arrivals()
+        with SteppedWorker(slow) as worker, held_at(gate, worker):
             queue.pause("default") if change == "pause" else queue.batches.cancel(pushed.id)
-            looks.clear()
-            eventually(lambda: len(looks) >= 2)
-            gate.open()
-            eventually(lambda: not leased(observer, queue))
-    assert ran == []
+            worker.advance(2)
+    assert (ran, leased(observer, queue)) == ([], [])
     assert all(row["attempts"] == 0 for row in jobs(observer, queue))
 
 
@@ -239,20 +290,20 @@ def test_a_worker_near_max_jobs_returns_what_waits_and_still_runs_as_many(queue,
     push(queue, "noop", 50)
     long = push(queue, "long")
     push(queue, "noop", 50)
-    worker = Worker(queue, concurrency=1, max_jobs=80)
-    ended = run_beside(worker)
-    gate.await_arrivals()
-    eventually(lambda: leased(observer, queue) == long)
-    gate.open()
-    assert ended.result(PATIENCE) == 0
-    assert worker.summary.counts["done"] == 80
+    with SteppedWorker(queue, concurrency=1, max_jobs=80) as worker:
+        worker.run_until(lambda: worker.services.settler.backlog + worker.counts["done"] == 50)
+        with held_at(gate, worker):
+            worker.advance(1)
+            assert leased(observer, queue) == long
+        worker.advance(1)
+    assert (worker.services.reason, worker.counts) == ("max jobs", {"done": 80, "returned": 29})
 
 
 def test_a_wrong_estimate_does_not_claim_and_return_the_backlog_again_and_again(queue):
     """The handlers take no time, and the slots are slow all the same."""
     queue.job(name="noop")(lambda: None)
-    queue.on(JobAttempted)(lambda event: time.sleep(0.01))
+    queue.on(JobAttempted)(lambda event: worker.advance(0.01))
     push(queue, "noop", 300)
-    counts = work_off(queue, concurrency=1, count_returned=True).counts
-    assert counts["done"] == 300
-    assert counts["returned"] <= 300 + 300 / 4
+    with SteppedWorker(queue, concurrency=1) as worker:
+        worker.run_until(lambda: worker.counts["done"] == 300)
+    assert worker.counts["returned"] <= 300 + 300 / 4

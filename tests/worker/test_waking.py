@@ -1,15 +1,15 @@
 """
-What ends the pause of a worker that has found nothing. Wherever a pause would hide what is tested, every pause is an hour.
+What ends the pause of a worker that has found nothing. Wherever a poll would hide what is tested, the worker's clock stands still.
 """
 
 from __future__ import annotations
 
 import gc
 import os
-import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -18,27 +18,27 @@ from sqlalchemy import Engine, event
 from sqlalchemy.orm import Session, SessionEvents, sessionmaker
 
 from sqlqueue import Queue
+from sqlqueue.events import WorkerLooping
+from sqlqueue.testing import Clock
 from tests.support.internals import (
     RETURNED,
-    ChangeListener,
+    JobSource,
     Settlement,
-    Wakeup,
+    SocketWakeup,
     after,
-    claiming,
+    change_listener,
     consumer_of,
     database_of,
-    lanes,
     listen,
     own_database,
     registry_of,
     sqlite,
-    supervisor_for,
     tables_of,
-    wakeups,
 )
 from tests.support.internals import after_commit as commits
 from tests.support.producers import job_ids
-from tests.support.rows import statements_of
+from tests.support.rows import Trap, at_statement, statements_of
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, push, working
 
 HOUR = 3600
@@ -49,11 +49,21 @@ class Runs:
 
     def __init__(self, queue: Queue) -> None:
         self.queue = queue
-        self._runs = threading.Semaphore(0)
-        queue.job(name="note")(self._runs.release)
+        self.count = 0
+        queue.job(name="note")(self._note)
 
-    def await_one(self) -> None:
-        assert self._runs.acquire(timeout=PATIENCE), "nobody woke up"
+    def _note(self) -> None:
+        self.count += 1
+
+    def await_wakeups(self, worker: SteppedWorker, count: int = 1) -> None:
+        """Until so many more have run. The worker's clock stands still."""
+        count, until = self.count + count, time.monotonic() + PATIENCE
+        worker.advance(0)
+        while self.count < count:
+            left = until - time.monotonic()
+            assert left > 0, "nobody woke up"
+            worker.hear(left)
+            worker.advance(0)
 
 
 @pytest.fixture
@@ -61,27 +71,26 @@ def runs(queue: Queue) -> Runs:
     return Runs(queue)
 
 
-@pytest.fixture
-def hours(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every pause is an hour."""
-    monkeypatch.setattr(claiming, "FIRST_PAUSE", 2 * HOUR)
-    monkeypatch.setattr(wakeups, "BUSY", HOUR)  # a push that begins while the worker counts as busy is only found by a poll
+@contextmanager
+def asleep(queue: Queue, queues: str | None = "default", *, first_search: float = 0.0, **options: Any) -> Iterator[SteppedWorker]:
+    """A worker that has found nothing, and listens."""
+    url = own_database(queue).engine.url
+    with SteppedWorker(queue, queues, listens=True, **options) as worker:
+        if url.get_backend_name() == "sqlite":  # only a poll finds a write within the same tick of the file system's clock as the last
+            os.utime(str(url.database), (0, 0))
+        with taking(worker, first_search):
+            worker.step("claimer")
+        worker.advance(0)
+        yield worker
 
 
-@pytest.fixture
-def asleep(monkeypatch: pytest.MonkeyPatch) -> threading.Semaphore:
-    """Released whenever a worker has nothing to do and begins to wait."""
-    begun = threading.Semaphore(0)
+def taking(worker: SteppedWorker, seconds: float) -> Any:
+    """The next statement takes so long."""
 
-    wait = ChangeListener.wait
+    def take(connection: sa.Connection) -> None:
+        worker.now += seconds
 
-    def waits(listener: ChangeListener, pause: float, *, has_room: bool) -> bool:
-        if has_room:
-            begun.release()
-        return wait(listener, pause, has_room=has_room)
-
-    monkeypatch.setattr(ChangeListener, "wait", waits)
-    return begun
+    return at_statement(own_database(worker.worker.queue).engine, Trap(take))
 
 
 def from_elsewhere(engine: Engine, queue: Queue, name: str = "default", **options: Any) -> None:
@@ -90,180 +99,153 @@ def from_elsewhere(engine: Engine, queue: Queue, name: str = "default", **option
         queue.push_named(connection, "note", {}, queue=name, **options)
 
 
-def wait_for(semaphore: threading.Semaphore) -> None:
-    assert semaphore.acquire(timeout=PATIENCE), "it never happened"
-
-
 # --- from any process
 
 
 @pytest.mark.databases("postgresql", "sqlite")
 @pytest.mark.parametrize("options", [{}, {"unique": "one"}], ids=["plain", "with a key"])
-def test_a_push_from_elsewhere_wakes_a_worker(
-    runs: Runs, engine: Engine, hours: None, asleep: threading.Semaphore, options: dict[str, Any]
-) -> None:
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
+def test_a_push_from_elsewhere_wakes_a_worker(runs: Runs, engine: Engine, options: dict[str, Any]) -> None:
+    with asleep(runs.queue) as worker:
         from_elsewhere(engine, runs.queue, **options)
-        runs.await_one()
+        worker.advance(0)
+        assert runs.count == 0, "no poll finds it"
+        runs.await_wakeups(worker)
 
 
 @pytest.mark.databases("postgresql", "sqlite")
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system cannot fork")
 @pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")
-def test_a_push_from_elsewhere_wakes_a_worker_whose_process_has_forked(
-    runs: Runs, engine: Engine, hours: None, asleep: threading.Semaphore
-) -> None:
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
+def test_a_push_from_elsewhere_wakes_a_worker_whose_process_has_forked(runs: Runs, engine: Engine) -> None:
+    with asleep(runs.queue) as worker:
         child = os.fork()
         if not child:
             os._exit(0)
         os.waitpid(child, 0)
         for _ in range(2):  # the first one may be found because the watch is a new one
             from_elsewhere(engine, runs.queue)
-            runs.await_one()
+            runs.await_wakeups(worker)
 
 
 @pytest.mark.databases("postgresql", "sqlite")
-def test_many_pushed_from_elsewhere_wake_a_worker(runs: Runs, engine: Engine, hours: None, asleep: threading.Semaphore) -> None:
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
+def test_many_pushed_from_elsewhere_wake_a_worker(runs: Runs, engine: Engine) -> None:
+    with asleep(runs.queue) as worker:
         with engine.begin() as connection:
             runs.queue.push_many(connection, [registry_of(runs.queue).find("note").bind() for _ in range(3)])
-        for _ in range(3):
-            runs.await_one()
+        runs.await_wakeups(worker, 3)
 
 
 @pytest.mark.databases("postgresql", "sqlite")
-def test_a_push_to_any_queue_wakes_a_worker_of_all_queues(runs: Runs, engine: Engine, hours: None, asleep: threading.Semaphore) -> None:
-    with working(runs.queue, None, poll_max=HOUR):
-        wait_for(asleep)
+def test_a_push_to_any_queue_wakes_a_worker_of_all_queues(runs: Runs, engine: Engine) -> None:
+    with asleep(runs.queue, None) as worker:
         for name in ("new", "newer"):
             from_elsewhere(engine, runs.queue, name)
-            runs.await_one()
+            runs.await_wakeups(worker)
         with engine.begin() as connection:
             runs.queue.push_many(connection, [registry_of(runs.queue).find("note").options(queue="many").bind()])
-        runs.await_one()
+        runs.await_wakeups(worker)
 
 
 @pytest.mark.databases("postgresql")
-def test_a_push_is_found_while_a_worker_stops_asking_for_notifications(runs, engine, hours, asleep, monkeypatch):
-    set_asleep, pushed = wakeups.set_asleep, []
-
-    def push_when_busy(*arguments, asleep):
-        set_asleep(*arguments, asleep=asleep)
-        if not asleep and not pushed:
-            pushed.append(from_elsewhere(engine, runs.queue))
-
-    monkeypatch.setattr(wakeups, "set_asleep", push_when_busy)
-    monkeypatch.setattr(wakeups, "BUSY", 0)
-    monkeypatch.setattr(lanes, "CHEAP_SEARCH", HOUR)  # a postponed search could find nothing before the worker counts as busy
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
+def test_a_push_is_found_while_a_worker_stops_asking_for_notifications(runs, engine, observer):
+    with asleep(runs.queue, poll_max=HOUR) as worker:
         from_elsewhere(engine, runs.queue)
-        runs.await_one()
-        runs.await_one()
-
-
-@pytest.mark.databases("postgresql")
-def test_a_stream_of_announced_jobs_does_not_hold_back_a_job_with_a_key(runs, engine, monkeypatch):
-    plain, wait = runs.queue.job(name="plain")(lambda: None), ChangeListener.wait
-    rounds, ended = iter(range(5)), threading.Event()
-
-    def push_and_wait(listener, pause, *, has_room):
-        if not (listener.is_idle and has_room):
-            return wait(listener, pause, has_room=has_room)
-        if next(rounds, None) is None:
-            return ended.wait()  # no more claims
-        time.sleep(claiming.FIRST_PAUSE)
-        with engine.begin() as connection:
-            plain.push(connection)
-            runs.queue.push_named(connection, "note", {}, unique="one")
-        return wait(listener, PATIENCE, has_room=True)
-
-    monkeypatch.setattr(wakeups, "BUSY", HOUR)
-    monkeypatch.setattr(lanes, "CHEAP_SEARCH", HOUR)
-    monkeypatch.setattr(ChangeListener, "wait", push_and_wait)
-    with working(runs.queue):
-        try:
-            runs.await_one()
-        finally:
-            ended.set()
-
-
-@pytest.mark.databases("postgresql")
-def test_an_announced_job_is_claimed_when_the_ordinary_claim_is_due_and_may_not_search(runs, engine, hours, asleep, monkeypatch):
-    poll = claiming.Claimer._poll
-
-    def poll_when_overdue(claimer, *arguments):
-        claimer._search_by = 0
-        return poll(claimer, *arguments)
-
-    monkeypatch.setattr(lanes.KnownLanes, "next_search", HOUR)
-    monkeypatch.setattr(claiming.Claimer, "_poll", poll_when_overdue)
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
+        runs.await_wakeups(worker)
+        worker.now += 0.3
+        worker.step("claimer")
+        assert sleepers(observer, runs.queue) == [False]
         from_elsewhere(engine, runs.queue)
-        runs.await_one()
+        worker.advance(0)
+    assert runs.count == 2
 
 
 @pytest.mark.databases("postgresql")
-def test_a_slow_claim_of_one_job_does_not_delay_the_next_announced_job(runs, engine, hours, asleep, monkeypatch):
-    plan = claiming.Claimer._plan_next_poll
-    monkeypatch.setattr(claiming, "LONGEST_LINGER", HOUR)
-    monkeypatch.setattr(claiming.Claimer, "_plan_next_poll", lambda claimer, jobs, demand, began: plan(claimer, jobs, demand, began - HOUR))
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
-        for _ in range(2):
-            from_elsewhere(engine, runs.queue)
-            runs.await_one()
+def test_a_stream_of_announced_jobs_does_not_hold_back_a_job_with_a_key(runs, engine):
+    plain = runs.queue.job(name="plain")(lambda: None)
+    with asleep(runs.queue) as worker:
+        worker.stalled.add("claimer")  # so each claim has a notification
+        for _ in range(4):
+            with engine.begin() as connection:
+                plain.push(connection)
+                runs.queue.push_named(connection, "note", {}, unique="one")
+            worker.hear(PATIENCE)
+            worker.advance(0.01)
+        assert runs.count > 0
+
+
+@pytest.mark.databases("postgresql")
+def test_an_announced_job_is_claimed_when_the_ordinary_claim_is_due_and_may_not_search(runs, engine):
+    with asleep(runs.queue, None, first_search=1.0) as worker:
+        worker.stalled.add("claimer")
+        for count, name in enumerate(("new", "newer"), 1):
+            from_elsewhere(engine, runs.queue, name)
+            worker.hear(PATIENCE)
+            worker.advance(0.1)
+            assert runs.count == count
+
+
+@pytest.mark.databases("postgresql")
+def test_a_slow_claim_of_one_job_does_not_delay_the_next_announced_job(runs, engine):
+    with asleep(runs.queue) as worker:
+        from_elsewhere(engine, runs.queue)
+        with taking(worker, 0.1) as slow:
+            runs.await_wakeups(worker)
+        assert slow.sprung
+        from_elsewhere(engine, runs.queue)
+        runs.await_wakeups(worker)
 
 
 @pytest.mark.databases("postgresql", "sqlite")
-def test_a_postponed_search_happens_although_its_time_has_passed_during_the_claim(runs, engine, hours, asleep, monkeypatch):
-    # Each search is postponed once, for less time than a claim takes.
-    monkeypatch.setattr(lanes.KnownLanes, "next_search", property(lambda known: 0 if known._back_at else 1e-9))
-    with working(runs.queue, None, poll_max=HOUR):
-        for name in ("new", "newer"):
-            wait_for(asleep)
-            from_elsewhere(engine, runs.queue, name, unique=name)  # a notification alone claims no job with a key
-            runs.await_one()
+def test_a_postponed_search_happens_although_its_time_has_passed_during_the_claim(runs, engine, monkeypatch):
+    claim = JobSource.claim
+
+    def claim_slowly(*arguments):
+        found = claim(*arguments)
+        worker.now += 0.1
+        return found
+
+    with asleep(runs.queue, None, first_search=0.005) as worker:
+        from_elsewhere(engine, runs.queue, "new", unique="one")  # a notification alone claims no job with a key
+        with monkeypatch.context() as patch:
+            patch.setattr(JobSource, "claim", claim_slowly)
+            worker.hear(PATIENCE)
+        assert not worker.services.in_flight, "the search was postponed"
+        worker.advance(0.002)  # less than between any two polls
+        assert runs.count == 1
 
 
 @pytest.mark.databases("postgresql", "sqlite")
-def test_a_failed_job_that_is_retried_wakes_a_worker(runs: Runs, hours: None, asleep: threading.Semaphore) -> None:
+def test_a_failed_job_that_is_retried_wakes_a_worker(runs: Runs) -> None:
     (id,) = push(runs.queue, "note")
     runs.queue.fail(runs.queue.claim()[0], "an error")
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
+    with asleep(runs.queue) as worker:
         assert runs.queue.failed.retry(id=id) == 1
-        runs.await_one()
+        runs.await_wakeups(worker)
 
 
-@pytest.mark.databases("sqlite")
-def test_what_another_worker_hands_back_wakes_one_that_sleeps(runs: Runs, hours: None, asleep: threading.Semaphore) -> None:
+@pytest.mark.databases("postgresql", "sqlite")
+def test_what_another_worker_hands_back_wakes_one_that_sleeps(runs: Runs) -> None:
     push(runs.queue, "note", 2)
     handed = runs.queue.claim(limit=2)
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
+    with asleep(runs.queue) as worker:
         consumer_of(runs.queue).writer.settle([Settlement(one, RETURNED) for one in handed], worker="worker")
-        for _ in handed:
-            runs.await_one()
+        runs.await_wakeups(worker, 2)
 
 
 @pytest.mark.databases("postgresql", "sqlite")
-def test_a_delayed_push_shortens_the_pause(runs: Runs, engine: Engine, hours: None, asleep: threading.Semaphore) -> None:
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
-        from_elsewhere(engine, runs.queue, delay=0.2)
-        runs.await_one()
+def test_a_delayed_push_shortens_the_pause(runs: Runs, engine: Engine) -> None:
+    with asleep(runs.queue, poll_max=HOUR) as worker:
+        worker.stalled |= {"steering", "scheduling", "maintenance"}
+        worker.now += HOUR  # after so much silence, the next poll comes in half an hour
+        worker.advance(0)
+        from_elsewhere(engine, runs.queue, delay=600)
+        worker.hear(PATIENCE)
+        Clock(runs.queue).advance(600)
+        worker.advance(601)
+    assert runs.count == 1
 
 
 @pytest.mark.databases("postgresql", "sqlite")
-def test_what_is_pushed_while_a_worker_falls_asleep_is_found(
-    runs: Runs, engine: Engine, hours: None, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_what_is_pushed_while_a_worker_falls_asleep_is_found(runs: Runs, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
     """It has found nothing, and nobody knows yet that it sleeps."""
     opens = database_of(engine.dialect).listen
 
@@ -274,20 +256,17 @@ def test_what_is_pushed_while_a_worker_falls_asleep_is_found(
         return watch
 
     monkeypatch.setattr(database_of(engine.dialect), "listen", open_between_two_pushes)
-    with working(runs.queue, poll_max=HOUR):
-        runs.await_one()
-        runs.await_one()
+    with asleep(runs.queue):
+        assert runs.count == 2
 
 
-def test_a_transaction_that_was_open_when_the_worker_fell_asleep_is_found(runs: Runs, engine: Engine, observer: Engine) -> None:
+def test_a_transaction_that_was_open_when_the_worker_fell_asleep_is_found(runs: Runs, engine: Engine) -> None:
     """It saw no sleeper to announce itself to. So the pauses begin short, and grow with the silence."""
-    with engine.connect() as connection:
-        runs.queue.push_named(connection, "note", {})
-        with working(runs.queue, poll_max=HOUR):
-            if database_of(engine.dialect).writes_with_key:
-                eventually(lambda: sleepers(observer, runs.queue) == [True])
-            connection.commit()
-            runs.await_one()
+    with SteppedWorker(runs.queue, listens=True, poll_max=HOUR) as worker:
+        with engine.begin() as connection:
+            runs.queue.push_named(connection, "note", {})
+            worker.advance(0)
+        worker.run_until(lambda: runs.count, within=0.1)
 
 
 @pytest.mark.databases("sqlite")
@@ -296,14 +275,15 @@ def test_a_file_that_cannot_be_watched_is_looked_at(runs: Runs, engine: Engine, 
         raise OSError("no more files")
 
     monkeypatch.setattr(database_of(engine.dialect), "listen", no_watch)
-    with working(runs.queue):
+    with asleep(runs.queue) as worker:
         from_elsewhere(engine, runs.queue)
-        runs.await_one()
+        worker.run_until(lambda: runs.count, within=0.1)
 
 
 @pytest.mark.databases("sqlite")
 def test_a_file_is_looked_at_less_often_after_some_silence(runs: Runs, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    bell = Wakeup()
+    os.utime(str(engine.url.database), (0, 0))  # so that the push is in another tick of the file system's clock
+    bell = SocketWakeup()
     watch: Any = listen(runs.queue, ("default",), bell.socket)
     pauses: list[float] = []
 
@@ -312,50 +292,40 @@ def test_a_file_is_looked_at_less_often_after_some_silence(runs: Runs, engine: E
         return True
 
     monkeypatch.setattr(watch._selector, "select", ring)
-    monkeypatch.setattr(sqlite, "REPEATS", ())
     assert not watch.wait(1)
     watch._quiet_since -= 60
     assert not watch.wait(1)
     from_elsewhere(engine, runs.queue)
     assert watch.wait(1)
+    watch._repeat_at.clear()
     assert not watch.wait(1)
     watch.close()
     assert pauses == [0.008, 0.04, 0.008]
 
 
 @pytest.mark.databases("sqlite")
-def test_a_commit_is_found_that_becomes_visible_after_its_last_write(runs, engine, hours, asleep, monkeypatch):
+def test_a_commit_is_found_that_becomes_visible_after_its_last_write(runs, engine, monkeypatch):
     """In WAL mode it is visible only after the fsync, which does not change the file."""
+    writes = []
     monkeypatch.setattr(sqlite.FileListener, "_look", lambda listener: len(writes))
-    writes, find_lanes = [], lanes.find_lanes
-
-    def commit_after_the_search(*arguments):
-        found = find_lanes(*arguments)
-        if writes and connection.in_transaction():
-            connection.commit()
-        return found
-
-    monkeypatch.setattr(lanes, "find_lanes", commit_after_the_search)
-    monkeypatch.setattr(lanes, "CHEAP_SEARCH", HOUR)  # every poll searches, however slow the last one was
     with engine.connect() as connection:
         connection.exec_driver_sql("PRAGMA journal_mode = WAL")
-        with working(runs.queue, poll_max=HOUR):
-            wait_for(asleep)
+        with asleep(runs.queue) as worker:
             runs.queue.push_named(connection, "note", {})
             writes.append("the job")
-            runs.await_one()
+            worker.hear(PATIENCE)
+            connection.commit()
+            runs.await_wakeups(worker)
 
 
 def test_without_notify_a_worker_looks(runs: Runs, engine: Engine, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    def no_watch(*arguments: Any) -> Any:
-        raise AssertionError("not wanted")
-
-    monkeypatch.setattr(database_of(engine.dialect), "listen", no_watch)
-    with working(runs.queue, notify=False, poll_max=0.05):
+    opened: list[object] = []
+    monkeypatch.setattr(database_of(engine.dialect), "listen", lambda *arguments: opened.append(arguments))
+    with asleep(runs.queue, notify=False, poll_max=0.05) as worker:
         assert not runs.queue._pusher.local_wakeups.subscribers
+        assert (opened, sleepers(observer, runs.queue)) == ([], [False])
         from_elsewhere(engine, runs.queue)
-        runs.await_one()
-    assert sleepers(observer, runs.queue) == []
+        worker.run_until(lambda: runs.count, within=0.05)
 
 
 # --- from this process
@@ -369,15 +339,13 @@ def heard(queue: Queue, *queues: str) -> Iterator[list[int]]:
         yield calls
 
 
-def test_a_push_of_this_process_wakes_a_worker(
-    runs: Runs, engine: Engine, hours: None, asleep: threading.Semaphore, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_push_of_this_process_wakes_a_worker(runs: Runs) -> None:
     """Also where nothing can be heard of other processes."""
-    monkeypatch.setattr(database_of(engine.dialect), "listen", lambda *arguments: None)
-    with working(runs.queue, poll_max=HOUR):
-        wait_for(asleep)
+    with SteppedWorker(runs.queue) as worker:
+        worker.advance(0)
         push(runs.queue, "note")
-        runs.await_one()
+        worker.advance(0)
+        assert runs.count == 1
 
 
 def test_a_worker_is_woken_after_the_commit(runs: Runs, engine: Engine, observer: Engine) -> None:
@@ -595,7 +563,6 @@ def test_pushes_beside_a_busy_worker_announce_nothing(
 def test_a_lost_connection_is_replaced_and_no_job_waits(
     runs: Runs, engine: Engine, observer: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(wakeups, "RETRY_PAUSE", 0.05)
     opened: list[Any] = []
     opens = database_of(engine.dialect).listen
 
@@ -604,14 +571,17 @@ def test_a_lost_connection_is_replaced_and_no_job_waits(
         return opened[-1]
 
     monkeypatch.setattr(database_of(engine.dialect), "listen", remember)
-    with working(runs.queue):
-        eventually(lambda: sleepers(observer, runs.queue) == [True])
+    with asleep(runs.queue) as worker:
         (watch,) = opened
         with observer.connect() as connection:
-            connection.execute(sa.text("SELECT pg_terminate_backend(:pid)"), {"pid": watch._driver.info.backend_pid})
+            connection.execute(sa.text("SELECT pg_terminate_backend(:pid, 60000)"), {"pid": watch._driver.info.backend_pid})
         from_elsewhere(engine, runs.queue)
-        runs.await_one()
-        eventually(lambda: len(opened) == 2)
+        runs.await_wakeups(worker)
+        worker.now += 60
+        worker.advance(0)
+        assert len(opened) == 2
+        from_elsewhere(engine, runs.queue)
+        runs.await_wakeups(worker)
 
 
 @pytest.mark.databases("postgresql")
@@ -619,31 +589,33 @@ def test_without_rights_on_the_register_a_worker_looks(runs: Runs, engine: Engin
     def refused(*arguments: Any, **options: Any) -> None:
         raise sa.exc.ProgrammingError("UPDATE", {}, Exception("permission denied"))
 
-    monkeypatch.setattr(wakeups, "set_asleep", refused)
-    with working(runs.queue):
+    monkeypatch.setattr(change_listener, "set_asleep", refused)
+    with asleep(runs.queue) as worker:
         from_elsewhere(engine, runs.queue)
-        runs.await_one()
+        worker.run_until(lambda: runs.count, within=0.1)
 
 
 # --- what it costs
 
 
-def test_a_look_in_vain_is_one_statement_and_the_pauses_grow(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lanes, "SHARE", 0)  # however slow this machine searches
-    supervisor = supervisor_for(queue, ("default", "mail"), concurrency=2)
-    claimer, stop = supervisor._claimer, threading.Event()
+@pytest.mark.parametrize("listens", [False, True])
+def test_a_look_in_vain_is_one_statement_and_the_pauses_grow(queue: Queue, listens: bool) -> None:
+    polls: list[float] = []
+    queue.on(WorkerLooping)(lambda event: polls.append(worker.now))
+    with SteppedWorker(queue, ("default", "mail"), listens=listens) as worker:
+        worker.stalled |= {"steering", "scheduling", "maintenance"}
+        worker.advance(0)
+        polls.clear()
+        with statements_of(own_database(queue).engine) as sent:
+            worker.advance(0.1)
+            early = len(polls)
+            worker.now += 600
+            worker.run_until(lambda: len(polls) == early + 3)
+    assert len(sent) == len(polls)
+    assert 2 <= early <= 7
     server = database_of(own_database(queue).engine.dialect)
-    claimer.claim(2, 0, stop)
-    with statements_of(own_database(queue).engine) as sent:
-        claimer.claim(2, 0, stop)
-    assert len(sent) == 1
-    for _ in range(20):
-        assert 0.01 < claimer._pause(0.9) <= 0.03
-        assert server.poll_max / 2 < claimer._pause(60) <= server.poll_max
-    if supervisor._listener.polled(False):
-        for _ in range(20):
-            assert claimer._pause(60) > 2
-    supervisor._listener.close()
+    longest = 3.0 if listens and own_database(queue).engine.dialect.name != "mysql" else server.poll_max
+    assert [later - earlier for earlier, later in pairwise(polls[early:])] == pytest.approx([longest] * 2)
 
 
 def test_a_worker_with_many_slots_has_few_connections(queue: Queue, engine: Engine) -> None:

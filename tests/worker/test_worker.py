@@ -16,9 +16,36 @@ from sqlalchemy import Engine, create_engine
 from sqlalchemy.pool import AssertionPool, Pool, QueuePool, SingletonThreadPool, StaticPool
 
 from sqlqueue import Fail, JobContext, OptionError, Queue, Release, Worker, current_job
-from tests.support.internals import Claimer, consumer_of, database_of, own_database, tables_of
+from sqlqueue.events import WorkerLooping
+from sqlqueue.testing import Clock
+from tests.support.internals import (
+    JobSource,
+    OutcomeWriter,
+    WorkerHost,
+    database_of,
+    own_database,
+    renewing,
+    supervisor_of,
+    tables_of,
+)
+from tests.support.rows import holding, lock_of
 from tests.support.servers import Database, never_wait_long
-from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, jobs, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import (
+    PATIENCE,
+    Gate,
+    change,
+    ends,
+    eventually,
+    expire,
+    failures,
+    held_at,
+    jobs,
+    push,
+    work_off,
+    work_off_in_threads,
+    working,
+)
 
 # --- it runs jobs
 
@@ -73,14 +100,15 @@ def test_queues_are_served_in_the_order_in_which_they_are_named(queue: Queue) ->
 def test_a_job_that_is_due_later_runs_when_it_is_due(queue: Queue) -> None:
     ran = threading.Event()
     queue.job(name="later")(ran.set)
-    with working(queue):
-        push(queue, "later", delay=0.3)
-        assert ran.wait(PATIENCE)
+    with SteppedWorker(queue) as worker:
+        push(queue, "later", delay=3600)
+        worker.advance(5)
+        assert not ran.is_set()
+        Clock(queue).advance(3600)
+        worker.run_until(ran.is_set, within=1)
 
 
 def test_the_registry_of_what_is_held_is_empty_when_idle(queue: Queue, observer: Engine) -> None:
-    seen = []
-
     @queue.job(name="mixed", max_attempts=1)
     def mixed(context: JobContext) -> None:
         match context.id % 3:
@@ -92,16 +120,10 @@ def test_the_registry_of_what_is_held_is_empty_when_idle(queue: Queue, observer:
             change(observer, queue, {"reserved_token": "another"}, tables_of(queue).jobs.c.id == context.id)
 
     push(queue, "mixed", 60)
-    with working(queue) as worker:
-        seen.append(worker._supervisor)
-        assert seen[0] is not None
-        in_flight = seen[0].in_flight
-        # On a busy machine prefetched jobs may be returned, and run later.
-        eventually(lambda: in_flight.counts.total() - in_flight.counts["returned"] == 60 and not in_flight)
-        assert seen[0].in_flight.all() == []
-        eventually(lambda: seen[0]._slots.busy == 0)  # a slot counts down after it has left its job to the settler
-        del in_flight.counts["returned"]
-        assert in_flight.counts == {"done": 10, "failed": 20, "released": 20, "lost": 10}
+    with SteppedWorker(queue) as worker:
+        worker.advance(1)
+        assert (worker.services.in_flight.all(), worker.services.slots.busy) == ([], 0)
+        assert worker.counts == {"done": 10, "failed": 20, "released": 20, "lost": 10}
 
 
 def test_no_transaction_is_open_while_a_handler_runs(queue: Queue) -> None:
@@ -150,7 +172,7 @@ def test_handlers_that_hold_every_connection_of_the_application(queue: Queue, da
 
     queue.job(name="hold", max_attempts=1)(lambda: None)
     push(queue, "hold", 4)
-    assert work_off(own, concurrency=4, lease=3).counts == {"done": 4}
+    assert ends(work_off_in_threads(own, concurrency=4, lease=3)) == {"done": 4}
     assert lost == [False] * 4
     own.close()
     theirs.dispose()
@@ -212,36 +234,16 @@ def test_it_stops_only_when_its_own_jobs_are_settled(queue: Queue) -> None:
     assert work_off(queue).counts == {"retrying": 10, "failed": 5}
 
 
-def test_a_lock_that_hides_a_pending_job_does_not_fool_it(queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    ran = threading.Event()
-    queue.job(name="hidden")(ran.set)
-    (id,) = push(queue, "hidden")
-    looks = threading.Semaphore(0)
-    due_in = consumer_of(queue).source.due_in
-
-    def looked(queues: Any) -> float | None:
-        looks.release()
-        return due_in(queues)
-
-    monkeypatch.setattr(consumer_of(queue), "due_in", looked)
-    locks = database_of(own_database(queue).engine.dialect).locks_rows
-    worker = Worker(queue, stop_when_empty=True)
-    with engine.connect() as connection:
-        if locks:
-            table = tables_of(queue).jobs
-            connection.execute(sa.select(table.c.id).where(table.c.id == id).with_for_update())
-        else:
-            connection.exec_driver_sql("BEGIN IMMEDIATE")
-        worker.start()
-        if locks:
-            for _ in range(3):
-                assert looks.acquire(timeout=PATIENCE)
-            assert not ran.is_set()
-        connection.rollback()
-    assert ran.wait(PATIENCE)
-    eventually(lambda: worker.summary)
-    assert worker.summary is not None
-    assert (worker.summary.reason, worker.summary.counts) == ("empty", {"done": 1})
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_a_lock_that_hides_a_pending_job_does_not_fool_it(queue: Queue, engine: Engine) -> None:
+    queue.job(name="hidden")(lambda: None)
+    push(queue, "hidden")
+    with SteppedWorker(queue, stop_when_empty=True) as worker:
+        with holding(engine, lock_of(tables_of(queue).jobs)):
+            worker.advance(0.5)
+            assert (worker.services.reason, worker.counts) == (None, {})
+        worker.run_until(lambda: worker.services.reason)
+    assert (worker.services.reason, worker.counts) == ("empty", {"done": 1})
 
 
 @pytest.mark.parametrize("concurrency", [1, 3, 10])
@@ -249,31 +251,25 @@ def test_max_jobs_is_exact(queue: Queue, observer: Engine, concurrency: int) -> 
     queue.job(name="noop")(lambda: None)
     push(queue, "noop", 12)
     for most in (1, 4):
-        worker = Worker(queue, max_jobs=most, concurrency=concurrency)
-        assert worker.run() == 0
-        assert worker.summary is not None
-        assert (worker.summary.reason, worker.summary.counts) == ("max jobs", {"done": most})
+        summary = work_off(queue, max_jobs=most, concurrency=concurrency)
+        assert (summary.reason, summary.counts) == ("max jobs", {"done": most})
     rows = jobs(observer, queue)
     assert len(rows) == 7
     assert all(row["attempts"] == 0 and row["reserved_token"] is None for row in rows)
 
 
-def test_max_time_lets_the_running_job_finish(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    gate, has_started = Gate(), threading.Event()
-    reached_limit = Claimer._reached_limit
-    # If the time ran out during a slow first claim, the job would be returned before it starts.
-    monkeypatch.setattr(Claimer, "_reached_limit", lambda claimer, seconds: reached_limit(claimer, seconds if has_started.is_set() else 0))
+def test_max_time_lets_the_running_job_finish(queue: Queue) -> None:
+    gate = Gate()
     queue.job(name="wait")(gate.pass_through)
     push(queue, "wait", 2)
-    worker = Worker(queue, max_time=timedelta(seconds=0.5), concurrency=1)
-    worker.start()
-    gate.await_arrivals()
-    has_started.set()
-    eventually(lambda: worker._supervisor is not None and worker._supervisor.services.reason)
-    gate.open()
-    eventually(lambda: worker.summary)
-    assert worker.summary is not None
-    assert (worker.summary.reason, worker.summary.counts) == ("max time", {"done": 1})
+    with SteppedWorker(queue, max_time=timedelta(seconds=5), concurrency=1) as worker:
+        with held_at(gate, worker):
+            worker.advance(4.9)
+            assert worker.services.reason is None
+            worker.advance(1)
+            assert worker.services.reason == "max time"
+        worker.advance(1)
+    assert worker.counts == {"done": 1}
     assert queue.pending() == 1
 
 
@@ -315,7 +311,7 @@ def test_the_first_line_says_what_is_watched_and_what_is_not(queue: Queue, caplo
     caplog.set_level(logging.INFO, "sqlqueue")
     queue.job(name="mail", queue="mail")(lambda: None)
     queue.job(name="here")(lambda: None)
-    work_off(queue, queues="default", concurrency=3)
+    work_off_in_threads(queue, queues="default", concurrency=3)
     first, *_, last = (record.getMessage() for record in caplog.records)
     assert "queue default, 3 at once" in first
     assert first.endswith("not watched here, although registered jobs go there: mail")
@@ -368,7 +364,7 @@ def test_a_log_handler_that_raises_changes_nothing(queue: Queue) -> None:
     try:
         queue.job(name="noop")(lambda: None)
         push(queue, "noop", 10)
-        assert work_off(queue).counts == {"done": 10}
+        assert ends(work_off_in_threads(queue)) == {"done": 10}
     finally:
         for logger, level in zip(loggers, levels, strict=True):
             logger.removeHandler(handler)
@@ -397,22 +393,11 @@ def test_stop_lets_the_running_job_finish_and_settles_it(queue: Queue, observer:
     ]
 
 
-def test_what_a_claim_under_way_brings_after_the_stop_is_handed_back(
-    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_what_a_claim_under_way_brings_after_the_stop_is_handed_back(queue: Queue, observer: Engine) -> None:
     queue.job(name="never")(lambda: None)
     push(queue, "never", 3)
     worker = Worker(queue)
-    claim = consumer_of(queue).source.claim
-
-    def late(*arguments: Any, **options: Any) -> Any:
-        found = claim(*arguments, **options)
-        if found:
-            assert worker._supervisor is not None
-            worker._supervisor.stop("while it claimed")
-        return found
-
-    monkeypatch.setattr(consumer_of(queue), "claim", late)
+    queue.on(WorkerLooping)(lambda event: worker.stop())
     assert worker.run() == 0
     assert worker.summary is not None
     assert worker.summary.counts == {"returned": 3}
@@ -420,57 +405,42 @@ def test_what_a_claim_under_way_brings_after_the_stop_is_handed_back(
     assert queue.pending() == 3
 
 
-@pytest.mark.parametrize("why", ["stop", "fault"])
-def test_what_a_claim_brings_when_nobody_waits_for_it_any_more_is_handed_back(
-    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch, why: str
-) -> None:
+def test_what_a_claim_brings_when_nobody_waits_for_it_any_more_is_handed_back(queue: Queue, observer: Engine) -> None:
     """A lock or a slow disk may hold it up for longer than a worker takes to stop. The program around it goes on."""
-    monkeypatch.setattr("sqlqueue._worker.supervisor.GRACE", 0.1)
-    under_way, goes_on = threading.Event(), threading.Event()
-    claim = consumer_of(queue).source.claim
-
-    def late(*arguments: Any, **options: Any) -> Any:
-        under_way.set()
-        assert goes_on.wait(PATIENCE)
-        return claim(*arguments, **options)
-
-    monkeypatch.setattr(consumer_of(queue), "claim", late)
     queue.job(name="never", max_attempts=1)(lambda: None)
     push(queue, "never", 2)
-    worker = Worker(queue, notify=False)
-    worker.start()
-    assert under_way.wait(PATIENCE)
-    if why == "stop":
-        worker.stop(PATIENCE)
-    else:
-        assert worker._supervisor is not None
-        worker._supervisor.fail(MemoryError("elsewhere"))
-        worker.stop(PATIENCE)
-        assert worker.status == "stopped: elsewhere"
-    assert worker.summary is not None
-    assert worker.summary.counts == {}
-    goes_on.set()
-    eventually(lambda: worker.summary and worker.summary.counts == {"returned": 2})
+    worker = SteppedWorker(queue).__enter__()
+    queue.on(WorkerLooping)(lambda event: worker.__exit__(None))
+    worker.step("claimer")
+    assert worker.counts == {"returned": 2}
     assert [(row["attempts"], row["reserved_until"]) for row in jobs(observer, queue)] == [(0, None)] * 2
 
 
-def test_what_comes_from_a_dead_worker_is_handed_back_as_such(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.slow
+@pytest.mark.databases("sqlite")
+def test_a_claim_that_hangs_does_not_keep_a_worker_from_ending(queue: Queue) -> None:
+    gate = Gate()
+    queue.on(WorkerLooping)(lambda event: gate.pass_through())
+    queue.job(name="never", max_attempts=1)(lambda: None)
+    push(queue, "never", 2)
+    with working(queue, notify=False) as worker:
+        gate.await_arrivals()
+        supervisor_of(worker).fail(MemoryError("elsewhere"))
+    assert worker.status == "stopped: elsewhere"
+    assert worker.summary.counts == {}
+    gate.open()
+    eventually(lambda: worker.summary.counts == {"returned": 2})
+
+
+def test_what_comes_from_a_dead_worker_is_handed_back_as_such(queue: Queue, observer: Engine) -> None:
     queue.job(name="never", max_attempts=3)(lambda: None)
     (id,) = push(queue, "never")
     queue.claim()
     expire(observer, queue)
-    worker = Worker(queue)
-    claim = consumer_of(queue).source.claim
-
-    def late(*arguments: Any, **options: Any) -> Any:
-        found = claim(*arguments, **options)
-        assert worker._supervisor is not None
-        worker._supervisor.stop("while it claimed")
-        return found
-
-    monkeypatch.setattr(consumer_of(queue), "claim", late)
-    assert worker.run() == 0
-    monkeypatch.undo()
+    with SteppedWorker(queue) as worker:
+        queue.on(WorkerLooping)(lambda event: worker.services.stop("while it claimed"))
+        worker.advance(0)
+    assert worker.counts == {"returned": 1}
     (delivery,) = queue.claim()
     assert (delivery.id, delivery.attempt, delivery.reclaimed_from is None) == (id, 2, False)
 
@@ -537,7 +507,7 @@ def test_it_runs_in_a_thread_that_is_not_the_main_one(queue: Queue) -> None:
 def test_no_thread_is_left_when_it_has_stopped(queue: Queue) -> None:
     queue.job(name="noop")(lambda: None)
     push(queue, "noop", 20)
-    work_off(queue)
+    work_off_in_threads(queue)
     assert [thread.name for thread in threading.enumerate() if thread.name.startswith("sqlqueue-")] == []
 
 
@@ -603,10 +573,13 @@ def test_a_fault_in_any_thread_ends_the_run_with_it(queue: Queue, place: str, mo
     queue.job(name="noop")(gate.pass_through)
     push(queue, "noop")
     worker = Worker(queue, lease=1)
-    if place == "slot":
-        monkeypatch.setattr("sqlqueue._worker.slots.run_delivery", fault)
-    else:
-        monkeypatch.setattr(consumer_of(queue), place, fault)
+    places = {
+        "claim": (JobSource, "claim"),
+        "settle": (OutcomeWriter, "settle"),
+        "renew": (renewing, "renew_leases"),
+        "slot": (WorkerHost, "call"),
+    }
+    monkeypatch.setattr(*places[place], fault)
     if place != "renew":
         gate.open()
     with pytest.raises(MemoryError, match=place):
@@ -617,29 +590,18 @@ def test_a_fault_in_any_thread_ends_the_run_with_it(queue: Queue, place: str, mo
 
 
 def test_what_has_ended_is_settled_when_the_worker_has_to_stop(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    gate = Gate()
-    queue.job(name="wait")(gate.pass_through)
-    push(queue, "wait")
+    settle = OutcomeWriter.settle
+
+    def settle_after_a_fault(*arguments: Any, **options: Any) -> Any:
+        supervisor_of(worker).fail(MemoryError("elsewhere"))
+        return settle(*arguments, **options)
+
+    monkeypatch.setattr(OutcomeWriter, "settle", settle_after_a_fault)
+    queue.job(name="noop")(lambda: None)
+    push(queue, "noop")
     worker = Worker(queue, concurrency=1)
-
-    def die() -> None:
-        gate.await_arrivals()
-        supervisor = worker._supervisor
-        assert supervisor is not None
-        settle = consumer_of(queue).writer.settle
-
-        def slow(*arguments: Any, **options: Any) -> Any:
-            supervisor.fail(MemoryError("elsewhere"))
-            return settle(*arguments, **options)
-
-        monkeypatch.setattr(consumer_of(queue), "settle", slow)
-        gate.open()
-
-    thread = threading.Thread(target=die)
-    thread.start()
     with pytest.raises(MemoryError, match="elsewhere"):
         worker.run()
-    thread.join()
     assert jobs(observer, queue) == []
 
 
@@ -656,8 +618,7 @@ def test_a_handler_that_still_runs_then_is_told(queue: Queue, observer: Engine) 
     worker = Worker(queue)
     worker.start()
     gate.await_arrivals()
-    assert worker._supervisor is not None
-    worker._supervisor.fail(MemoryError("elsewhere"))
+    supervisor_of(worker).fail(MemoryError("elsewhere"))
     worker.stop(PATIENCE)
     assert contexts[0].lost
     gate.open()

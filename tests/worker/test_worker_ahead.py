@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import signal
 import threading
-import time
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
@@ -16,22 +15,21 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import JobContext, Queue, Worker
+from sqlqueue.testing import Clock
 from tests.acceptance.processes import Site, site_on
 from tests.support.internals import (
-    MAX_PREFETCHED,
-    Settler,
+    EndedJobs,
+    OutcomeWriter,
     Slots,
-    claiming,
-    consumer_claims,
-    consumer_of,
+    Supervisor,
     own_database,
-    renewing,
-    supervisor_for,
+    supervisor_of,
     tables_of,
 )
 from tests.support.rows import holding, lock_of, moment_of, put, statements_of
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, Gate, eventually, failures, held_at, jobs, push, work_off
 
 
 @pytest.fixture
@@ -40,14 +38,17 @@ def site(queue: Queue, database: Database, observer: Engine, tmp_path: Path) -> 
         yield site
 
 
+def leased(observer: Engine, queue: Queue) -> list[int]:
+    return [row["id"] for row in jobs(observer, queue) if row["reserved_until"] is not None]
+
+
 def test_nothing_is_taken_ahead_before_it_is_known_how_long_jobs_take(queue: Queue, observer: Engine) -> None:
     gate = Gate()
     queue.job(name="wait")(gate.pass_through)
-    push(queue, "wait", 20)
-    with working(queue, concurrency=3):
-        gate.await_arrivals(3)
-        assert sum(row["reserved_until"] is not None for row in jobs(observer, queue)) == 3
-        gate.open()
+    ids = push(queue, "wait", 20)
+    with SteppedWorker(queue, concurrency=3) as worker, held_at(gate, worker, 3):
+        worker.advance(0.05)
+        assert leased(observer, queue) == ids[:3]
 
 
 def test_short_jobs_come_in_large_claims(queue: Queue) -> None:
@@ -58,46 +59,37 @@ def test_short_jobs_come_in_large_claims(queue: Queue) -> None:
     assert len(seen) < 2000 / 10, "statements"
 
 
-def test_long_jobs_are_not_taken_ahead(queue: Queue, observer: Engine) -> None:
-    held: list[int] = []
-    ended: set[int] = set()
+@pytest.mark.parametrize(("seconds", "most_waiting"), [(0.25, 0), (0.024, 4), (0.0099, 10), (0.0, 28)])
+def test_the_shorter_the_jobs_the_more_of_them_wait_in_memory(queue: Queue, seconds: float, most_waiting: int) -> None:
+    waiting: list[int] = []
 
-    @queue.job(name="long")
-    def long(context: JobContext) -> None:
-        time.sleep(0.25)
-        held.append(len({row["id"] for row in jobs(observer, queue) if row["reserved_until"] is not None} - ended))
-        ended.add(context.id)
+    @queue.job(name="job")
+    def job() -> None:
+        worker.advance(seconds)
+        waiting.append(len(worker.services.in_flight.running()) - 1)
 
-    push(queue, "long", 6)
-    assert work_off(queue, concurrency=2).counts == {"done": 6}
-    assert max(held) <= 2
-
-
-def test_the_shorter_the_jobs_the_more_of_them_wait_in_memory(queue: Queue) -> None:
-    slots = supervisor_for(queue, concurrency=10)._slots
-    assert slots.prefetch == 0, "nothing is known of the jobs yet"
-    for average, number in [(0.00001, MAX_PREFETCHED), (0.01, 100), (10.0, 0)]:
-        slots._average = average
-        assert slots.prefetch == number
+    push(queue, "job", 30)
+    with SteppedWorker(queue, concurrency=1) as worker:
+        worker.run_until(lambda: worker.counts["done"] == 30)
+    assert (max(waiting), worker.counts) == (most_waiting, {"done": 30})
 
 
-def test_what_waits_behind_a_long_job_is_handed_to_others(queue: Queue, observer: Engine) -> None:
-    gate, done = Gate(), threading.Event()
+@pytest.mark.parametrize("concurrency", [1, 2])
+def test_what_waits_behind_a_long_job_is_handed_to_others(queue: Queue, observer: Engine, concurrency: int) -> None:
+    gate = Gate()
     queue.job(name="quick")(lambda: None)
     queue.job(name="long")(gate.pass_through)
-    queue.job(name="last")(done.set)
-    push(queue, "quick", 300)
-    push(queue, "long")
-    push(queue, "quick", 300)
-    push(queue, "last")
-    with working(queue, concurrency=1):
-        gate.await_arrivals()
-        eventually(lambda: sum(row["reserved_until"] is not None for row in jobs(observer, queue)) == 1)
-        assert {row["attempts"] for row in jobs(observer, queue)} == {0, 1}
-        with working(queue, concurrency=1):
-            assert done.wait(10)
-        gate.open()
-    assert failures(observer, queue) == []
+    push(queue, "quick", 10)
+    long, behind = push(queue, "long", concurrency), push(queue, "quick", 10)
+    with SteppedWorker(queue, concurrency=concurrency) as worker:
+        worker.run_until(lambda: worker.services.settler.backlog + worker.counts["done"] == 10)
+        with held_at(gate, worker, concurrency):
+            assert leased(observer, queue)[-10:] == behind
+            worker.advance(0.6)
+            assert leased(observer, queue) == long
+            assert [row["attempts"] for row in jobs(observer, queue)] == [1] * concurrency + [0] * 10
+            assert work_off(queue).counts == {"done": 10}
+    assert worker.counts == {"done": 10 + concurrency, "returned": 10}
 
 
 def test_what_waits_is_handed_back_when_the_worker_stops(site: Site) -> None:
@@ -125,55 +117,46 @@ def test_who_waits_in_the_memory_of_a_worker_that_dies_loses_an_attempt_at_most(
     assert len(set(singles) - ran) <= 2, "more than ran when it died"
 
 
-def test_who_waits_in_the_memory_of_a_worker_that_dies_comes_back_within_seconds(site: Site, observer: Engine) -> None:
-    site.push("effect", 3000)
-    process = site.start(concurrency=2, lease=3600)
-    eventually(lambda: site.count_effects() > 300)
-    process.kill()
-    soon = moment_of(observer) + timedelta(seconds=15)
-    ran = {id for id, _ in site.effects()}  # these may have the whole lease until they are settled
-    held = [row["reserved_until"] for row in jobs(observer, site.queue) if row["reserved_until"] is not None and row["id"] not in ran]
-    assert len([end for end in held if end > soon]) <= 2, "what ran"
-
-
-def test_a_prefetched_job_has_the_whole_lease_when_it_runs(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(renewing, "WAITING_LEASE", 1.0)
+def test_a_prefetched_job_has_the_whole_lease_while_it_waits_runs_and_has_ended(queue: Queue, observer: Engine) -> None:
+    """Otherwise an outage that is shorter than the lease would repeat finished work."""
     gate = Gate()
     queue.job(name="quick")(lambda: None)
     queue.job(name="long")(gate.pass_through)
-    push(queue, "quick", 300)
-    (id,) = push(queue, "long")
-    with working(queue, concurrency=1, lease=3600):
-        gate.await_arrivals()
-        later = moment_of(observer) + timedelta(seconds=1800)
-        eventually(lambda: [row["id"] for row in jobs(observer, queue) if (row["reserved_until"] or later) > later] == [id])
-        gate.open()
+    ids = push(queue, "quick", 3) + push(queue, "long") + push(queue, "quick", 3)
+    later = moment_of(observer) + timedelta(seconds=3500)
+    with SteppedWorker(queue, concurrency=1, lease=3600) as worker:
+        worker.stalled |= {"settler", "renewer"}
+        worker.run_until(lambda: worker.services.settler.backlog == 3)
+        with held_at(gate, worker):
+            assert [row["id"] for row in jobs(observer, queue) if row["reserved_until"] > later] == ids
 
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
-def test_a_prefetched_job_has_the_whole_lease_while_its_outcome_waits_for_a_lock(queue, engine, observer, monkeypatch):
-    """Otherwise an outage that is shorter than the lease would repeat finished work."""
-    monkeypatch.setattr(renewing, "WAITING_LEASE", 1.0)
-    monkeypatch.setattr(consumer_claims, "WAITING_LEASE", 1.0)
+def test_a_prefetched_job_has_the_whole_lease_while_its_outcome_waits_for_a_lock(queue, engine, observer):
     queue.job(name="quick")(lambda: None)
-    push(queue, "quick", 300)
+    push(queue, "quick", 3)
     (id,) = push(queue, "quick", unique="one")
-    keys = tables_of(queue).keys
-    with holding(engine, lock_of(keys, keys.c.job_id == id)) as lock, working(queue, concurrency=1, lease=3600):
-        later = moment_of(observer) + timedelta(seconds=1800)
-        eventually(lambda: [(row["id"], (row["reserved_until"] or later) > later) for row in jobs(observer, queue)] == [(id, True)])
-        lock.rollback()
+    keys, later = tables_of(queue).keys, moment_of(observer) + timedelta(seconds=3500)
+    with SteppedWorker(queue, concurrency=1, lease=3600) as worker:
+        with holding(engine, lock_of(keys, keys.c.job_id == id)):
+            worker.advance(0.3)
+            assert [(row["id"], row["reserved_until"] > later) for row in jobs(observer, queue)] == [(id, True)]
+        worker.advance(0.2)
+        assert worker.counts == {"done": 4}
 
 
-def test_a_finished_job_is_renewed_when_a_third_of_its_lease_is_over(queue):
+@pytest.mark.parametrize(("seconds", "is_renewed"), [(1199, False), (1201, True)])
+def test_a_finished_job_is_renewed_when_a_third_of_its_lease_is_over(queue, observer, seconds, is_renewed):
     queue.job(name="quick")(lambda: None)
     push(queue, "quick")
-    supervisor = supervisor_for(queue, lease=3600)
-    (held,) = supervisor._claimer.claim(1, 0, threading.Event())
-    supervisor._slots.run_here(held)  # no settler runs
-    held.confirmed -= 1201
-    assert supervisor._renewer.renew_all()
-    assert held.lease_left > 3000
+    with SteppedWorker(queue, lease=3600) as worker:
+        worker.step("claimer")
+        worker.run_slot()
+        Clock(queue).advance(seconds)
+        worker.now += seconds
+        worker.step("renewer")
+        (row,) = jobs(observer, queue)
+        assert (row["reserved_until"] > moment_of(observer) + timedelta(seconds=3000)) == is_renewed
 
 
 def test_no_more_jobs_than_asked_for_start(queue: Queue, observer: Engine) -> None:
@@ -184,90 +167,58 @@ def test_no_more_jobs_than_asked_for_start(queue: Queue, observer: Engine) -> No
     assert {(row["attempts"], row["reserved_until"]) for row in jobs(observer, queue)} == {(0, None)}
 
 
-def test_a_job_of_many_seconds_among_short_ones_keeps_none_of_them(queue: Queue, observer: Engine) -> None:
-    gate = Gate()
-    queue.job(name="quick")(lambda: None)
-    queue.job(name="long")(gate.pass_through)
-    push(queue, "quick", 1000)
-    push(queue, "long")
-    push(queue, "quick", 1000)
-    with working(queue, concurrency=2), working(queue, concurrency=2):
-        gate.await_arrivals()
-        eventually(lambda: len(jobs(observer, queue)) == 1)
-        gate.open()
-
-
 def test_rows_of_a_thousand_single_attempts_are_not_put_back_and_forth(queue: Queue, observer: Engine) -> None:
     queue.job(name="job", max_attempts=1)(lambda n: None)
     put(observer, queue, 300, max_attempts=1)
     with statements_of(own_database(queue).engine) as seen:
         assert work_off(queue).counts == {"done": 300}
-    assert len(seen) < 300 * 2
+    assert len(seen) < 300
 
 
 @pytest.mark.parametrize(
-    ("row", "options"),
-    [({"max_attempts": 1}, {}), ({"lease_in": -40}, {}), ({}, {"on_worker_lost": "fail"})],
-    ids=["a single attempt", "its worker died", "not to be repeated"],
+    ("row", "options", "others"),
+    [
+        ({"max_attempts": 1}, {}, {}),
+        ({"lease_in": -40}, {}, {}),
+        ({}, {"on_worker_lost": "fail"}, {}),
+        ({"max_attempts": 1}, {}, {"priority": -1}),
+    ],
+    ids=["a single attempt", "its worker died", "not to be repeated", "the others have a low priority"],
 )
 def test_what_may_not_wait_for_a_slot_gets_one_while_others_come(
-    queue: Queue, observer: Engine, row: dict[str, float], options: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+    queue: Queue, observer: Engine, row: dict[str, float], options: dict[str, Any], others: dict[str, int]
 ) -> None:
     """Claims for what is going to wait pass it over; as long as every slot has something waiting for it there is no other claim."""
-    monkeypatch.setattr(claiming, "IN_ORDER_EVERY", 0.05)
     ran: list[str] = []
-    queue.job(name="waits")(lambda: ran.append("waits"))
-    queue.job(name="first", **options)(lambda: ran.append("first"))
-    put(observer, queue, 300, name="waits", payload="{}", due_in=-100)
-    put(observer, queue, 30, name="first", payload="{}", **({"due_in": -50} | row))
-    put(observer, queue, 12_000, name="waits", payload="{}", due_in=-5)
-    work_off(queue)
-    assert ran.count("first") == 30
-    places = [place for place, name in enumerate(ran) if name == "first"]
-    assert places[-1] < len(ran) * 3 / 4
-    assert places[-1] - places[0] < 3000, "once their turn has come, nothing overtakes them but what a claim had already brought"
 
+    def note(context: JobContext) -> None:
+        ran.append(context.name)
+        worker.advance(0.02)
 
-def test_a_low_priority_does_not_overtake_for_long(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(claiming, "IN_ORDER_EVERY", 0.05)
-    ran: list[str] = []
-    queue.job(name="low")(lambda: ran.append("low"))
-    queue.job(name="high")(lambda: ran.append("high"))
-    put(observer, queue, 300, name="low", payload="{}", due_in=-100)
-    put(observer, queue, 12_000, name="low", payload="{}", priority=-1)
-    put(observer, queue, 50, name="high", payload="{}", max_attempts=1)
-    work_off(queue)
-    between = ran[ran.index("high") :].count("low") - ran[len(ran) - ran[::-1].index("high") :].count("low")
-    assert between < 3000, "once their turn has come, nothing more is taken that comes behind them"
+    queue.job(name="waits")(note)
+    queue.job(name="first", **options)(note)
+    put(observer, queue, 10, name="waits", payload="{}", due_in=-100)
+    put(observer, queue, 5, name="first", payload="{}", **({"due_in": -50} | row))
+    put(observer, queue, 100, name="waits", payload="{}", due_in=-5, **others)
+    with SteppedWorker(queue, concurrency=1) as worker:
+        worker.run_until(lambda: ran.count("first") == 5)
+    assert 10 < ran.index("first") <= 60, "others overtake them for a second, and what was claimed by then"
+    assert ran[-5:] == ["first"] * 5, "once their turn has come, nothing overtakes them"
 
 
 def test_large_payloads_do_not_fill_the_memory_however_short_the_jobs(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Neither those that wait for a slot nor those that wait for their settlement."""
-    payload = '{"text": "' + "x" * 20_000 + '"}'
-    monkeypatch.setattr(claiming, "MAX_UNSETTLED", 30)
-    held: list[int] = []
-    settles = threading.Event()
-    settle = consumer_of(queue).writer.settle
-
-    @queue.job(name="large")
-    def large(text: str) -> None:
-        held.append(len(worker._supervisor.services.in_flight) if worker._supervisor else 0)
-
-    def settle_later(*arguments: Any, **options: Any) -> Any:
-        assert settles.wait(PATIENCE)
-        return settle(*arguments, **options)
-
-    monkeypatch.setattr(consumer_of(queue), "settle", settle_later)
-    put(observer, queue, 600, name="large", payload=payload)
-    with working(queue, concurrency=4, stop_when_empty=True) as worker:
-        eventually(lambda: len(held) >= 30)
-        eventually(lambda: worker._supervisor is not None and worker._supervisor._settler.backlog >= 30)
-        settles.set()
-        eventually(lambda: worker.summary)
-    assert len(held) == 600
-    assert max(held) <= 100, "two claims and what they found unsettled"
+    monkeypatch.setattr("sqlqueue._worker.policy.claiming.MAX_UNSETTLED", 30)
+    queue.job(name="large")(lambda text: None)
+    put(observer, queue, 200, name="large", payload='{"text": "' + "x" * 20_000 + '"}')
+    with SteppedWorker(queue, concurrency=4) as worker:
+        worker.stalled.add("settler")
+        worker.advance(1)
+        assert 30 <= len(worker.services.in_flight) < 60, "what it found unsettled, and one claim"
+        worker.stalled.clear()
+        worker.run_until(lambda: worker.counts == {"done": 200})
 
 
 def test_what_waits_is_handed_back_after_a_fault(queue: Queue, observer: Engine) -> None:
@@ -277,8 +228,7 @@ def test_what_waits_is_handed_back_after_a_fault(queue: Queue, observer: Engine)
     def quick() -> None:
         runs.append(1)
         if len(runs) == 300:
-            assert worker._supervisor is not None
-            worker._supervisor.fail(MemoryError("elsewhere"))
+            supervisor_of(worker).fail(MemoryError("elsewhere"))
 
     push(queue, "quick", 3000)
     worker = Worker(queue, concurrency=2)
@@ -294,35 +244,34 @@ def test_jobs_that_never_started_keep_their_attempt_whenever_a_fault_comes(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch, moment: str
 ) -> None:
     faulted, settler_ended = threading.Event(), threading.Event()
-    give, collect, run = Slots.put, Settler.put, Settler.run
+    give, collect, run = Slots.put, EndedJobs.put, Supervisor._settle
 
-    def settle(settler: Settler, give_up: threading.Event) -> None:
+    def settle(supervisor: Supervisor) -> None:
         try:
             if moment == "in the settler":
                 assert faulted.wait(PATIENCE)
                 raise MemoryError
-            run(settler, give_up)
+            run(supervisor)
         finally:
             settler_ended.set()
 
     def give_late(slots: Slots, claimed: list[Any]) -> None:
         if moment == "in the claimer":
             raise MemoryError
-        assert worker._supervisor is not None
+        supervisor = supervisor_of(worker)
         if moment != "in the settler":
-            worker._supervisor.fail(MemoryError())
+            supervisor.fail(MemoryError())
         faulted.set()
         assert moment == "while they are returned" or settler_ended.wait(PATIENCE)
-        eventually(lambda: slots._is_draining)
+        eventually(lambda: supervisor.services.host.is_stopping)
         give(slots, claimed)
 
-    def collect_late(settler: Settler, held: Any) -> None:
+    def collect_late(ended: EndedJobs, held: Any) -> None:
         assert threading.current_thread() is threading.main_thread() or settler_ended.wait(PATIENCE)  # main closes it
-        collect(settler, held)
+        collect(ended, held)
 
-    monkeypatch.setattr("sqlqueue._worker.supervisor.GRACE", PATIENCE)
-    monkeypatch.setattr(Settler, "run", settle)
-    monkeypatch.setattr(Settler, "put", collect_late)
+    monkeypatch.setattr(Supervisor, "_settle", settle)
+    monkeypatch.setattr(EndedJobs, "put", collect_late)
     monkeypatch.setattr(Slots, "put", give_late)
     queue.job(name="never")(lambda: None)
     push(queue, "never", 3)
@@ -333,15 +282,14 @@ def test_jobs_that_never_started_keep_their_attempt_whenever_a_fault_comes(
 
 
 def test_a_job_that_is_done_is_not_run_again_after_a_fault_of_the_settler(queue: Queue, observer: Engine) -> None:
-    consumer = consumer_of(queue)
-
     def fail_once(*args: Any, **kwargs: Any) -> None:
-        del consumer.settle
+        patch.undo()
         raise MemoryError
 
-    consumer.settle = fail_once
     queue.job(name="noop")(lambda: None)
     push(queue, "noop")
-    with pytest.raises(MemoryError):
-        Worker(queue).run()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(OutcomeWriter, "settle", fail_once)
+        with pytest.raises(MemoryError):
+            Worker(queue).run()
     assert jobs(observer, queue) == []

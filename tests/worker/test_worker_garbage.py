@@ -7,18 +7,16 @@ from __future__ import annotations
 
 import gc
 import sys
-import threading
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, JobContext, Queue, UnusableDatabase, Worker, current_job
-from tests.support.internals import Results, consumer_of
-from tests.support.workers import PATIENCE, eventually, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import eventually, push, work_off_in_threads, working
 
 
 @pytest.fixture(autouse=True)
@@ -40,7 +38,7 @@ def frozen(queue: Queue) -> list[int]:
 
 def test_a_worker_in_the_main_thread_freezes_what_was_there_and_thaws_it(queue: Queue, frozen: list[int]) -> None:
     enabled, thresholds = gc.isenabled(), gc.get_threshold()
-    work_off(queue)
+    work_off_in_threads(queue)
     assert frozen[0] > 1000
     assert (gc.get_freeze_count(), gc.isenabled(), gc.get_threshold()) == (0, enabled, thresholds)
 
@@ -48,7 +46,7 @@ def test_a_worker_in_the_main_thread_freezes_what_was_there_and_thaws_it(queue: 
 def test_what_an_application_has_frozen_stays_frozen(queue: Queue, frozen: list[int]) -> None:
     gc.freeze()
     before = gc.get_freeze_count()
-    work_off(queue)
+    work_off_in_threads(queue)
     assert frozen[0] <= before, "nothing is added to it"
     assert gc.get_freeze_count() > before / 2
 
@@ -77,7 +75,7 @@ def intervals(queue: Queue) -> list[float]:
 
 def test_a_worker_in_the_main_thread_gives_threads_shorter_turns(queue: Queue, intervals: list[float]) -> None:
     before = sys.getswitchinterval()
-    work_off(queue)
+    work_off_in_threads(queue)
     assert intervals[0] < before / 2
     assert sys.getswitchinterval() == before
 
@@ -86,7 +84,7 @@ def test_an_interval_that_an_application_has_chosen_is_kept(queue: Queue, interv
     before = sys.getswitchinterval()
     sys.setswitchinterval(0.02)
     try:
-        work_off(queue)
+        work_off_in_threads(queue)
         assert intervals == [0.02]
         assert sys.getswitchinterval() == 0.02
     finally:
@@ -94,9 +92,10 @@ def test_an_interval_that_an_application_has_chosen_is_kept(queue: Queue, interv
 
 
 def test_a_worker_beside_a_program_leaves_its_turns_alone(queue: Queue, intervals: list[float]) -> None:
-    with working(queue, stop_when_empty=True) as worker:
-        worker.stop()
-    assert set(intervals) <= {sys.getswitchinterval()}
+    before = sys.getswitchinterval()
+    with working(queue):
+        eventually(lambda: intervals)
+    assert intervals == [before]
 
 
 @pytest.fixture
@@ -111,7 +110,7 @@ def test_jobs_leave_memory_without_the_collector(queue: Queue, uncollected: None
     """Where each is part of a circle it goes through thousands again and again, and their payloads wait for it."""
     queue.job(name="passing")(lambda: current_job().id)
     push(queue, "passing", 50)
-    assert work_off(queue).counts["done"] == 50
+    assert work_off_in_threads(queue).counts["done"] == 50
     assert [one for one in gc.get_objects() if type(one) is Delivery and one.name == "passing"] == []
 
 
@@ -147,27 +146,14 @@ def test_every_kind_of_job_leaves_memory_without_the_collector(queue, uncollecte
     with queue.begin() as session:
         queue.push_many(session, [job.bind(1)] * 50)
     concurrency = 1 if handler is with_session else 10  # on a slow disk they would time out waiting for SQLite's write lock
-    assert work_off(queue, concurrency=concurrency).counts["done"] == 50
+    assert work_off_in_threads(queue, concurrency=concurrency).counts["done"] == 50
     eventually(lambda: not [one for one in gc.get_objects() if type(one) is Delivery and one.name == "passing"])
 
 
-def test_what_a_run_has_needed_does_not_wait_for_the_settlement(queue: Queue, monkeypatch: pytest.MonkeyPatch, uncollected: None) -> None:
-    seen: list[int] = []
-    looked = threading.Event()
-    settle = consumer_of(queue).writer.settle
-
-    @queue.job(name="look", priority=-1)
-    def look(context: JobContext) -> None:
-        seen.append(sum(type(one) is JobContext and one.name in ("passing", "look") for one in gc.get_objects()))
-        looked.set()
-
-    def settle_later(*arguments: Any, **options: Any) -> Results:
-        assert looked.wait(PATIENCE)
-        return settle(*arguments, **options)
-
-    monkeypatch.setattr(consumer_of(queue), "settle", settle_later)
+def test_what_a_run_has_needed_does_not_wait_for_the_settlement(queue: Queue, uncollected: None) -> None:
     queue.job(name="passing")(lambda: current_job().id)
     push(queue, "passing", 50)
-    push(queue, "look")
-    work_off(queue, concurrency=1)
-    assert seen == [1]
+    with SteppedWorker(queue) as worker:
+        worker.stalled.add("settler")
+        worker.run_until(lambda: worker.services.settler.backlog == 50)
+        assert [one for one in gc.get_objects() if type(one) is JobContext and one.name == "passing"] == []

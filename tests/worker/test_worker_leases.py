@@ -5,14 +5,11 @@ Leases: renewed while a handler runs, lost when they are, and never trusted afte
 from __future__ import annotations
 
 import asyncio
-import itertools
 import sys
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from datetime import datetime
-from functools import partial
 from typing import Any
 
 import pytest
@@ -21,25 +18,25 @@ from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
+from sqlqueue.testing import Clock
 from tests.support.internals import (
     TRIES,
-    Claimer,
     HeldJob,
+    JobSource,
     after,
     again_in,
-    consumer_of,
-    database_of,
     now,
     own_database,
     renewing,
-    supervisor_for,
+    run_of,
+    supervisor_of,
     tables_of,
 )
-from tests.support.rows import Trap, at_commit, at_statement, conflicts, lose, moment_of, put
-from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, jobs, push, work_off, working
+from tests.support.rows import Trap, at_commit, at_statement, claims_commit, conflicts, holding, lock_of, lose, moment_of, put
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, held_at, jobs, push, work_off, working
 
 LEASE = 1.0  # the shortest there is
-LASTING_LEASE = 3.0  # for a lease that must not end, also when a busy machine stalls
 
 
 class Handler:
@@ -64,19 +61,20 @@ def handler(queue: Queue) -> Iterator[Handler]:
 
 @pytest.mark.parametrize("other", [True, False], ids=["run by another worker", "left alone"])
 def test_what_waited_in_the_memory_of_a_frozen_worker_does_not_start(queue: Queue, observer: Engine, handler: Handler, other: bool) -> None:
-    """A process may be stopped for longer than its leases last. Then it has to ask itself whose the jobs are."""
+    """A process may be stopped for longer than its leases last, here inside its claim. Then it has to ask itself whose the jobs are."""
+
+    def freeze(connection: sa.Connection) -> None:
+        worker.now += 61
+
     push(queue, "wait")
-    supervisor = supervisor_for(queue, concurrency=1)
-    (held,) = supervisor._claimer.claim(1, 0, threading.Event())
-    held.confirmed -= 61
-    if other:
-        expire(observer, queue)
-        queue.complete(queue.claim()[0])
-    supervisor._slots.put([held])
-    supervisor._slots.close()
-    supervisor._slots.run()
-    assert supervisor._settler._settle([held]) == []
-    assert supervisor.in_flight.counts == {"lost" if other else "returned": 1}
+    with SteppedWorker(queue, concurrency=1, lease=60) as worker:
+        with at_commit(own_database(queue).engine, Trap(freeze, at=claims_commit(queue))):
+            worker.step("claimer")
+        if other:
+            expire(observer, queue)
+            queue.complete(queue.claim()[0])
+        assert worker.run_slot()
+    assert worker.counts == {"lost" if other else "returned": 1}
     assert [(row["attempts"], row["reserved_until"]) for row in jobs(observer, queue)] == ([] if other else [(0, None)])
     assert handler.contexts == []
 
@@ -93,10 +91,9 @@ def test_nor_does_what_waited_for_the_event_loop(queue: Queue) -> None:
     ids = push(queue, "keep", 2)
     with working(queue, concurrency=2, stop_when_empty=True) as worker:
         gate.await_arrivals()
-        supervisor = worker._supervisor
-        assert supervisor is not None
-        eventually(lambda: all(held.started for held in supervisor.in_flight.all()) and len(supervisor.in_flight) == 2)
-        (waiting,) = (held for held in supervisor.in_flight.all() if held.delivery.id not in starts)
+        in_flight = supervisor_of(worker).services.in_flight
+        eventually(lambda: all(held.started for held in in_flight.all()) and len(in_flight) == 2)
+        (waiting,) = (held for held in in_flight.all() if held.delivery.id not in starts)
         waiting.confirmed -= 61
         gate.open()
         eventually(lambda: worker.summary)
@@ -106,15 +103,15 @@ def test_nor_does_what_waited_for_the_event_loop(queue: Queue) -> None:
 
 
 def test_nor_does_the_one_job_of_a_claim_that_took_too_long(queue: Queue, handler: Handler, monkeypatch: pytest.MonkeyPatch) -> None:
-    claim = Claimer.claim
+    claim = JobSource.claim
 
-    def slow(claimer: Claimer, *arguments: Any, **options: Any) -> list[HeldJob]:
-        found = claim(claimer, *arguments, **options)
-        for held in found:
-            held.confirmed -= 61
+    def slow(*arguments: Any, **options: Any) -> Any:
+        found = claim(*arguments, **options)
+        for delivery in found:
+            delivery.claimed_at -= 61
         return found
 
-    monkeypatch.setattr(Claimer, "claim", slow)
+    monkeypatch.setattr(JobSource, "claim", slow)
     push(queue, "wait")
     worker = Worker(queue)
     assert worker.run_once()
@@ -124,62 +121,46 @@ def test_nor_does_the_one_job_of_a_claim_that_took_too_long(queue: Queue, handle
 
 
 def test_a_lease_is_renewed_at_a_third_while_the_handler_runs(queue: Queue, observer: Engine, handler: Handler) -> None:
-    def later_ends(latest: datetime) -> set[datetime]:
-        return {row["reserved_until"] for row in jobs(observer, queue) if row["reserved_until"] > latest}
-
     push(queue, "wait", 2)
-    with working(queue, concurrency=2, lease=LASTING_LEASE) as worker:
-        handler.gate.await_arrivals(2)
-        ends = {row["reserved_until"] for row in jobs(observer, queue)}
-        for _ in range(4):  # longer than the lease itself
-            ends = eventually(partial(later_ends, max(ends)))
+    with SteppedWorker(queue, concurrency=2, lease=60) as worker, held_at(handler.gate, worker, 2):
+        for _ in range(14):  # longer than the lease itself
+            Clock(queue).advance(5)
+            worker.advance(5)
+            assert all(held.lease_left >= 40 for held in worker.services.in_flight.all())
+        assert is_leased(observer, queue)
         assert [row["attempts"] for row in jobs(observer, queue)] == [1, 1]
         assert not any(context.lost for context in handler.contexts)
-        handler.gate.open()
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 2}
+    assert worker.counts == {"done": 2}
 
 
 def test_a_job_that_somebody_else_holds_is_lost_and_left_alone(queue: Queue, observer: Engine, handler: Handler) -> None:
     push(queue, "wait")
-    with working(queue, concurrency=1, lease=LEASE) as worker:
-        handler.gate.await_arrivals()
+    with SteppedWorker(queue, concurrency=1, lease=15) as worker, held_at(handler.gate, worker):
         change(observer, queue, {"reserved_token": "another", "reserved_by": "elsewhere"})
-        eventually(lambda: handler.contexts[0].lost)
+        worker.run_until(lambda: handler.contexts[0].lost, within=5)
         assert handler.contexts[0].renew() is False
         before = jobs(observer, queue)
-        handler.gate.open()
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"lost": 1}
+    assert worker.counts == {"lost": 1}
     assert jobs(observer, queue) == before
 
 
 def test_a_job_whose_row_is_gone_is_lost(queue: Queue, observer: Engine, handler: Handler) -> None:
     push(queue, "wait")
-    with working(queue, concurrency=1, lease=LEASE) as worker:
-        handler.gate.await_arrivals()
+    with SteppedWorker(queue, concurrency=1, lease=15) as worker, held_at(handler.gate, worker):
         with observer.connect() as connection:
             connection.execute(sa.delete(tables_of(queue).jobs))
-        eventually(lambda: handler.contexts[0].lost)
-        handler.gate.open()
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"lost": 1}
+        worker.run_until(lambda: handler.contexts[0].lost, within=5)
+    assert worker.counts == {"lost": 1}
 
 
 def test_a_lease_that_has_ended_is_renewed_if_nobody_has_taken_the_job(queue: Queue, observer: Engine, handler: Handler) -> None:
-    push(queue, "wait", queue="elsewhere")
-    with working(queue, "elsewhere", concurrency=1, lease=LEASE) as worker:  # which has no slot free, and claims nothing
-        handler.gate.await_arrivals()
+    push(queue, "wait")
+    with SteppedWorker(queue, concurrency=1, lease=60) as worker, held_at(handler.gate, worker):  # it has no slot free, and claims nothing
         expire(observer, queue)
-        eventually(lambda: is_leased(observer, queue))
+        worker.advance(20)
+        assert is_leased(observer, queue)
         assert not handler.contexts[0].lost
-        handler.gate.open()
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 1}
+    assert worker.counts == {"done": 1}
     assert jobs(observer, queue) == []
 
 
@@ -191,7 +172,7 @@ def test_a_renewal_without_an_answer_is_noticed_by_the_clock(queue: Queue, handl
         answer.wait(PATIENCE)
         return set(), set()
 
-    monkeypatch.setattr(consumer_of(queue), "renew", hang)
+    monkeypatch.setattr(renewing, "renew_leases", hang)
     push(queue, "wait")
     with working(queue, concurrency=1, lease=LEASE) as worker:
         handler.gate.await_arrivals()
@@ -233,18 +214,13 @@ def test_a_claim_leaves_a_job_that_still_runs_here_to_its_run(queue: Queue, obse
 
     queue.job(name="wait", **options)(wait if kind == "plain" else wait_async)
     push(queue, "wait", 2)
-    with working(queue, concurrency=5, lease=60) as worker:  # renewals come too late to help
-        gate.await_arrivals(2)
+    with SteppedWorker(queue, concurrency=5, lease=60) as worker, held_at(gate, worker, 2):  # renewals come too late to help
         for _ in range(3):
             expire(observer, queue)
-            eventually(lambda: is_leased(observer, queue))
+            worker.run_until(lambda: is_leased(observer, queue), within=1)
         assert [row["attempts"] for row in jobs(observer, queue)] == [1, 1]
         assert all(context.renew() and not context.lost for context in contexts)
-        gate.open()
-        assert queue.wait_empty(PATIENCE)
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 2}
+    assert worker.counts == {"done": 2}
     assert [context.attempt for context in contexts] == [1, 1]
     assert failures(observer, queue) == []
 
@@ -279,52 +255,37 @@ def test_a_job_goes_on_after_a_database_that_was_away_for_longer_than_its_lease(
         gate.pass_through()
 
     (id,) = push(queue, "wait")
-    with working(queue, concurrency=5, lease=LEASE, notify=False) as worker:
-        gate.await_arrivals()
+    began = moment_of(observer)
+    with SteppedWorker(queue, concurrency=5, lease=3) as worker, held_at(gate, worker):
         with at_statement(own_database(queue).engine, Trap(lose, times=sys.maxsize)):
-            eventually(lambda: contexts[0].lost)
-            eventually(lambda: not is_leased(observer, queue))
-        eventually(lambda: not contexts[0].lost)
-        assert is_leased(observer, queue)
-        gate.open()
-        assert queue.wait_empty(PATIENCE)
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 1}
+            worker.run_until(lambda: contexts[0].lost, within=3.5)
+        Clock(queue).advance(3600)
+        worker.run_until(lambda: not contexts[0].lost, within=1)
+        assert jobs(observer, queue)[0]["reserved_until"] > began
+    assert worker.counts == {"done": 1}
     assert len(contexts) == 1
     assert failures(observer, queue) == []
-    told = [message for message in caplog.messages if message.startswith(f"job {id} (wait)")]
-    assert list(dict.fromkeys(told)) == [  # a busy machine may stall for another second
+    assert [message for message in caplog.messages if message.startswith(f"job {id} (wait)")] == [
         f"job {id} (wait) may run elsewhere now: its lease could not be confirmed in time",
         f"job {id} (wait) is still ours, and goes on: its lease is renewed",
     ]
 
 
-def test_a_job_that_another_worker_gives_back_waits_for_the_end_of_its_first_run_here(queue: Queue, observer: Engine) -> None:
-    gates = {1: Gate(), 2: Gate()}
-    contexts: dict[int, JobContext] = {}
-
-    @queue.job(name="wait")
-    def wait(context: JobContext) -> None:
-        contexts[context.attempt] = context
-        gates[context.attempt].pass_through()
-
-    (id,) = push(queue, "wait", queue="elsewhere")
-    with working(queue, "elsewhere", concurrency=2, lease=LEASE, poll_max=0.05) as worker:
-        gates[1].await_arrivals()
-        change(observer, queue, {"reserved_token": "another", "reserved_by": "elsewhere"})
-        eventually(lambda: contexts[1].lost)
-        change(observer, queue, {"reserved_until": None, "reserved_by": None, "available_at": now()})
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.in_flight.counts["released"])
-        assert list(contexts) == [1]
-        gates[1].open()
-        gates[2].await_arrivals()
-        gates[2].open()
-        assert queue.wait_empty(PATIENCE)
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert (worker.summary.counts["lost"], worker.summary.counts["done"]) == (1, 1)
-    assert contexts[2].id == id
+def test_a_job_that_another_worker_gives_back_waits_for_the_end_of_its_first_run_here(
+    queue: Queue, observer: Engine, handler: Handler
+) -> None:
+    (id,) = push(queue, "wait")
+    with SteppedWorker(queue, concurrency=2, lease=60) as worker:
+        with held_at(handler.gate, worker):
+            change(observer, queue, {"reserved_token": "another", "reserved_by": "elsewhere"})
+            assert not handler.contexts[0].renew()
+            change(observer, queue, {"reserved_until": None, "reserved_by": None, "available_at": now()})
+            worker.run_until(lambda: worker.counts["released"], within=1)
+            assert len(handler.contexts) == 1
+        Clock(queue).advance(1)
+        worker.run_until(lambda: worker.counts["done"], within=2)
+    assert worker.counts == {"released": 1, "lost": 1, "done": 1}
+    assert [(context.id, context.attempt) for context in handler.contexts] == [(id, 1), (id, 2)]
 
 
 @pytest.mark.parametrize("kind", ["plain", "async", "transactional"])
@@ -334,8 +295,7 @@ def test_a_handler_that_stops_because_its_job_is_lost_has_not_finished_it(queue:
 
     def stop(context: JobContext) -> None:
         ran.append(context.id)
-        assert context._job is not None
-        context._job.lost = len(ran) == 1  # as when the database does not answer
+        run_of(context).held.lost = len(ran) == 1  # as when the database does not answer
         if context.lost:
             return
 
@@ -368,31 +328,19 @@ def test_a_handler_may_renew_by_itself(queue: Queue, observer: Engine) -> None:
         seen.append(context.lost)
 
     push(queue, "renews")
-    with working(queue, concurrency=1) as worker:
-        eventually(lambda: len(seen) == 4)
-        worker.stop(PATIENCE)
+    assert work_off(queue, concurrency=1).counts == {"lost": 1}
     assert seen == [True, True, False, True]
 
 
-def test_a_row_that_a_stranger_has_locked_costs_no_other_row_its_lease(
-    queue: Queue, engine: Engine, observer: Engine, handler: Handler
-) -> None:
-    if not database_of(own_database(queue).engine.dialect).locks_rows:
-        with engine.connect():
-            pytest.skip("one lock for the whole database")
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_a_row_that_a_stranger_has_locked_costs_no_other_row_its_lease(queue: Queue, engine: Engine, handler: Handler) -> None:
     locked, free = push(queue, "wait", 2)
     table = tables_of(queue).jobs
-    with working(queue, concurrency=2, lease=LASTING_LEASE):
-        handler.gate.await_arrivals(2)
-        by_id = {context.id: context for context in handler.contexts}
-        with engine.connect() as connection:
-            connection.execute(sa.select(table.c.id).where(table.c.id == locked).with_for_update())
-            eventually(lambda: by_id[locked].lost)
-            assert not by_id[free].lost
-            connection.rollback()
-        eventually(by_id[free].renew)  # it gives up while a slow renewal of the worker has the row
-        handler.gate.open()
-        assert queue.wait_empty(PATIENCE)
+    with SteppedWorker(queue, concurrency=2, lease=6) as worker, held_at(handler.gate, worker, 2):
+        with holding(engine, lock_of(table, table.c.id == locked)):
+            worker.advance(7)
+        assert {context.id: context.lost for context in handler.contexts} == {locked: True, free: False}
+    assert worker.counts == {"done": 2}
 
 
 @pytest.mark.parametrize(
@@ -412,12 +360,12 @@ def test_what_has_been_renewed_is_known_whatever_becomes_of_the_rest(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch, trouble: str, at: int, number: int
 ) -> None:
     """Three transactions renew, and a fourth looks at what may be lost."""
-    monkeypatch.setattr(renewing, "MAX_IDS_PER_STATEMENT", 10)
-    supervisor = supervisor_for(queue)
+    monkeypatch.setattr(renewing, "in_groups", lambda jobs: [jobs[start : start + 10] for start in range(0, len(jobs), 10)])
+    worker = SteppedWorker(queue, lease=30)
+    claimed = worker.now - 10
     put(observer, queue, 30)
-    holdings = [HeldJob(delivery, confirmed=0.0, lease_seconds=30, started=0.0) for delivery in queue.claim(limit=30, lease=30)]
-    for held in holdings:
-        supervisor.in_flight.add(held)
+    holdings = [HeldJob(delivery, confirmed=claimed, started=claimed) for delivery in queue.claim(limit=30, lease=30)]
+    worker.services.in_flight.add(*holdings)
     queue.complete(holdings[29].delivery)
     before = jobs(observer, queue)
 
@@ -426,14 +374,16 @@ def test_what_has_been_renewed_is_known_whatever_becomes_of_the_rest(
         raise sa.exc.OperationalError("COMMIT", {}, make(), connection_invalidated=trouble == "a lost connection")
 
     with at_commit(own_database(queue).engine, Trap(fail, at=at, times=TRIES)) as trap:
-        assert supervisor._renewer.renew_all() is False
+        worker.step("renewer")
+    next_try = worker.deadlines["renewer"]
     assert trap.sprung >= 1
     renewed = {row["id"] for row, old in zip(jobs(observer, queue), before, strict=False) if row["reserved_until"] > old["reserved_until"]}
-    known = {held.delivery.id for held in holdings if held.confirmed > 0}
+    known = {held.delivery.id for held in holdings if held.confirmed > claimed}
     assert known == renewed
     assert len(known) == number
-    assert supervisor._renewer.renew_all() is True
-    assert all(held.confirmed > 0 for held in holdings[:29])
+    worker.step("renewer")
+    assert next_try < worker.deadlines["renewer"], "after a failure it tries again sooner"
+    assert all(held.confirmed > claimed for held in holdings[:29])
     assert [held.lost for held in holdings] == [False] * 29 + [True]
 
 
@@ -446,32 +396,25 @@ def test_two_runs_of_one_job_that_end_together_are_both_looked_at(queue: Queue, 
         expire(observer, queue)
         (delivery,) = queue.claim()
         runs.append(HeldJob(delivery, time.monotonic(), outcome=outcome))
-    supervisor = supervisor_for(queue)
-    left = supervisor._settler._settle(runs[::-1])
-    assert left == runs[:1]
-    assert supervisor._settler._settle(left) == []
-    assert supervisor.in_flight.counts == {"released": 1, "lost": 1}
+    with SteppedWorker(queue) as worker:
+        for held in reversed(runs):
+            worker.services.ended.put(held)
+        worker.run_until(lambda: worker.services.settler.is_idle, within=1)
+    assert worker.counts == {"released": 1, "lost": 1}
     assert [(row["id"], row["reserved_until"]) for row in jobs(observer, queue)] == [(id, None)]
 
 
-@pytest.mark.parametrize("operation", ["renew", "settle"])
-def test_a_database_that_stays_away_ends_a_worker_that_only_renews_or_settles(
-    queue: Queue, handler: Handler, operation: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    calls = itertools.count(1)
-
-    def away(*arguments: Any, **options: Any) -> Any:
-        if next(calls) == 2:  # it has tried again
-            assert worker._supervisor is not None
-            worker._supervisor.services.outages.patience = 0.0
-        raise sa.exc.OperationalError("SELECT", {}, ConnectionError("reset by peer"), connection_invalidated=True)
-
-    monkeypatch.setattr(consumer_of(queue), operation, away)
-    push(queue, "wait", 1)
-    worker = Worker(queue, concurrency=1, lease=LEASE if operation == "renew" else 3600)
-    if operation == "settle":
-        handler.gate.open()
-        monkeypatch.setattr("sqlqueue._worker.claimer.MAX_UNSETTLED", 1)  # so that it does not claim, which would succeed
-    with pytest.raises(UnusableDatabase, match="no statement has succeeded for"):
-        worker.run()
-    assert next(calls) > 2
+@pytest.mark.parametrize("service", ["renewer", "settler"])
+def test_a_database_that_stays_away_ends_a_worker_that_only_renews_or_settles(queue: Queue, service: str) -> None:
+    queue.job(name="noop")(lambda: None)
+    push(queue, "noop")
+    with SteppedWorker(queue, lease=60) as worker:
+        worker.step("claimer")
+        worker.run_slot()
+        with at_statement(own_database(queue).engine, Trap(lose, times=sys.maxsize)):
+            for seconds in (21, 299):
+                worker.now += seconds
+                worker.step(service)
+            worker.now += 1
+            with pytest.raises(UnusableDatabase, match="no statement has succeeded for 300 s"):
+                worker.step(service)

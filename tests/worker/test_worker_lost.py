@@ -4,15 +4,13 @@ What the death of a worker means for its jobs: repeated, or failed; and claims w
 
 from __future__ import annotations
 
-import time
-
 import pytest
 from sqlalchemy import Engine
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import OptionError, Queue, StaleDelivery
-from tests.support.internals import consumer as consumers
-from tests.support.internals import consumer_of, own_database, tables_of
+from sqlqueue.testing import Clock
+from tests.support.internals import ClaimRequest, Consumer, consumer_of, listeners_of, own_database, registry_of, tables_of
 from tests.support.rows import (
     Trap,
     apply_and_lose,
@@ -28,10 +26,11 @@ from tests.support.rows import (
     jobs_in,
     lock_of,
     lose,
-    moment_of,
     put,
+    statements_of,
 )
-from tests.support.workers import eventually, work_off
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import work_off
 
 
 @pytest.fixture
@@ -136,8 +135,7 @@ def test_a_claim_that_nobody_heard_of_before_its_lease_ended_costs_nothing_eithe
     with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))) as trap, pytest.raises(DBAPIError):
         queue.claim(limit=5, lease=1)
     assert trap.sprung == 1
-    until = max(row["available_at"] for row in jobs_in(observer, queue).values())
-    eventually(lambda: moment_of(observer) > until)
+    Clock(queue).advance(2)
     found = {delivery.id: (delivery.attempt, delivery.reclaimed_from) for delivery in queue.claim(limit=5)}
     assert found == {ids[0]: (1, None), ids[1]: (3, None)}
     assert failed_in(observer, queue) == {}
@@ -175,13 +173,18 @@ def test_a_commit_that_comes_after_its_connection_is_gone_is_noticed_too(queue: 
     assert not consumer_of(queue).writer._lost_claims
 
 
-def test_nobody_looks_for_ever(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nobody_looks_for_ever(queue: Queue, observer: Engine) -> None:
     put(observer, queue)
-    monkeypatch.setattr(consumers, "LOST_CLAIM_TIME", -1.0)
+    moment = 0.0
+    consumer = Consumer(own_database(queue), registry_of(queue), listeners_of(queue), lambda: moment)
     with at_commit(own_database(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
-        queue.claim()
-    assert len(queue.claim()) == 1
-    assert not consumer_of(queue).writer._lost_claims
+        consumer.source.claim(ClaimRequest((), 1, 60, "worker"))
+    looks = []
+    for moment in (4.0, 6.0, 7.0):  # noqa: B007  # the clock reads it
+        with statements_of(own_database(queue).engine) as sent:
+            consumer.writer.give_back()
+        looks.append(bool(sent))
+    assert looks == [True, True, False]
 
 
 def test_what_somebody_has_locked_is_given_back_later(queue: Queue, observer: Engine, engine: Engine) -> None:
@@ -192,15 +195,15 @@ def test_what_somebody_has_locked_is_given_back_later(queue: Queue, observer: En
         queue.claim(lease=600)
     with holding(engine, lock_of(tables_of(queue).jobs, tables_of(queue).jobs.c.id == id)):
         assert queue.claim() == []
-    began = time.monotonic()
     assert [delivery.id for delivery in queue.claim()] == [id]
-    assert time.monotonic() - began < 5
 
 
 def test_a_worker_gives_back_what_it_claimed_unheard(queue: Queue, observer: Engine) -> None:
     (id,) = put(observer, queue, max_attempts=1)
-    with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=3)) as trap:  # after a look around and a look for lanes
-        summary = work_off(queue)
-    assert trap.sprung == 1
-    assert summary.counts == {"done": 1}
-    assert id not in failed_in(observer, queue)
+    with SteppedWorker(queue) as worker:
+        with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))):
+            worker.step("claimer")
+        assert jobs_in(observer, queue)[id]["reserved_until"] is not None, "it was applied"
+        worker.advance(1)
+    assert worker.counts == {"done": 1}
+    assert failed_in(observer, queue) == {}

@@ -19,9 +19,9 @@ from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Reason, Release, Steps, Worker
-from tests.support.internals import DEFAULT_ATTEMPTS, backoff_of, consumer_of, own_database, tables_of
+from tests.support.internals import DEFAULT_ATTEMPTS, OutcomeWriter, backoff_of, own_database, tables_of
 from tests.support.rows import listening, unheard
-from tests.support.workers import PATIENCE, change, failures, jobs, make_due, push, work_off
+from tests.support.workers import PATIENCE, change, ends, failures, jobs, make_due, push, work_off, work_off_in_threads
 
 
 def raises() -> None:
@@ -111,7 +111,7 @@ def test_whatever_handlers_do_their_jobs_are_recorded_and_the_worker_lives(
         queue.job(name=f"{handler.__name__}.twice", max_attempts=2, backoff=Fixed(3600))(kind(handler))
         push(queue, f"{handler.__name__}.once")
         push(queue, f"{handler.__name__}.twice")
-    assert work_off(queue).counts == {"failed": len(HOSTILE), "retrying": len(HOSTILE)}
+    assert ends(work_off_in_threads(queue)) == {"failed": len(HOSTILE), "retrying": len(HOSTILE)}
     gone = {row["name"]: row for row in failures(observer, queue)}
     waiting = {row["name"]: row for row in jobs(observer, queue)}
     assert len(waiting) == len(HOSTILE), "what a transaction has pushed went with it"
@@ -419,17 +419,17 @@ def test_a_settlement_whose_answer_was_lost_is_known_as_settled(queue: Queue, ob
     queue.job(name="done")(lambda: None)
     queue.job(name="back", backoff=Fixed(3600))(raises)
     queue.job(name="bad", max_attempts=1)(raises)
-    settle = consumer_of(queue).writer.settle
+    settle = OutcomeWriter.settle
     groups: list[int] = []
 
-    def settle_unheard(group: Any, **options: Any) -> Any:
+    def settle_unheard(writer: OutcomeWriter, group: Any, **options: Any) -> Any:
         groups.append(len(group))
         if len(groups) % 2:
             with unheard(own_database(queue).engine):
-                return settle(group, **options)
-        return settle(group, **options)
+                return settle(writer, group, **options)
+        return settle(writer, group, **options)
 
-    monkeypatch.setattr(consumer_of(queue), "settle", settle_unheard)
+    monkeypatch.setattr(OutcomeWriter, "settle", settle_unheard)
     for name in ("done", "back", "bad"):
         push(queue, name)
     assert work_off(queue).counts == {"done": 1, "retrying": 1, "failed": 1}

@@ -21,7 +21,7 @@ from sqlqueue import Queue, Worker
 from tests.acceptance.processes import ROOT, Process, Site, site_on
 from tests.support.internals import now
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, eventually, failures, jobs, push, work_off
+from tests.support.workers import PATIENCE, eventually, failures, jobs, push, work_off_in_threads
 
 FIRST = [signal.SIGTERM, signal.SIGINT, signal.SIGQUIT]
 
@@ -165,7 +165,7 @@ def test_a_handler_can_end_the_children_that_it_forks(queue: Queue) -> None:
         ends.extend(fork_and_send(signal.SIGTERM) for _ in range(10))
 
     push(queue, "forks")
-    assert work_off(queue).counts == {"done": 1}
+    assert work_off_in_threads(queue).counts == {"done": 1}
     assert ends == [-signal.SIGTERM] * 10
 
 
@@ -187,7 +187,7 @@ def test_the_child_of_a_handler_has_the_signal_handlers_of_the_program(queue: Qu
         seen.append((os.waitpid(child, 0)[1], look()))
 
     push(queue, "forks", 2)
-    assert work_off(queue, concurrency=1).counts == {"done": 2}
+    assert work_off_in_threads(queue, concurrency=1).counts["done"] == 2
     assert seen == [(0, (False, False))] * 2  # in the parent they are the worker's
 
 

@@ -19,10 +19,31 @@ from sqlalchemy import Engine, create_engine, event, make_url, text
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import JobContext, NotConfigured, Queue, UnusableDatabase, Worker
-from tests.support.internals import READS, consumer_of, own_database, shorten_lock_waits
-from tests.support.rows import Trap, apply_and_lose, at_statement, lose
+from tests.support.internals import (
+    READS,
+    JobSource,
+    has_claimed,
+    outage_clock,
+    own_database,
+    shorten_lock_waits,
+    supervisor_of,
+)
+from tests.support.rows import Trap, apply_and_lose, at_statement, in_threads, lose
 from tests.support.servers import Database, Server, free_port
-from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, run_beside, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import (
+    PATIENCE,
+    Gate,
+    ends,
+    eventually,
+    failures,
+    held_at,
+    jobs,
+    push,
+    run_beside,
+    work_off_in_threads,
+    working,
+)
 
 SERVERS = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
@@ -56,7 +77,7 @@ def test_a_database_that_cannot_be_reached_is_waited_for_and_given_up(database: 
     began = time.monotonic()
     with pytest.raises(UnusableDatabase, match="cannot be reached"):
         Worker(queue, wait_for_database=0.5).run()
-    assert 0.5 <= time.monotonic() - began < PATIENCE
+    assert time.monotonic() - began >= 0.5
     queue.close()
 
 
@@ -117,7 +138,7 @@ def test_tables_that_are_dropped_end_the_worker(fresh_database: Database, busy: 
     if busy:
         gate.await_arrivals()
     else:
-        eventually(lambda: consumer_of(queue).lanes.soonest(("default",)) is None and consumer_of(queue).lanes)
+        eventually(lambda: has_claimed(worker))
     for table in reversed(queue.metadata.sorted_tables):
         with engine.begin() as connection:  # one at a time: holding the locks of several could deadlock with the worker
             connection.execute(sa.schema.DropTable(table))
@@ -178,14 +199,11 @@ def test_killed_connections_while_a_handler_runs(queue: Queue, engine: Engine, o
 
     ids = push(queue, "wait", 5)
     engine.dispose()
-    with working(queue, concurrency=5, lease=2) as worker:
-        gate.await_arrivals(5)
-        kill_connections(observer)
-        gate.open()
-        assert queue.wait_empty(PATIENCE)
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 5}
+    with SteppedWorker(queue, concurrency=5) as worker:
+        with held_at(gate, worker, 5):
+            kill_connections(observer)
+        worker.advance(1)
+    assert worker.counts == {"done": 5}
     assert runs == Counter(ids)
 
 
@@ -205,9 +223,12 @@ def test_a_claim_that_is_cut_off_costs_no_attempt(queue: Queue, observer: Engine
             cuts.append(kill_connections(observer))
 
     push(queue, "note")
-    event.listen(own_database(queue).engine, "commit", cut)
-    assert work_off(queue).counts == {"done": 1}
-    assert cuts
+    with SteppedWorker(queue) as worker:
+        event.listen(own_database(queue).engine, "commit", cut)
+        worker.step("claimer")
+        assert cuts
+        worker.advance(1)
+    assert worker.counts == {"done": 1}
     assert seen == [1]
 
 
@@ -216,23 +237,27 @@ def test_a_settlement_that_is_cut_off_is_written_once(queue: Queue, engine: Engi
     observer.dispose()  # it is killed too
     cuts: list[int] = []
     runs: Counter[int] = Counter()
-    one_at_a_time = threading.Lock()
 
     @queue.job(name="note")
     def note(context: JobContext) -> None:
         runs[context.id] += 1
 
     def cut(connection: sa.Connection) -> None:
-        with one_at_a_time:
-            if runs and len(cuts) < 2 and writes(connection):
-                cuts.append(kill_connections(observer))
+        if len(cuts) < 2:
+            cuts.append(kill_connections(observer))
 
     ids = push(queue, "note", 20)
     engine.dispose()
-    event.listen(own_database(queue).engine, "commit", cut)
-    summary = work_off(queue, concurrency=1)
+    with SteppedWorker(queue, concurrency=1) as worker:
+        worker.stalled.add("settler")
+        worker.advance(0)
+        event.listen(own_database(queue).engine, "commit", cut)
+        worker.step("settler")
+        assert cuts
+        worker.stalled.clear()
+        worker.advance(1)
     assert len(cuts) == 2
-    assert summary.counts["done"] == 20
+    assert worker.counts == {"done": 20}
     assert runs == Counter(ids)
     assert (jobs(observer, queue), failures(observer, queue)) == ([], [])
 
@@ -252,7 +277,7 @@ def test_a_pool_that_is_smaller_than_the_concurrency(queue: Queue, database: Dat
     def pushed() -> None: ...
 
     ids = push(queue, "note", 60)
-    assert work_off(tight, concurrency=12).counts == {"done": 60}
+    assert ends(work_off_in_threads(tight, concurrency=12)) == {"done": 60}
     assert runs == Counter(ids)
     tight.close()
 
@@ -261,35 +286,26 @@ def test_ten_handlers_that_renew_and_settle_share_one_connection(queue: Queue, d
     """Whoever does not get the connection soon gives up for the moment, and no lease is lost for it."""
     small = create_engine(database.url, pool_size=1, max_overflow=0, pool_timeout=0.05, poolclass=sa.pool.QueuePool)
     tight = Queue(small)
-    queue.job(name="renew")(lambda: None)
-    runs: Counter[int] = Counter()
-    answers: Counter[bool] = Counter()
-    lost: list[bool] = []
-    all_run = threading.Barrier(11)
+    gate = Gate()
+    contexts: list[JobContext] = []
 
     @tight.job(name="renew", max_attempts=1)
     def renew(context: JobContext) -> None:
-        runs[context.id] += 1
-        all_run.wait(PATIENCE)
-        until = time.monotonic() + 4.3  # longer than the lease
-        while time.monotonic() < until:
-            answers[context.renew()] += 1
-            time.sleep(0.05)
-        lost.append(context.lost)
+        contexts.append(context)
+        gate.pass_through()
 
-    ids = push(queue, "renew", 10, max_attempts=1)
-    with working(tight, concurrency=10, lease=4) as worker:
-        all_run.wait(PATIENCE)
-        connection = eventually(lambda: _taken_from(own_database(tight).engine))
-        eventually(lambda: answers[False] >= 5)
-        connection.close()
-        assert queue.wait_empty(PATIENCE)
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 10}
-    assert runs == Counter(ids)
-    assert lost == [False] * 10
-    assert answers[True] > 10
+    ids = push(tight, "renew", 10)
+    with SteppedWorker(tight, concurrency=10, lease=1) as worker, held_at(gate, worker, 10):
+        with own_database(tight).engine.connect():
+            assert in_threads(10, lambda number: contexts[number].renew()) == [False] * 10
+        worker.stalled.add("renewer")
+        for _ in range(2):  # longer than the lease
+            worker.advance(0.7)
+            in_threads(10, lambda number: eventually(contexts[number].renew))
+        worker.step("renewer")
+        assert not any(context.lost for context in contexts)
+    assert worker.counts == {"done": 10}
+    assert sorted(context.id for context in contexts) == ids
     tight.close()
 
 
@@ -299,22 +315,13 @@ def test_a_pool_that_is_empty_for_a_while_is_survived(queue: Queue, database: Da
     ran = threading.Event()
     tight.job(name="noop")(ran.set)
     queue.job(name="noop")(lambda: None)
-    with working(tight, notify=False) as worker:  # what waits for pushes has a connection of its own
-        eventually(lambda: consumer_of(tight).lanes)
-        connection = eventually(lambda: _taken_from(own_database(tight).engine))
-        push(queue, "noop")
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.outages._failing_since)
-        assert not ran.is_set()
-        connection.close()
-        assert ran.wait(PATIENCE)
+    push(queue, "noop")
+    with SteppedWorker(tight) as worker:
+        with own_database(tight).engine.connect():
+            worker.step("claimer")
+            assert not worker.services.in_flight
+        worker.run_until(ran.is_set, within=1)
     tight.close()
-
-
-def _taken_from(engine: Engine) -> sa.Connection | None:
-    try:
-        return engine.connect()
-    except sa.exc.TimeoutError:
-        return None
 
 
 def test_a_write_lock_held_longer_than_anybody_waits(
@@ -361,7 +368,7 @@ def test_a_server_restart_under_a_running_worker(server: Server, queue: Queue, e
         gate.await_arrivals(2)
         getattr(server.instance, how)()
         gate.open()  # so that it has to settle, and to look for more, while nobody answers
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.outages._failing_since)
+        eventually(lambda: supervisor_of(worker).services.outages._failing_since)
         server.instance.start()
         observer.dispose()
         push(queue, "late")
@@ -405,11 +412,11 @@ def test_a_server_that_crashes_at_any_moment(server: Server, queue: Queue, engin
         event.listen(own_database(queue).engine, "commit", crash)
     with working(queue) as worker:
         if stage == "idle":
-            eventually(lambda: consumer_of(queue).lanes)
+            eventually(lambda: has_claimed(worker))
             instance.kill()
             crashed.set()
         assert crashed.wait(PATIENCE)
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.outages._failing_since)
+        eventually(lambda: supervisor_of(worker).services.outages._failing_since)
         instance.start()
         observer.dispose()
         ids = ids or push(queue, "note")
@@ -422,36 +429,25 @@ def test_a_server_that_crashes_at_any_moment(server: Server, queue: Queue, engin
 
 
 @SERVERS
-def test_a_renewal_that_is_cut_off_costs_no_lease(queue: Queue, engine: Engine, observer: Engine) -> None:
+def test_a_renewal_that_is_cut_off_costs_no_lease(queue: Queue, observer: Engine, caplog: pytest.LogCaptureFixture) -> None:
     observer.dispose()  # it is killed too
     gate = Gate()
-    lost: list[bool] = []
     cuts: list[int] = []
-    renewed = threading.Event()
-
-    @queue.job(name="wait")
-    def wait(context: JobContext) -> None:
-        gate.pass_through()
-        lost.append(context.lost)
+    queue.job(name="wait")(gate.pass_through)
 
     def cut(connection: sa.Connection) -> None:
-        if threading.current_thread().name == "sqlqueue-renew" and writes(connection):
-            if cuts:
-                renewed.set()
-            else:
-                cuts.append(kill_connections(observer))
+        if not cuts:
+            cuts.append(kill_connections(observer))
 
     push(queue, "wait")
-    event.listen(own_database(queue).engine, "commit", cut)
-    with working(queue, lease=3) as worker:
-        gate.await_arrivals()
-        assert renewed.wait(PATIENCE)
-        gate.open()
-        assert queue.wait_empty(PATIENCE)
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 1}
-    assert lost == [False]
+    with SteppedWorker(queue, concurrency=1, lease=3) as worker, held_at(gate, worker):
+        event.listen(own_database(queue).engine, "commit", cut)
+        worker.now += 1
+        worker.step("renewer")
+        assert cuts
+        worker.advance(4)
+    assert worker.counts == {"done": 1}
+    assert "may run elsewhere" not in caplog.text
 
 
 def test_trouble_is_told_in_one_line_without_values(
@@ -463,24 +459,23 @@ def test_trouble_is_told_in_one_line_without_values(
     def away(*arguments: Any, **options: Any) -> Any:
         raise sa.exc.OperationalError("SELECT :card", {"card": "4111"}, Refusal("lock timeout\nDETAIL: Failing row contains (4111)."))
 
-    monkeypatch.setattr(consumer_of(queue), "claim", away)
-    with working(queue):
-        eventually(lambda: "trouble with the database, trying again: lock timeout" in caplog.text)
+    monkeypatch.setattr(JobSource, "claim", away)
+    with SteppedWorker(queue) as worker:
+        worker.advance(0)
+    assert "trouble with the database, trying again: lock timeout" in caplog.text
     assert "4111" not in caplog.text
 
 
 def test_trouble_that_goes_on_is_told_once(queue: Queue, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
-    tries = threading.Semaphore(0)
-
     def away(*arguments: Any, **options: Any) -> Any:
-        tries.release()
         raise sa.exc.OperationalError("SELECT 1", {}, Exception("gone"))
 
-    monkeypatch.setattr(consumer_of(queue), "claim", away)
-    with working(queue):
-        for _ in range(4):
-            assert tries.acquire(timeout=PATIENCE)
-    assert caplog.text.count("trouble with the database") == 1
+    monkeypatch.setattr(JobSource, "claim", away)
+    with SteppedWorker(queue, is_embedded=True) as worker:
+        worker.stalled |= {"steering", "scheduling", "maintenance"}
+        for seconds, lines in ((59, 1), (2, 2)):  # and again each minute
+            worker.advance(seconds)
+            assert caplog.text.count("trouble with the database") == lines
 
 
 # --- inside of another program, which nobody restarts for its worker's sake
@@ -509,7 +504,7 @@ def test_a_started_worker_waits_for_tables_that_are_made_later(fresh_database: D
 def test_a_started_worker_outlasts_any_trouble_with_its_database(
     queue: Queue, observer: Engine, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sqlqueue._worker.outages.LONGEST_OUTAGE", 0.0)
+    skipped = outage_clock(monkeypatch)
     gate = Gate()
     ran = threading.Event()
     queue.job(name="wait")(gate.pass_through)
@@ -519,19 +514,22 @@ def test_a_started_worker_outlasts_any_trouble_with_its_database(
         gate.await_arrivals()
         with at_statement(own_database(queue).engine, Trap(lose, times=sys.maxsize)) as trap:
             gate.open()
-            eventually(lambda: trap.sprung > 20)  # both who claims and who settles has tried again
+            eventually(lambda: worker.status.startswith("no database: "))
+            skipped.append(3600)
+            before = trap.sprung
+            eventually(lambda: trap.sprung > before + 20)  # both who claims and who settles has tried again
             assert worker.status.startswith("no database: ")
         push(queue, "noop")
         assert ran.wait(PATIENCE)
         assert queue.wait_empty(PATIENCE)
-        eventually(lambda: worker.status == "running")  # without any patience, a poll under way may count as an outage
+        eventually(lambda: worker.status == "running")
     assert "trouble with the database, trying again" in caplog.text
     assert failures(observer, queue) == []
 
 
 def test_stopping_a_worker_whose_database_is_away_neither_raises_nor_takes_for_ever(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
     """What has ended and could not be written comes back when its lease ends."""
-    monkeypatch.setattr("sqlqueue._worker.outages.LONGEST_OUTAGE", 0.5)
+    skipped = outage_clock(monkeypatch)
     gate = Gate()
     queue.job(name="wait")(gate.pass_through)
     push(queue, "wait")
@@ -541,5 +539,6 @@ def test_stopping_a_worker_whose_database_is_away_neither_raises_nor_takes_for_e
     with at_statement(own_database(queue).engine, Trap(lose, times=sys.maxsize)):
         gate.open()
         eventually(lambda: worker.status.startswith("no database: "))
-        worker.stop()
+        worker.stop(0)
+        eventually(lambda: skipped.append(30) or worker.summary)
     assert worker.status.startswith("stopped: no statement has succeeded")

@@ -12,14 +12,15 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 import pytest
-import sqlalchemy as sa
 from sqlalchemy import Engine, create_engine, make_url
 
 from sqlqueue import JobContext, Queue
+from sqlqueue.testing import Clock
 from tests.support.internals import own_database, shorten_lock_waits, tables_of, transactions
-from tests.support.rows import before_each, can_lock_rows, holding, listening, lock_of
+from tests.support.rows import before_each, can_lock_rows, holding, lock_of
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, held_at, jobs, push, working
 
 # --- where one lock is for everything
 
@@ -47,22 +48,9 @@ def locked_by_another_process(database: Database) -> Iterator[None]:
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody waits for longer than a short lease lasts."""
+    """Two short waits for the lock, and then the worker has to cope."""
     monkeypatch.setattr(transactions, "TRIES", 2)
     shorten_lock_waits(monkeypatch)
-
-
-@contextmanager
-def refusals_of(queue: Queue) -> Iterator[Counter[str]]:
-    """How often each thread was refused the lock, after it had waited for it."""
-    refusals: Counter[str] = Counter()
-
-    def refused(context: sa.engine.ExceptionContext) -> None:
-        assert "database is locked" in str(context.original_exception)
-        refusals[threading.current_thread().name] += 1
-
-    with listening(own_database(queue).engine, "handle_error", refused):
-        yield refusals
 
 
 @pytest.mark.databases("sqlite")
@@ -75,44 +63,34 @@ def test_a_file_that_another_process_has_locked_while_we_claim(queue: Queue, dat
         attempts.append(context.attempt)
 
     push(queue, "note")
-    with ExitStack() as lock, refusals_of(queue) as refusals:
-        lock.enter_context(locked_by_another_process(database))
-        with working(queue, lease=2):
-            eventually(lambda: refusals["sqlqueue-claim"] > transactions.TRIES)
-            assert attempts == []
-            lock.close()
-            assert queue.wait_empty(PATIENCE)
+    with SteppedWorker(queue) as worker:
+        with locked_by_another_process(database):
+            worker.step("claimer")
+        assert "trouble with the database, trying again: database is locked" in caplog.text
+        worker.advance(1)
     assert attempts == [1]
 
 
 @pytest.mark.databases("sqlite")
 @pytest.mark.usefixtures("impatient")
-@pytest.mark.parametrize("thread", ["sqlqueue-settle", "sqlqueue-renew"])
+@pytest.mark.parametrize("service", ["settler", "renewer"])
 def test_a_file_that_another_process_has_locked_while_we_settle_or_renew(
-    queue: Queue, database: Database, observer: Engine, thread: str
+    queue: Queue, database: Database, observer: Engine, caplog: pytest.LogCaptureFixture, service: str
 ) -> None:
     """For longer than we wait, and not for so long that the lease ends: it is kept."""
     gate = Gate()
-    lost: list[bool] = []
-
-    @queue.job(name="wait", max_attempts=1)
-    def wait(context: JobContext) -> None:
-        gate.pass_through()
-        lost.append(context.lost)
-
+    queue.job(name="wait", max_attempts=1)(gate.pass_through)
     push(queue, "wait")
-    with refusals_of(queue) as refusals, working(queue, lease=6) as worker:
-        gate.await_arrivals()
+    with SteppedWorker(queue, lease=6) as worker, ExitStack() as running:
+        running.enter_context(held_at(gate, worker))
+        if service == "settler":
+            running.close()
+        worker.now += 2
         with locked_by_another_process(database):
-            if thread == "sqlqueue-settle":
-                gate.open()
-            eventually(lambda: refusals[thread] >= transactions.TRIES)
-        gate.open()
-        assert queue.wait_empty(PATIENCE)
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 1}
-    assert lost == [False]
+            worker.step(service)
+        worker.advance(5)
+    assert worker.counts == {"done": 1}
+    assert caplog.messages == ["trouble with the database, trying again: database is locked"]
     assert failures(observer, queue) == []
 
 
@@ -129,15 +107,13 @@ def test_a_file_that_another_process_has_locked_for_longer_than_the_lease(queue:
         gate.pass_through()
 
     push(queue, "wait")
-    with working(queue, lease=1) as worker:
-        gate.await_arrivals()
+    with SteppedWorker(queue, lease=6) as worker, held_at(gate, worker):
+        Clock(queue).advance(7)
+        worker.now += 7
         with locked_by_another_process(database):
-            eventually(lambda: contexts[0].lost)
-            worker.stop(0)  # this worker claims nothing more, and there is no other
-            gate.open()
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 1}
+            worker.step("renewer")
+        assert contexts[0].lost
+    assert worker.counts == {"done": 1}
     assert (jobs(observer, queue), failures(observer, queue)) == ([], [])
 
 
@@ -239,7 +215,7 @@ def test_columns_that_are_added_under_a_running_worker(fresh_database: Database)
             assert queue.wait_empty(PATIENCE)
             worker.stop(PATIENCE)
             assert worker.summary is not None
-            assert worker.summary.counts == {"done": len(goods), "failed": len(bads)}
+            assert ends(worker.summary) == {"done": len(goods), "failed": len(bads)}
     assert len(changed) == 6
     assert runs == Counter(goods + bads)
     assert jobs(observer, queue) == []

@@ -22,7 +22,7 @@ import sqlalchemy as sa
 from sqlalchemy import Engine, event, make_url
 
 from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
-from tests.support.internals import consumer_of, outages, own_database
+from tests.support.internals import has_claimed, outage_clock, own_database, supervisor_of
 from tests.support.rows import driver_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, run_beside, working
@@ -155,8 +155,8 @@ def test_an_idle_worker_whose_connections_went_dark(far: Queue, queue: Queue, ne
     ran = threading.Event()
     for one in (far, queue):
         one.job(name="note")(ran.set)
-    with working(far):
-        eventually(lambda: consumer_of(far).lanes)
+    with working(far) as worker:
+        eventually(lambda: has_claimed(worker))
         network.swallow()
         push(queue, "note")
         assert ran.wait(PATIENCE)
@@ -184,7 +184,7 @@ def test_a_settlement_whose_connection_went_dark_is_written_once(
     with working(far, concurrency=1) as worker:
         assert swallowed.wait(PATIENCE)
         assert queue.wait_empty(PATIENCE)
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.in_flight.counts)
+        eventually(lambda: supervisor_of(worker).services.in_flight.counts)
         ids += push(queue, "note", max_attempts=1)
         assert queue.wait_empty(PATIENCE)
         worker.stop(PATIENCE)
@@ -257,8 +257,8 @@ def test_a_worker_survives_a_network_that_went_dark_without_any_settings(patient
     ran = threading.Event()
     for one in (patient, queue):
         one.job(name="note")(ran.set)
-    with working(patient):
-        eventually(lambda: consumer_of(patient).lanes)
+    with working(patient) as worker:
+        eventually(lambda: has_claimed(worker))
         network.swallow()
         push(queue, "note")
         survived = ran.wait(60)
@@ -268,15 +268,16 @@ def test_a_worker_survives_a_network_that_went_dark_without_any_settings(patient
 
 
 def test_a_worker_that_gets_no_answer_at_all_ends_loudly(patient: Queue, network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(outages, "LONGEST_OUTAGE", 0.5)
+    skipped = outage_clock(monkeypatch)
     worker = Worker(patient)
     ended = run_beside(worker)
-    eventually(lambda: consumer_of(patient).lanes)
+    eventually(lambda: has_claimed(worker))
     until = time.monotonic() + PATIENCE
     while not ended.done() and time.monotonic() < until:
         network.swallow()  # new connections, too
+        skipped.append(30)
         time.sleep(0.05)
     error = ended.exception(0)
     network.close()
     assert isinstance(error, UnusableDatabase)
-    assert "no statement has succeeded for 0.5 s: the database does not answer" in str(error)
+    assert "no statement has succeeded for 300 s: the database does not answer" in str(error)

@@ -21,7 +21,8 @@ from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import driver_of, troubles_of
 from tests.support.servers import Database, Server
-from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, jobs, push, run_beside, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, held_at, jobs, push, run_beside, work_off, working
 
 SERVERS = pytest.mark.databases("postgresql", "mysql", "mariadb")
 USER = f"sqlqueue_plain_{os.getpid()}"  # roles belong to the server, which parallel test processes share
@@ -135,7 +136,7 @@ def test_a_database_that_is_read_only_for_a_while(
     restricted: Queue, queue: Queue, observer: Engine, caplog: pytest.LogCaptureFixture
 ) -> None:
     """One job has to be settled meanwhile, one goes on running, one is waiting to be claimed."""
-    settling, running = Gate(), Gate()
+    running = Gate()
     runs: Counter[int] = Counter()
     attempts: list[int] = []
 
@@ -150,26 +151,27 @@ def test_a_database_that_is_read_only_for_a_while(
         if restricted is not queue:
             queue.job(name=name)(lambda: None)
 
-    job("settling", settling)
+    job("settling", None)
     job("running", running)
     job("late", None)
     ids = push(queue, "settling", max_attempts=1) + push(queue, "running", max_attempts=1)
-    with working(restricted, concurrency=3, lease=1) as worker:
-        settling.await_arrivals()
-        running.await_arrivals()
-        ids += push(queue, "late", delay=0.2, max_attempts=1)
-        with read_only(observer, restricted), troubles_of(own_database(restricted).engine) as refused:
-            settling.open()
-            eventually(lambda: caplog.text.count("trouble with the database") >= 1)
-            supervisor = worker._supervisor
-            assert supervisor is not None
-            eventually(lambda: "sqlqueue-settle" in dict(refused), "a settlement was refused")
-            assert supervisor._error is None
-        running.open()
-        assert restricted.wait_empty(PATIENCE)
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": 3}
+    with SteppedWorker(restricted, concurrency=3, lease=60) as worker:
+        worker.stalled.add("settler")
+        worker.step("claimer")
+        worker.run_slot()
+        with held_at(running, worker):
+            ids += push(queue, "late", max_attempts=1)
+            worker.now += 25
+            with read_only(observer, restricted), troubles_of(own_database(restricted).engine) as refused:
+                for service in ("settler", "renewer", "claimer"):
+                    refused.clear()
+                    worker.step(service)
+                    assert refused, service
+            assert caplog.text.count("trouble with the database") == 1
+            worker.stalled.clear()
+            # A server tells its sessions in real time that they may write again.
+            eventually(lambda: worker.advance(0.1) or worker.counts["done"] == 2)
+    assert worker.counts == {"done": 3}
     assert runs == Counter(ids)
     assert attempts == [1, 1, 1]
     assert failures(observer, queue) == []
