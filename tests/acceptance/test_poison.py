@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from tests.acceptance.processes import EXIT_PATIENCE, Process, Site
-from tests.support.internals import after, consumer_of, tables_of
+from tests.support.internals import JobSource, after, tables_of
 from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, working
 
 Kind = tuple[str, int, int, int]
@@ -115,9 +115,9 @@ def kill_a_host(site: Site, max_attempts: int, slots: int) -> None:
     expire(site.observer, site.queue)
 
 
-def count_claims(site: Site, monkeypatch: pytest.MonkeyPatch) -> list[int]:
+def count_claims(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """How many jobs of the dead each claim brings, those aside that bring none."""
-    claim, counts = consumer_of(site.queue).source.claim, list[int]()
+    claim, counts = JobSource.claim, list[int]()
 
     def counted(*arguments: Any, **options: Any) -> Any:
         found = claim(*arguments, **options)
@@ -126,7 +126,7 @@ def count_claims(site: Site, monkeypatch: pytest.MonkeyPatch) -> list[int]:
             counts.append(back)
         return found
 
-    monkeypatch.setattr(consumer_of(site.queue), "claim", counted)
+    monkeypatch.setattr(JobSource, "claim", counted)
     return counts
 
 
@@ -134,7 +134,7 @@ def test_what_a_dead_host_was_doing_runs_side_by_side_again(site: Site, monkeypa
     gate = Gate()
     site.queue.job(name="wait")(lambda folder: gate.pass_through())
     kill_a_host(site, max_attempts=3, slots=50)
-    claims = count_claims(site, monkeypatch)
+    claims = count_claims(monkeypatch)
     with working(site.queue, concurrency=50):
         gate.await_arrivals(50)
         gate.open()
@@ -164,7 +164,7 @@ def test_last_attempts_of_a_dead_host_run_one_after_another_beside_other_work(si
 
     kill_a_host(site, max_attempts=2, slots=10)
     site.push("fresh", 2)
-    claims = count_claims(site, monkeypatch)
+    claims = count_claims(monkeypatch)
     with working(site.queue, concurrency=5):
         eventually(lambda: ran["wait"] == 10)
         enough.set()

@@ -8,8 +8,6 @@ import asyncio
 import re
 import signal
 import subprocess
-import threading
-import time
 from typing import Any
 
 import pytest
@@ -18,9 +16,9 @@ from sqlalchemy import Engine
 from sqlqueue import JobContext, Key, OptionError, Queue, Reason, Worker, batch
 from tests.cli.test_cli import done, refused
 from tests.cli.test_cli_work import environment, program
-from tests.support.internals import maintenance
 from tests.support.servers import Database
-from tests.support.workers import Gate, eventually, push, run_beside, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, Gate, eventually, held_at, push, run_beside, working
 
 SOON = 2.0
 
@@ -31,22 +29,25 @@ def test_a_paused_queue_waits_on_every_worker(queue: Queue, engine: Engine, data
         other.job(name="note", queue="mail")(lambda: ran.append("mail"))
         other.job(name="other")(lambda: ran.append("other"))
     queue.pause("mail")
-    with working(queue, None), working(second, None):
+    with SteppedWorker(queue) as one, SteppedWorker(second) as another:
+
+        def wait() -> None:
+            one.advance(SOON)
+            another.advance(SOON)
+
         push(queue, "note", 3)
         push(queue, "other")
-        eventually(lambda: ran == ["other"])
-        time.sleep(0.3)
+        wait()
         assert queue.paused() == ["mail"]
         assert "mail is paused: sqlqueue resume mail\n" in done("status", "--url", database.url)
         assert ran == ["other"]
         assert done("resume", "mail", "slow", "--url", database.url) == "mail goes on\nslow is not paused\n"
-        began = time.monotonic()
-        eventually(lambda: len(ran) == 4)
-        assert time.monotonic() - began < SOON + 1
+        another.advance(SOON)
+        assert len(ran) == 4
         assert done("pause", "mail", "--url", database.url) == "mail is paused: sqlqueue resume mail\n"
-        time.sleep(SOON)
+        wait()
         push(queue, "note")
-        time.sleep(0.5)
+        wait()
         assert len(ran) == 4
 
 
@@ -78,7 +79,7 @@ def test_workers_end_for_a_restart_and_those_in_other_programs_go_on(
         eventually(lambda: worker.status == "stopping")
         assert not ended.done()
         gate.open()
-        assert ended.result(SOON + 5) == 0
+        assert ended.result(PATIENCE) == 0
         assert worker.summary is not None
         assert worker.summary.reason == "restart"
         eventually(lambda: "restart the program that this worker runs in" in caplog.text)
@@ -87,33 +88,26 @@ def test_workers_end_for_a_restart_and_those_in_other_programs_go_on(
 
 def test_a_running_job_learns_that_it_is_cancelled(queue: Queue, database: Database) -> None:
     seen: list[str | None] = []
-    gate, sleeping = Gate(), threading.Event()
+    gate = Gate()
 
     @queue.job(name="plain")
     def plain(context: JobContext) -> None:
         gate.pass_through()
-        eventually(lambda: context.lost)
         seen.append(context.lost_because)
 
     @queue.job(name="async")
     async def waits(context: JobContext) -> None:
         try:
-            sleeping.set()
-            await asyncio.sleep(60)
+            await asyncio.to_thread(gate.pass_through)
         except asyncio.CancelledError:
             seen.append("stopped")
             raise
 
     ids = [*push(queue, "plain"), *push(queue, "async")]
-    with working(queue):
-        gate.await_arrivals()
-        eventually(sleeping.is_set)
-        eventually(lambda: all((job := queue.get(id)) and job.state == "running" for id in ids))
+    with SteppedWorker(queue) as worker, held_at(gate, worker, 2):
         assert done("jobs", "cancel", *map(str, ids), "--url", database.url) == "2 jobs cancelled\n"
-        began = time.monotonic()
-        gate.open()
-        eventually(lambda: len(seen) == 2)
-        assert time.monotonic() - began < SOON + 1
+        worker.advance(SOON)
+        eventually(lambda: seen)
     assert sorted(map(str, seen)) == ["it was cancelled", "stopped"]
     assert [(job.id, job.reason) for job in queue.failed.list()] == [(id, Reason.CANCELLED) for id in reversed(ids)]
     assert queue.failed.retry(id=ids[1]) == 1
@@ -148,11 +142,9 @@ def test_a_waiting_job_is_cancelled_hurried_and_found(queue: Queue, database: Da
     assert (state.failed, state.failed_ids) == (1, (waiting.id,))
 
 
-def test_health_tells_whether_a_worker_of_this_host_is_alive(queue: Queue, database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(maintenance, "HEARTBEAT", 0.1)
+def test_health_tells_whether_a_worker_of_this_host_is_alive(queue: Queue, database: Database) -> None:
     assert "is alive" in refused(1, "health", "--url", database.url)
-    with working(queue):
-        eventually(queue.workers)
+    with SteppedWorker(queue):
         assert done("health", "--url", database.url) == "healthy\n"
 
 

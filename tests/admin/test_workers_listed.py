@@ -4,15 +4,16 @@ Every running worker has a row that says who it is, that it is alive, and what i
 
 from __future__ import annotations
 
-import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
 
 import sqlqueue
 from sqlqueue import Queue, Worker
-from tests.support.internals import after, maintenance, register_worker, tables_of
+from sqlqueue.testing import Clock
+from tests.support.internals import after, register_worker, tables_of
 from tests.support.rows import moment_of
-from tests.support.workers import Gate, eventually, push, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import Gate, eventually, held_at, push, working
 
 
 def test_a_worker_is_listed_from_its_start_to_its_end(queue: Queue, observer: Engine) -> None:
@@ -28,41 +29,40 @@ def test_a_worker_is_listed_from_its_start_to_its_end(queue: Queue, observer: En
     assert queue.workers() == []
 
 
-def test_a_worker_whose_slots_are_all_busy_says_what_it_runs(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(maintenance, "HEARTBEAT", 0.05)
+def test_a_worker_whose_slots_are_all_busy_says_what_it_runs(queue: Queue) -> None:
     gate = Gate()
     queue.job(name="wait")(gate.pass_through)
     ids = push(queue, "wait", 3)
-    with working(queue, concurrency=2):
-        gate.await_arrivals(2)
-        eventually(lambda: queue.workers()[0].running == {ids[0]: "wait", ids[1]: "wait"})
-        (earlier,) = queue.workers()
-        eventually(lambda: queue.workers()[0].heartbeat > earlier.heartbeat)
-        gate.open()
-        eventually(lambda: queue.workers()[0].running == {})
+    with SteppedWorker(queue, concurrency=2) as worker:
+        with held_at(gate, worker, 2):
+            worker.advance(10)
+            assert queue.workers()[0].running == {ids[0]: "wait", ids[1]: "wait"}
+            Clock(queue).advance(1)
+            (earlier,) = queue.workers()
+            worker.maintain(13)
+            assert queue.workers()[0].heartbeat > earlier.heartbeat
+        worker.maintain(13)
+        assert queue.workers()[0].running == {}
 
 
-def test_a_worker_that_was_taken_for_dead_registers_again(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(maintenance, "HEARTBEAT", 0.05)
-    with working(queue) as worker:
-        eventually(queue.workers)
+def test_a_worker_that_was_taken_for_dead_registers_again(queue: Queue, observer: Engine) -> None:
+    with SteppedWorker(queue) as worker:
         with observer.connect() as connection:
-            connection.execute(sa.delete(tables_of(queue).workers))
-        assert eventually(queue.workers)[0].name == worker.name
+            assert connection.execute(sa.delete(tables_of(queue).workers)).rowcount == 1
+        worker.maintain(10)
+        assert [found.name for found in queue.workers()] == [worker.worker.name]
 
 
-def test_a_worker_that_was_killed_is_listed_until_its_heartbeat_is_long_past(
-    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(maintenance, "CLEANING", 0.05)
+def test_a_worker_that_was_killed_is_listed_until_its_heartbeat_is_long_past(queue: Queue, observer: Engine) -> None:
     workers = tables_of(queue).workers
     with observer.connect() as connection:
         for name, seconds in (("killed an hour ago", 3600), ("killed a minute ago", 60)):
             register_worker(connection, tables_of(queue), name, ["default"])
             moments = {"since": after(-7200_000_000), "heartbeat": after(-seconds * 1_000_000)}
             connection.execute(sa.update(workers).where(workers.c.id == name).values(moments))
-    with working(queue) as worker:
-        eventually(lambda: [found.name for found in queue.workers()] == ["killed a minute ago", worker.name])
+    with SteppedWorker(queue) as worker:
+        worker.maintain(60)
+        assert [found.name for found in queue.workers()] == ["killed a minute ago", worker.worker.name]
 
 
 def test_a_worker_that_stops_by_itself_leaves_no_row(queue: Queue) -> None:

@@ -55,7 +55,7 @@ MOST_WAITING = 120
 LONGEST_WITH_THE_LOCK = 0.1
 """Seconds that a handler takes which keeps everybody else from writing."""
 
-COMMITTING = ("claim", "settle", "renew", "run_in_session")
+COMMITTING = ("claim", "settle", "renew_leases", "run_in_session")
 """Functions in which workers commit."""
 
 current_run: ContextVar[str | None] = ContextVar("current_run", default=None)

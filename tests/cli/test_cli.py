@@ -28,9 +28,10 @@ from sqlqueue.cli import main
 from sqlqueue.cli.app import WrongUsage
 from sqlqueue.cli.output import cut, first_line_of, format_age, printable, table
 from sqlqueue.install import render_sql
-from tests.support.internals import OFFLINE_URLS, database_engines, maintenance, tables_of
+from tests.support.internals import OFFLINE_URLS, database_engines, tables_of
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, Gate, eventually, push, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, Gate, held_at, push
 
 SHOP = """
     from sqlqueue import Queue
@@ -361,21 +362,19 @@ def test_status_counts_what_each_queue_holds(directory: Path, database: Database
     assert datetime.fromisoformat(report["queues"][0]["oldest_due"]) == pytest.approx(long_ago, abs=timedelta(seconds=60))
 
 
-def test_workers_shows_who_is_running_and_what(directory: Path, database: Database, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(maintenance, "HEARTBEAT", 0.05)
+def test_workers_shows_who_is_running_and_what(directory: Path, database: Database, queue: Queue) -> None:
     assert done("workers", "--url", database.url) == "no workers\n"
     gate = Gate()
     queue.job(name="wait")(gate.pass_through)
     (id,) = push(queue, "wait")
-    with working(queue, "default") as worker:
-        gate.await_arrivals()
-        eventually(lambda: queue.workers()[0].running)
+    with SteppedWorker(queue, "default") as stepped, held_at(gate, stepped):
+        stepped.maintain(10)
+        worker = stepped.worker
         head, line = done("workers", "--url", database.url).splitlines()
         assert head.split() == ["worker", "queues", "version", "up", "heartbeat", "running"]
-        assert re.fullmatch(rf"{worker.name} +default +{re.escape(sqlqueue.__version__)} +\d s +\d s ago +{id} wait", line)
+        assert re.fullmatch(rf"{worker.name} +default +{re.escape(sqlqueue.__version__)} +\d+ s +\d+ s ago +{id} wait", line)
         (report,) = json.loads(done("workers", "--url", database.url, "--json"))
         assert (report["name"], report["running"]) == (worker.name, {str(id): "wait"})
-        gate.open()
 
 
 def test_clear_deletes_waiting_jobs_and_no_held_ones(directory: Path, database: Database, engine: Engine, queue: Queue) -> None:
@@ -750,7 +749,7 @@ def test_work_does_without_what_only_unix_has(shop: Path, engine_of_shop: Engine
         monkeypatch.delattr(os, name)
     for name in ("fcntl", "pwd", "resource"):
         monkeypatch.setitem(sys.modules, name, None)
-    monkeypatch.setattr("sqlqueue._worker.claimer.open", _no_such_file, raising=False)  # there is no /proc
+    monkeypatch.setattr("sqlqueue._worker.memory.open", _no_such_file, raising=False)  # there is no /proc
     result = run("work", "--app", "shop:queue", "--once", "--max-memory", "100000")
     assert (result.exit_code, result.stderr.splitlines()[-1][-6:]) == (0, "1 done")
 

@@ -11,7 +11,8 @@ import pytest
 
 from sqlqueue import JobContext
 from tests.cli.test_cli import done
-from tests.support.workers import Gate, eventually, push, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import Gate, eventually, held_at, push
 
 pytestmark = pytest.mark.databases("sqlite")
 
@@ -36,12 +37,9 @@ def test_status_says_when_workers_run_more_jobs_than_they_list(queue, database):
     gate = Gate()
     queue.job(name="job")(lambda: gate.pass_through())
     push(queue, "job", 101)
-    with working(queue, concurrency=101):
-        gate.await_arrivals(101)
-        eventually(lambda: len(queue.workers()[0].running) == 100)
-        shown = done("status", "--url", database.url)
-        gate.open()
-    assert "1 worker with at least 100 running jobs" in shown
+    with SteppedWorker(queue, concurrency=101) as worker, held_at(gate, worker, 101):
+        worker.maintain(10)
+        assert "1 worker with at least 100 running jobs" in done("status", "--url", database.url)
 
 
 def test_progress_in_the_millions_is_not_rounded(queue, database):
@@ -53,8 +51,6 @@ def test_progress_in_the_millions_is_not_rounded(queue, database):
         gate.pass_through()
 
     (id,) = push(queue, "job")
-    with working(queue):
-        eventually(lambda: queue.get(id).progress)
-        shown = done("jobs", "show", str(id), "--url", database.url)
-        gate.open()
-    assert "1234567 of 2000000" in shown
+    with SteppedWorker(queue) as worker, held_at(gate, worker):
+        worker.step("renewer")
+        assert "1234567 of 2000000" in done("jobs", "show", str(id), "--url", database.url)

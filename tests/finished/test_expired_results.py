@@ -10,22 +10,23 @@ import pytest
 
 from sqlqueue import Discard, ResultNotKept, batch, chain
 from sqlqueue.testing import Clock
-from tests.support.internals import maintenance, tables_of
+from tests.support.internals import tables_of
 from tests.support.rows import rows
-from tests.support.workers import eventually, working
+from tests.support.stepped import SteppedWorker
 
 DAY = timedelta(days=1)
 
 
 @pytest.fixture
-def prune(queue, observer, monkeypatch):
-    """Run a worker until nothing in the table of finished jobs contains this text. Returns the rows that are left."""
-    monkeypatch.setattr(maintenance, "PRUNING", 0.05)
+def prune(queue, observer):
+    """Let a worker prune, after which nothing in the table of finished jobs contains this text. Returns the rows that are left."""
 
     def prune(text):
-        with working(queue):
-            eventually(lambda: text not in str(rows(observer, tables_of(queue).finished)))
-        return rows(observer, tables_of(queue).finished)
+        with SteppedWorker(queue) as worker:
+            worker.maintain(10)
+        left = rows(observer, tables_of(queue).finished)
+        assert text not in str(left)
+        return left
 
     return prune
 

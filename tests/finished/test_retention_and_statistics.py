@@ -4,7 +4,6 @@ What workers delete when its time is over, and what they count by job name.
 
 from __future__ import annotations
 
-import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -12,15 +11,14 @@ import sqlalchemy as sa
 
 from sqlqueue import Fixed, OptionError, Queue
 from sqlqueue.testing import Clock
-from tests.support.internals import maintenance, tables_of
+from tests.support.internals import tables_of
 from tests.support.large_tables import fill
 from tests.support.rows import put, rows
-from tests.support.workers import eventually, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import push, work_off
 
 
-def test_workers_delete_what_has_expired_and_nothing_else(
-    queue: Queue, engine: sa.Engine, observer: sa.Engine, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_workers_delete_what_has_expired_and_nothing_else(queue: Queue, engine: sa.Engine, observer: sa.Engine) -> None:
     def count(table: sa.Table) -> int:
         with observer.connect() as connection:
             return connection.execute(sa.select(sa.func.count()).select_from(table)).scalar_one()
@@ -32,14 +30,13 @@ def test_workers_delete_what_has_expired_and_nothing_else(
     Clock(queue).advance(days=3)
     fill(engine, queue, "finished", 4500, expires_at=datetime.now(UTC) - timedelta(hours=1))
     kept, recent, tables = fill(engine, queue, "finished", 2), fill(engine, queue, "failed", 2), tables_of(queue)
-    monkeypatch.setattr(maintenance, "PRUNING", 0.05)
-    monkeypatch.setattr(maintenance, "CLEANING", 0.2)
     assert count(tables.job_stats) == count(tables.history) == 1
-    with working(queue):
-        eventually(lambda: (count(tables.finished), count(tables.job_stats), count(tables.history)) == (2, 0, 0))
-    assert queue.failed.count() == 5
-    with Queue(engine, keep_failed=timedelta(days=2)) as forgetful, working(forgetful):
-        eventually(lambda: queue.failed.count() == 2)
+    with SteppedWorker(queue) as worker:
+        worker.maintain(60)
+        worker.advance(0.1)  # in steps
+    assert (count(tables.finished), count(tables.job_stats), count(tables.history), queue.failed.count()) == (2, 0, 0, 5)
+    with Queue(engine, keep_failed=timedelta(days=2)) as forgetful, SteppedWorker(forgetful) as worker:
+        worker.maintain(10)
     assert (sorted(rows(observer, tables.finished)), sorted(rows(observer, tables.failed))) == (list(kept), list(recent))
 
 
@@ -49,17 +46,18 @@ def test_a_retention_of_zero_for_failed_jobs_is_refused() -> None:
 
 
 def test_runs_of_several_workers_add_up_by_name_without_keep(queue: Queue, observer: sa.Engine) -> None:
-    queue.job(name="slow", queue="reports")(lambda: time.sleep(0.05))
+    queue.job(name="slow", queue="reports")(lambda: worker.advance(0.05))
     queue.job(name="bad", max_attempts=2, backoff=Fixed(0))(lambda: 1 / 0)
     for _ in range(2):
         push(queue, "slow")
         push(queue, "bad")
         put(observer, queue, name="damaged", payload="[]")
-        work_off(queue)
+        with SteppedWorker(queue) as worker:
+            worker.advance(0.2)
     stats = {one.name: one for one in queue.job_stats()}
     counts = {name: (one.done, one.retried, one.failed, one.failure_rate) for name, one in stats.items()}
     assert counts == {"slow": (2, 0, 0, 0), "bad": (0, 2, 2, 1), "damaged": (0, 0, 2, 1)}
-    assert (stats["slow"].run_median or 0) > 0.045
+    assert stats["slow"].run_median == pytest.approx(0.05, rel=0.1)
     assert stats["damaged"].run_median is None
     assert queue.job_stats(queue="reports") == [stats["slow"]]
     history = rows(observer, tables_of(queue).history).values()

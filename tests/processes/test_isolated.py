@@ -19,7 +19,7 @@ from sqlqueue.events import JobProgressed
 from tests.processes import app
 from tests.processes.programs import Host, await_death, is_alive
 from tests.support.internals import tables_of
-from tests.support.workers import change, push, work_off, working
+from tests.support.workers import change, ends, push, work_off_in_threads, working
 
 pytestmark = pytest.mark.slow
 on_sqlite = pytest.mark.databases("sqlite")
@@ -76,8 +76,7 @@ def test_outcomes_and_tracebacks_are_those_of_a_thread(host: Host, shop: Queue, 
         ids = [host.push("end", {"how": how}, max_attempts=2) for how in ("raise", "fail")]
         ids += [host.push("secret", {"token": "s3cret"}, max_attempts=1), host.push("unknown", max_attempts=1)]
         host.push("end", {"how": "release"})
-        counts = work_off(shop, isolated=isolated, concurrency=1).counts
-        del counts["returned"]
+        counts = ends(work_off_in_threads(shop, isolated=isolated, concurrency=1))
         logged = [line for one in caplog.records if one.exc_info for line in "".join(traceback.format_exception(*one.exc_info)).split("\n")]
         assert "tests.processes.app.Declined: code 5" in logged
         assert "s3cret" not in caplog.text
@@ -247,7 +246,7 @@ def test_a_worker_refuses_a_queue_that_cannot_be_imported_and_the_testing_kit_ru
     queue.job(name="local", isolated=True)(lambda: pids.append(os.getpid()))
     push(queue, "local")
     with pytest.raises(RegistrationError, match="global variable"):
-        work_off(queue)
+        work_off_in_threads(queue)
     queue.drain().assert_all_done()
     with queue.inline():
         push(queue, "local")

@@ -91,6 +91,13 @@ class SteppedWorker:
         """Do all that is due until so much later."""
         self._run(self.now + seconds, lambda: False)
 
+    def maintain(self, seconds: float) -> None:
+        """Skip so much time, and do the maintenance that is due by then. `advance` would poll all the while."""
+        self.step("maintenance")  # its first step starts the intervals
+        self.now += seconds
+        while self.deadlines["maintenance"] <= self.now:
+            self.step("maintenance")
+
     def run_until(self, condition: Callable[[], Any], within: float = 600.0) -> None:
         assert self._run(self.now + within, condition), f"it did not come true within {within} s of the worker's clock"
 

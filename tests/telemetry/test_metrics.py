@@ -31,7 +31,7 @@ from tests.relay.support import Scripted
 from tests.support.internals import report_cache
 from tests.support.large_tables import fill
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, eventually, push, work_off, working
+from tests.support.workers import PATIENCE, eventually, push, work_off, work_off_in_threads
 
 APP = """
 from sqlqueue import Fixed, Queue
@@ -189,8 +189,8 @@ def test_settlements_that_the_database_refuses_are_counted(queue: Queue, observe
     with observer.connect() as connection:
         connection.exec_driver_sql("CREATE TRIGGER refuse BEFORE DELETE ON sqlqueue_jobs BEGIN SELECT RAISE(ABORT, 'no'); END")
     assert scraped(metrics)["sqlqueue_settlement_errors_total",] == 0
-    with working(queue):
-        eventually(lambda: scraped(metrics)["sqlqueue_settlement_errors_total",])
+    work_off(queue)
+    assert scraped(metrics)["sqlqueue_settlement_errors_total",] == 1
 
 
 @pytest.mark.databases("sqlite")
@@ -224,7 +224,7 @@ def test_baggage_reaches_handlers_and_spans_name_their_queue(queue: Queue, caplo
     push(queue, "async", queue="mail")
     context.detach(token)
     push(queue, "plain", queue="mail")
-    work_off(queue, concurrency=1)
+    work_off_in_threads(queue, concurrency=1)
     assert sorted(seen, key=str) == [None, "north", "north"]
     assert "Failed to detach" not in caplog.text
     assert len(exported.get_finished_spans()) == 6

@@ -18,7 +18,7 @@ from sqlqueue import Fixed, JobContext, Queue, batch
 from tests.cli.test_cli import done
 from tests.support.large_tables import fill
 from tests.support.servers import Database
-from tests.support.workers import push, work_off
+from tests.support.workers import push, work_off, work_off_in_threads
 
 MANY = 12_000
 
@@ -39,7 +39,7 @@ def shop(queue: Queue, engine: Engine) -> SimpleNamespace:
         mail = send_receipt.push(session, 4711).id
         send_receipt.push(session, 47110)
     push(queue, "shop.build_report")
-    work_off(queue)
+    work_off_in_threads(queue)
     hung, behind = push(queue, "shop.sync", 2, ordered_by="customer")
     queue.claim(limit=2, lease=3600)
     fill(engine, queue, "failed", 50, name="shop.rare")

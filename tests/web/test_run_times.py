@@ -18,7 +18,8 @@ from sqlqueue.events import JobAttempted
 from tests.cli.test_cli import done
 from tests.support.large_tables import fill
 from tests.support.servers import Database
-from tests.support.workers import Gate, eventually, expire, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import Gate, eventually, expire, held_at, push, work_off_in_threads, working
 
 
 def test_a_running_job_shows_its_start_and_runs_are_sorted_by_duration(queue: Queue, database: Database, page: Page) -> None:
@@ -56,15 +57,11 @@ def test_the_start_of_a_dead_workers_run_is_not_shown_for_the_next(queue: Queue,
         gate.pass_through()
 
     (id,) = push(queue, "hangs")
-    with working(queue, lease=3600, max_jobs=1):
-        try:
-            gate.await_arrivals()
-            assert (queue.lookup(id).started_at is not None, queue.lookup(id).progress.done) == (True, 1)
-            expire(observer, queue)
-            assert queue.claim(lease=3600)
-            assert queue.lookup(id).started_at is None
-        finally:
-            gate.open()
+    with SteppedWorker(queue, lease=3600) as worker, held_at(gate, worker):
+        assert (queue.lookup(id).started_at is not None, queue.lookup(id).progress.done) == (True, 1)
+        expire(observer, queue)
+        assert queue.claim(lease=3600)
+        assert queue.lookup(id).started_at is None
 
 
 def test_a_kept_job_has_the_time_of_its_handler_and_its_last_progress(queue: Queue) -> None:
@@ -86,7 +83,7 @@ def test_a_kept_job_has_the_time_of_its_handler_and_its_last_progress(queue: Que
         time.sleep(0.05)
 
     ids = push(queue, "plain") + push(queue, "transactional")
-    work_off(queue, concurrency=1)
+    work_off_in_threads(queue, concurrency=1)
     assert [queue.lookup(id).progress.percent for id in ids] == [100, 100]
     assert queue.lookup(ids[0]).seconds <= took[ids[0]] + 0.002  # SQLite's clock has milliseconds
 
@@ -104,12 +101,9 @@ def test_a_limit_is_named_with_its_key_and_its_holders(queue: Queue, is_secret: 
     job = queue.job(name="a", limit=2, limit_key=lambda context: context.arguments["tenant"])(secret if is_secret else plain)
     with queue.begin() as session:
         ids = [job.push(session, "north").id for _ in range(3)]
-    with working(queue):
-        try:
-            eventually(lambda: queue.lookup(ids[2]).state == "blocked")
-            blocked = queue.lookup(ids[2])
-        finally:
-            gate.open()
+    with SteppedWorker(queue) as worker, held_at(gate, worker, 2):
+        blocked = queue.lookup(ids[2])
+    assert blocked.state == "blocked"
     key = "" if is_secret else " for the key north"
     assert blocked.why_waiting[-1] == f"its concurrency limit is reached: 2 at once{key}, held by jobs {ids[0]}, {ids[1]}"
     assert blocked.blocked_by == ids[0]

@@ -306,4 +306,4 @@ def test_a_wrong_estimate_does_not_claim_and_return_the_backlog_again_and_again(
     push(queue, "noop", 300)
     with SteppedWorker(queue, concurrency=1) as worker:
         worker.run_until(lambda: worker.counts["done"] == 300)
-    assert worker.counts["returned"] <= 300 + 300 / 4
+    assert worker.counts == {"done": 300}

@@ -260,12 +260,16 @@ def test_what_is_pushed_while_a_worker_falls_asleep_is_found(runs: Runs, engine:
         assert runs.count == 2
 
 
-def test_a_transaction_that_was_open_when_the_worker_fell_asleep_is_found(runs: Runs, engine: Engine) -> None:
+def test_a_transaction_that_was_open_when_the_worker_fell_asleep_is_found(
+    runs: Runs, engine: Engine, caplog: pytest.LogCaptureFixture
+) -> None:
     """It saw no sleeper to announce itself to. So the pauses begin short, and grow with the silence."""
+    caplog.set_level("INFO", "sqlqueue")
     with SteppedWorker(runs.queue, listens=True, poll_max=HOUR) as worker:
         with engine.begin() as connection:
             runs.queue.push_named(connection, "note", {})
             worker.advance(0)
+            assert "cannot wake" not in caplog.text, "to begin listening needs no lock"
         worker.run_until(lambda: runs.count, within=0.1)
 
 

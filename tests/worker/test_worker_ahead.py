@@ -29,7 +29,7 @@ from tests.support.internals import (
 from tests.support.rows import holding, lock_of, moment_of, put, statements_of
 from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
-from tests.support.workers import PATIENCE, Gate, eventually, failures, held_at, jobs, push, work_off
+from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, held_at, jobs, push, work_off
 
 
 @pytest.fixture
@@ -107,10 +107,12 @@ def test_what_waits_is_handed_back_when_the_worker_stops(site: Site) -> None:
 def test_who_waits_in_the_memory_of_a_worker_that_dies_loses_an_attempt_at_most(site: Site) -> None:
     ids = site.push("effect", 2000, max_attempts=3)
     singles = site.push("see", 200, {"row": 1}, max_attempts=1)
-    process = site.start(concurrency=2, lease=1)
+    site.use_write_ahead_log()
+    process = site.start(concurrency=2)
     eventually(lambda: site.count_effects() > 300)
     process.kill()
-    assert site.start(concurrency=2, lease=1, stop_when_empty=True).wait() == 0
+    expire(site.observer, site.queue)
+    assert site.start(concurrency=2, stop_when_empty=True).wait() == 0
     ran = {id for id, _ in site.effects()}
     assert ran >= set(ids)
     assert {row["id"] for row in failures(site.observer, site.queue)} == set(singles) - ran

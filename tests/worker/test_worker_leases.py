@@ -258,7 +258,9 @@ def test_a_job_goes_on_after_a_database_that_was_away_for_longer_than_its_lease(
     began = moment_of(observer)
     with SteppedWorker(queue, concurrency=5, lease=3) as worker, held_at(gate, worker):
         with at_statement(own_database(queue).engine, Trap(lose, times=sys.maxsize)):
-            worker.run_until(lambda: contexts[0].lost, within=3.5)
+            worker.now += 4
+            worker.advance(0)
+            assert contexts[0].lost
         Clock(queue).advance(3600)
         worker.run_until(lambda: not contexts[0].lost, within=1)
         assert jobs(observer, queue)[0]["reserved_until"] > began
