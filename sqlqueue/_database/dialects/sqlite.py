@@ -61,7 +61,7 @@ class SQLite(Database):
             connection.exec_driver_sql("BEGIN")
 
     def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket) -> Listener | None:
-        with engine.connect() as connection:
+        with engine.connect().execution_options(**{READS: True}) as connection:
             file = next(row[2] for row in connection.exec_driver_sql("PRAGMA database_list") if row[1] == "main")
         return FileListener(file, wakeup)
 
