@@ -209,12 +209,13 @@ class Slots:
             with self._guard:
                 self.given -= 1
         if held.started is not None:
-            held.took = self._clock() - held.started
-            sample = min(held.took * (share or 1.0), MAX_SAMPLE_SECONDS)
-            self._run_seconds += sample
-            self._runs += 1
+            held.took = busy_for = self._clock() - held.started
             if self._listeners.kinds:
                 self._listeners.emit_attempted(held.delivery, self._settings.name, outcome, held.took)
+                busy_for = self._clock() - held.started  # or slow listeners would make it prefetch and return the backlog over and over
+            sample = min(busy_for * (share or 1.0), MAX_SAMPLE_SECONDS)
+            self._run_seconds += sample
+            self._runs += 1
         if self._in_flight.end(held, outcome):
             if outcome.committed and not held.delivery.has_followers and share is None:  # listeners must not block an event loop
                 self._reporter.finish([held], Results())
