@@ -1,7 +1,10 @@
 """
 When a worker claims, and how many jobs.
 
-How many: one for each free slot, and as many more as it can start in `PREFETCH_SECONDS`. When: that depends on its `Mode`.
+How many (`_wanted`): one for each free slot, and as many more as it can start in `PREFETCH_SECONDS`.
+When (`observe`): that depends on how the last claim went, which is its `Mode`.
+
+A worker gets jobs in one other way: a settlement may lease the successors of its jobs. See `settling.may_hand_over`.
 """
 
 from __future__ import annotations
@@ -14,8 +17,8 @@ from typing import NamedTuple, TypeAlias
 
 __all__ = [
     "MAX_GATED_PREFETCH",
-    "MAX_JOBS",
     "MAX_WAIT",
+    "REACHED_MAX_JOBS",
     "Claim",
     "ClaimPolicy",
     "Found",
@@ -27,21 +30,23 @@ __all__ = [
     "Wait",
 ]
 
-MAX_JOBS = "max jobs"
+REACHED_MAX_JOBS = "max jobs"
 
 MAX_CLAIM_SIZE = 999  # the rows of one statement
 PREFETCH_SECONDS = 0.1
 MAX_PREFETCHED = 3000
 MAX_GATED_PREFETCH = 300
-MAX_UNSETTLED = 3000  # ended jobs keep their payloads in memory
+MAX_UNSETTLED = 3000  # no claim while so many ended jobs keep their payloads in memory
 MAX_WAIT = 0.5  # seconds after which a job that has not started is returned, because the estimate was wrong
 MIN_SAMPLES = 6
 PLAIN_CLAIM_EVERY = 1.0  # seconds. Prefetching passes over jobs that may not wait, so now and then a claim goes without it
 
-FIRST_POLL = 0.02  # seconds after the last job. Polls back off from there
+MIN_POLL = 0.02  # seconds from the last job to the next poll
+POLL_GROWTH, NOTIFIED_POLL_GROWTH = 0.025, 0.5  # later intervals, as a part of the time without a job
 MAX_NOTIFIED_POLL = 3.0
 NOTIFIED_BACKOFF = 0.5  # while pushes notify, polls back off as if no job had come for so many seconds
-MAX_WAKEUP_DELAY = 0.05
+WAKEUP_DELAY_GROWTH, MAX_WAKEUP_DELAY = 0.05, 0.05  # likewise, after a wakeup for nothing
+SEARCH_EVERY = 0.02  # claims of announced jobs pass over other lanes, and over jobs with keys
 BUSY_AFTER = 0.25  # seconds without an empty claim after which pushes need not notify this worker
 ERROR_PAUSE = 0.5
 RECHECK_BUSY, RECHECK_FREE = 0.1, 1.0  # the longest sleep without and with free slots, for changes that send no wakeup
@@ -57,7 +62,7 @@ class Mode(Enum):
     POLLING = auto()
     """It found fewer jobs than it asked for. As above, and the interval starts over."""
     SATURATED = auto()
-    """It found all that it asked for. Claim as soon as a slot is free, or half of the prefetched jobs are gone."""
+    """It found all that it asked for. Claim when half of the prefetched jobs are gone. Without any, when a slot is free."""
     BACKING_OFF = auto()
     """It failed. Claim after a pause that no wakeup shortens."""
 
@@ -123,7 +128,7 @@ class Claim:
 class Wait:
     until: float
     wake_at: int = -1
-    """Or until so few jobs are left."""
+    """Or until so few jobs are left. Never if it is negative."""
     for_pushes: bool = False
 
 
@@ -167,8 +172,10 @@ class ClaimPolicy:
         self._window, self._sampled = concurrency + MIN_SAMPLES, Load()
         self._began: float | None = None
         self._last_found = 0.0
-        self._next_poll = self._not_before = self._prefetch_until = -math.inf
-        self._busy_since = self._listening_since = self._search_by = math.inf
+        self._next_poll = self._not_before = -math.inf
+        """When to claim without a wakeup, and how early with one."""
+        self._prefetch_until = -math.inf
+        self._busy_since = self._listening_since = self._search_by = math.inf  # infinite while they do not apply
         self._was_woken = False
         self._is_gated = False
         """Most jobs of the last claim have an order key or a limit."""
@@ -180,52 +187,72 @@ class ClaimPolicy:
             return Stop(reason)
         self._update_average(load)
         if now >= load.start_by:
-            self._average = None  # it was wrong. No prefetching until the next job has ended
+            self._average = 2 * self._concurrency * PREFETCH_SECONDS  # it was wrong: start over from one that prefetches nothing
             return ReturnWaiting()
         listen_until = self._busy_since + BUSY_AFTER if load.is_listening else math.inf
         if now >= listen_until:
             self.observe_wakeup()  # the interval was chosen for a worker that is notified
             return StopListening()
 
+        prefetch = self._prefetch(now)
         # A gated job counts until it is settled: a claim would only park its successor.
         busy = load.busy + (load.unwritten if self._is_gated else 0)
-        prefetch = self._prefetch() if now < self._prefetch_until else 0
-        refill_at = self._concurrency + prefetch // 2  # so that claims are few and large
-        wanted = self._concurrency + prefetch - busy if busy <= refill_at and load.unsettled < MAX_UNSETTLED else 0
-        wanted = min(wanted, MAX_CLAIM_SIZE, load.jobs_left)
-        free = min(max(self._concurrency - busy, 0), wanted)
-
+        free, wanted = self._wanted(busy, prefetch, load)
         is_saturated = self.mode is Mode.SATURATED
-        if wanted > 0 and (now >= self._next_poll or (is_saturated and (prefetch or not busy))):
+        if wanted and (now >= self._next_poll or (is_saturated and (prefetch or not busy))):
             # After a full claim there may be more urgent jobs than the announced ones.
             return Claim(free, wanted - free, announced=not is_saturated and now < self._search_by)
-        until = min(now + (RECHECK_FREE if free else RECHECK_BUSY), load.start_by, listen_until)
-        wake_at = refill_at if is_saturated and prefetch else (0 if is_saturated else -1) if free else self._concurrency - 1
-        return Wait(min(until, self._next_poll) if wanted > 0 else until, wake_at, for_pushes=wanted > 0 and not is_saturated)
+        until = min(now + (RECHECK_FREE if free else RECHECK_BUSY), load.start_by, listen_until, self._next_poll if wanted else math.inf)
+        return Wait(until, self._wake_at(free, prefetch), for_pushes=wanted > 0 and not is_saturated)
+
+    def _wanted(self, busy: int, prefetch: int, load: Load) -> tuple[int, int]:
+        """
+        How many jobs would start at once, and how many to claim in all. Half of the prefetched ones have to be gone before more come, so
+        that claims are few and large.
+        """
+        if busy > self._concurrency + prefetch // 2 or load.unsettled >= MAX_UNSETTLED:
+            return 0, 0
+        wanted = min(self._concurrency + prefetch - busy, MAX_CLAIM_SIZE, load.jobs_left)
+        return min(max(self._concurrency - busy, 0), wanted), wanted
+
+    def _prefetch(self, now: float) -> int:
+        """
+        How many jobs should wait in memory, so that no slot is ever idle.
+        """
+        if self._average is None or now >= self._prefetch_until:
+            return 0
+        size = int(self._concurrency * PREFETCH_SECONDS / max(self._average, 1e-6))
+        return min(size, MAX_GATED_PREFETCH if self._is_gated else MAX_PREFETCHED)
+
+    def _wake_at(self, free: int, prefetch: int) -> int:
+        if self.mode is Mode.SATURATED and prefetch:
+            return self._concurrency + prefetch // 2
+        if not free:
+            return self._concurrency - 1
+        return 0 if self.mode is Mode.SATURATED else -1  # more slots only matter if there are more jobs
 
     def observe(self, now: float, claim: Claim, found: Found) -> None:
-        self.mode = Mode.SATURATED if found.jobs >= claim.free + claim.prefetch else Mode.POLLING if found.jobs else Mode.IDLE
         self._busy_since = min(self._busy_since, now) if found.jobs else math.inf
-        # Claims of announced jobs pass over other lanes, and over jobs with keys.
-        self._search_by = min(self._search_by, now + FIRST_POLL) if found.was_announced else math.inf
+        self._listening_since = min(self._listening_since, now) if found.is_listening else math.inf
+        self._search_by = min(self._search_by, now + SEARCH_EVERY) if found.was_announced else math.inf
         self._window = max(self._concurrency, found.jobs) + MIN_SAMPLES  # in a large claim, a few jobs wait long for the GIL
         if found.jobs:
             self._last_found, self._is_gated = now, 2 * found.gated > found.jobs
         if claim.free:  # as long as plain claims bring jobs that may not wait, nothing overtakes those
             self._prefetch_until = now + PLAIN_CLAIM_EVERY if found.all_may_wait else -math.inf
-        silence = now - self._last_found
-        # Slots that become free soon after a full claim share the next one. Wakeups for nothing back off.
-        delay = found.took if self.mode is Mode.SATURATED else silence / 20 if self._was_woken else 0.0
-        self._listening_since = min(self._listening_since, now) if found.is_listening else math.inf
-        if not found.jobs:  # once every push notifies, frequent polls find nothing, and a notification would have to wait for them
-            silence = max(silence, min(now - self._listening_since, NOTIFIED_BACKOFF))
-        self._not_before, self._was_woken = now + min(delay, MAX_WAKEUP_DELAY), False
-        if found.may_have_more:
-            self._next_poll = now
-        elif self.mode is Mode.SATURATED:
-            self._next_poll = self._not_before
+
+        if found.jobs >= claim.free + claim.prefetch:
+            self.mode = Mode.SATURATED
+            delay = interval = min(found.took, MAX_WAKEUP_DELAY)  # slots that become free meanwhile share the next claim
+        elif found.jobs:
+            self.mode, delay, interval = Mode.POLLING, 0.0, min(self._interval(0.0, found), self._search_by - now)
         else:
-            self._next_poll = min(now + self._interval(silence, found), self._search_by)
+            self.mode, silence = Mode.IDLE, now - self._last_found
+            delay = min(silence * WAKEUP_DELAY_GROWTH, MAX_WAKEUP_DELAY) if self._was_woken else 0.0
+            # Once every push notifies, frequent polls find nothing, and a notification would have to wait for them.
+            interval = self._interval(max(silence, min(now - self._listening_since, NOTIFIED_BACKOFF)), found)
+        self._not_before, self._was_woken = now + delay, False
+        self._next_poll = now if found.may_have_more else now + interval
 
     def observe_error(self, now: float) -> None:
         self.mode = Mode.BACKING_OFF
@@ -243,26 +270,17 @@ class ClaimPolicy:
             mean, weight = (load.run_seconds - before.run_seconds) / runs, 1 - (1 - 1 / self._window) ** runs
             self._average = mean if self._average is None else self._average + (mean - self._average) * weight
 
-    def _prefetch(self) -> int:
-        """
-        How many jobs should wait in memory, so that no slot is ever idle.
-        """
-        if self._average is None:
-            return 0
-        size = int(self._concurrency * PREFETCH_SECONDS / max(self._average, 1e-6))
-        return min(size, MAX_GATED_PREFETCH if self._is_gated else MAX_PREFETCHED)
-
     def _interval(self, silence: float, found: Found) -> float:
         """
         Seconds until the next poll: the more, the longer no job was found. Never beyond the next due job.
         """
-        growth, longest = (0.5, MAX_NOTIFIED_POLL) if found.is_listening else (0.025, found.poll_max)
-        interval = max(silence * growth, FIRST_POLL) * (0.75 + found.jitter / 2)
+        growth, longest = (NOTIFIED_POLL_GROWTH, MAX_NOTIFIED_POLL) if found.is_listening else (POLL_GROWTH, found.poll_max)
+        interval = max(silence * growth, MIN_POLL) * (0.75 + found.jitter / 2)
         return min(interval, self._poll_max or longest, math.inf if found.due_in is None else max(found.due_in, 0.001))
 
     def _reached_limit(self, seconds: float, load: Load) -> str | None:
         if seconds >= self._max_time:
             return "max time"
         if load.jobs_left <= 0 and not load.may_return_jobs:
-            return MAX_JOBS
+            return REACHED_MAX_JOBS
         return "max memory" if load.memory > self._max_memory else None

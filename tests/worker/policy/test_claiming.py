@@ -107,12 +107,13 @@ def test_the_average_follows_about_as_many_jobs_as_the_last_claim_brought(claime
     assert size(policy.decide(T, slow)) == (10, prefetch)
 
 
-def test_jobs_that_wait_too_long_are_returned_and_none_is_prefetched_until_the_next_has_ended():
+def test_jobs_that_wait_too_long_are_returned_and_the_prefetch_grows_back_slowly():
     policy, stuck = after(Found(10)), load(500, 0.00001, start_by=T + 0.05, unsettled=3000)
     assert policy.decide(T, stuck).until == T + 0.05
     assert policy.decide(T + 0.05, stuck) == claim_policy.ReturnWaiting()
     assert size(policy.decide(T + 0.05, load(10, 0.00001))) is None
-    assert size(policy.decide(T + 0.6, Load(9, runs=101, run_seconds=0.501))) == (1, 2)
+    sizes = [size(policy.decide(T + 0.6, Load(9, runs=100 + more, run_seconds=0.001))) for more in (1, 20, 80)]
+    assert sizes == [(1, 0), (1, 1), (1, 87)]
 
 
 # --- when
