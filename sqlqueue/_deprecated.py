@@ -74,7 +74,7 @@ class QueueNames:
         configured = _Moved("_database.is_configured", "queue.configure(), which may be repeated with the same database")
         source = _Moved("_database.source", "the engine or URL that you gave the queue")
         session_factory = _Moved("_database.session_factory", "queue.begin()")
-        consumer = _Moved("_deliveries.consumer", "queue.claim() and queue.close()")
+        consumer = _Moved("_database", "queue.claim() and queue.close()")
         store = _Moved("_database.store", "sqlqueue.middleware")
         listeners = _Moved("_listeners", "queue.on() and queue.off()")
         registry = _Moved("_registry", "the jobs that queue.job returns")

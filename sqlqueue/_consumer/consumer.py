@@ -36,7 +36,6 @@ class Consumer:
         self.repairs = repairs = Repairs(database, lanes)
         self.writer = OutcomeWriter(database, registry, listeners, clock, lanes, repairs)
         self.source = JobSource(database, registry, listeners, clock, lanes, repairs, self.writer)
-        self.close = database.close  # for programs that use the deprecated `queue.consumer`
 
 
 def host_name() -> str:

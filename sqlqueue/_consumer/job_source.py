@@ -9,11 +9,13 @@ import secrets
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
 from .._database import ClaimFilter, ErrorKind, database_of, first_line, is_failover, kind_of
+from .._database.controls import list_controls, paused_queues
 from .._database.errors import may_be_of_one_row
 from .._database.queue_database import QueueDatabase
 from .._database.schema import in_utc
@@ -208,6 +210,8 @@ class JobSource:
 
         A plain read: a lock on a row does not hide it.
         """
+        if (paused := self._lanes.paused) and paused - paused_queues(self._database.read(partial(list_controls, tables=self._tables))):
+            return 0.0  # a queue was resumed, which steering is about to see
         lanes = self._lanes.open(self._database.read(lambda connection: self._lanes.search(connection, queues)).lanes)
         # Nobody should wait for jobs that nobody can claim: refused ones, and damaged rows that only look due.
         lanes = sorted(lanes, key=lambda lane: lane.due_in)

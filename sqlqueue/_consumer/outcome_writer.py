@@ -45,7 +45,7 @@ class OutcomeWriter:
 
     def __post_init__(self) -> None:
         self._tables = self._database.tables
-        self._lost_claims: list[tuple[float, list[Settlement]]] = []
+        self._lost_claims: list[tuple[float, list[Settlement]]] = self._database.lost_claims
         """Claims whose COMMIT got no answer: until when to try, and what returns their jobs."""
         self._maybe_applied: dict[tuple[int, str], None] = {}
         """Leases whose settlement got no answer to its COMMIT. If such a job is gone, that may be the settlement's own work."""

@@ -50,6 +50,8 @@ class QueueDatabase:
         """The tables for built-in middleware. None if the queue has no database."""
         self.interrupted: dict[int, int] = {}
         """How often a failover has undone the transaction of a job in this process, by its id."""
+        self.lost_claims: list[Any] = []
+        """Claims of this process whose COMMIT got no answer. They outlive their worker's run, so that the next one returns their jobs."""
         self._transactions: Transactions | None = None
         self._producer: OwnEngine | None = None
         self._async_source: AsyncEngine | OwnAsyncEngines | None = None
@@ -83,6 +85,7 @@ class QueueDatabase:
         Change the database of the queue while it is not in use.
         """
         self.close()
+        self.lost_claims.clear()
         self._set_source(engine)
 
     def close(self) -> None:

@@ -39,7 +39,7 @@ class JobContext:
     max_attempts: int
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     deadline: datetime | None = None
-    _run: HandlerRun | None = field(default=None, repr=False, compare=False)
+    _job: HandlerRun | None = field(default=None, repr=False, compare=False)
     """None if the job was called directly, without a worker."""
     _lost: bool = field(default=False, init=False, repr=False, compare=False)
     _cursor: str | None = field(default=None, init=False, repr=False, compare=False)
@@ -67,7 +67,7 @@ class JobContext:
         self.attempt, self.max_attempts = attempt, max_attempts
         self.headers = {} if headers is None else headers
         self.deadline = deadline
-        self._lost, self._run = lost, _job
+        self._lost, self._job = lost, _job
         self._cursor, self._stopping = None if cursor is None else _encode_cursor(cursor), stopping
 
     @property
@@ -76,66 +76,66 @@ class JobContext:
         True while the lease is gone, or may be: stop, another worker may run the job. Unless it was cancelled it runs again, even if
         the handler returns after it has seen this.
         """
-        if self._run is None:
+        if self._job is None:
             return self._lost
-        if (current := _current.get()) is self or current is self._run:
-            self._run.saw_lost = self._run.held.lost
-        return self._run.held.lost
+        if (current := _current.get()) is self or current is self._job:
+            self._job.saw_lost = self._job.held.lost
+        return self._job.held.lost
 
     @lost.setter
     def lost(self, value: bool) -> None:
         self._lost = value
-        if self._run is not None:
-            self._run.held.lost = value
+        if self._job is not None:
+            self._job.held.lost = value
 
     @property
     def lost_because(self) -> str | None:
         """
         Why the lease is lost, for people. `"it was cancelled"` after a call of `queue.cancel`.
         """
-        return None if self._run is None else self._run.held.lost_because
+        return None if self._job is None else self._job.held.lost_because
 
     @property
     def batch(self) -> int | None:
         """
         The id of the batch that the job is a member of, for `queue.batches`. None if it is in none.
         """
-        return None if self._run is None else self._run.delivery.batch
+        return None if self._job is None else self._job.delivery.batch
 
     @property
     def callback_of(self) -> int | None:
         """
         In a callback such as `on_success`, the id of its batch. Otherwise None.
         """
-        return None if self._run is None else self._run.delivery.callback_of
+        return None if self._job is None else self._job.delivery.callback_of
 
     @property
     def failure_of(self) -> int | None:
         """
         In a job that `on_failure` has pushed, the id of the failed job, for `queue.failed.get`. Otherwise None.
         """
-        return None if self._run is None else self._run.delivery.failure_of
+        return None if self._job is None else self._job.delivery.failure_of
 
     @property
     def arguments(self) -> Mapping[str, Any]:
         """
         The job's arguments by name, as the handler gets them, with defaults for those that were left out. Read only.
         """
-        return MappingProxyType({} if self._run is None else dict(self._run.arguments()))
+        return MappingProxyType({} if self._job is None else dict(self._job.arguments()))
 
     @property
     def stopping(self) -> bool:
         """
         True once the worker is shutting down. The next `checkpoint` then returns the job to the queue.
         """
-        return self._stopping if self._run is None else self._run.host.is_stopping
+        return self._stopping if self._job is None else self._job.host.is_stopping
 
     @property
     def cursor(self) -> Any:
         """
         The value of the last `checkpoint`, of this run or an earlier one. None if there was none. Reading it sends no query.
         """
-        stored = self._cursor if self._run is None else self._run.cursor
+        stored = self._cursor if self._job is None else self._job.cursor
         return None if stored is None else read_value(stored, "cursor")
 
     def checkpoint(self, cursor: Any) -> None:
@@ -160,7 +160,7 @@ class JobContext:
                 context.checkpoint(users[-1].id)
             ```
         """
-        if self._run is not None and self._run.in_thread is not None and _is_on_event_loop():
+        if self._job is not None and self._job.in_thread is not None and _is_on_event_loop():
             raise RuntimeError("context.checkpoint() would block the event loop: await context.checkpoint_async()")
         self._save(_encode_cursor(cursor))
 
@@ -168,14 +168,14 @@ class JobContext:
         """
         `checkpoint` for async handlers.
         """
-        run, save = self._run, partial(self._save, _encode_cursor(cursor))
+        run, save = self._job, partial(self._save, _encode_cursor(cursor))
         if run is None or run.in_thread is None:
             save()
         else:
             await (run.in_greenlet or run.in_thread)(save)
 
     def _save(self, cursor: str) -> None:
-        if (run := self._run) is not None:
+        if (run := self._job) is not None:
             if run.members:
                 raise RuntimeError("a chunked handler cannot use checkpoints: its jobs may be in different chunks next time")
             run.shielded(run.host.save_checkpoint)(run, cursor)
@@ -201,9 +201,9 @@ class JobContext:
             `context.progress(40, 100, "rows read")`
         """
         said = Progress(_amount(done) or 0, None if total is None else _amount(total), " ".join(str(note).split())[:NOTE_LENGTH])
-        if self._run is not None and said != self._run.held.progress:
-            self._run.held.progress = said
-            self._run.host.report_progress(self._run.held)
+        if self._job is not None and said != self._job.held.progress:
+            self._job.held.progress = said
+            self._job.host.report_progress(self._job.held)
 
     def renew(self) -> bool:
         """
@@ -211,7 +211,7 @@ class JobContext:
 
         This waits for the database. In an async handler await `renew_async`.
         """
-        if (run := self._run) is None:
+        if (run := self._job) is None:
             raise RuntimeError("this job does not run under a lease: it was called directly")
         renewed = run.held.has_lock() or bool(run.shielded(run.host.renew)(run.held))
         run.saw_lost = not renewed
@@ -221,7 +221,7 @@ class JobContext:
         """
         `renew` for async handlers: the event loop goes on meanwhile.
         """
-        in_thread = None if self._run is None else self._run.in_thread
+        in_thread = None if self._job is None else self._job.in_thread
         return bool(await (in_thread or asyncio.to_thread)(self.renew))
 
 
@@ -302,7 +302,7 @@ def run_of(context: JobContext) -> HandlerRun | None:
     """
     Return the internal state of the run that a context belongs to. None if the job was called directly, without a worker.
     """
-    return context._run  # noqa: SLF001  # hidden from users, not from this module
+    return context._job  # noqa: SLF001  # hidden from users, not from this module
 
 
 def make_current(context: JobContext | HandlerRun) -> None:

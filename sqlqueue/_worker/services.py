@@ -27,7 +27,7 @@ from .maintenance import Maintenance
 from .outages import DATABASE_ERRORS, LONGEST_OUTAGE, OutageMonitor
 from .outcome_reporter import OutcomeReporter
 from .periodic import Periodic, Task
-from .policy.claiming import MAX_JOBS
+from .policy.claiming import REACHED_MAX_JOBS
 from .repairer import Repairer
 from .settings import Environment, Settings
 from .settler import Settler
@@ -149,7 +149,7 @@ class Services:
     def _finish(self, limit: str) -> None:
         self.reason = self.reason or limit
         self.intake.close()
-        if limit != MAX_JOBS:
+        if limit != REACHED_MAX_JOBS:
             self.slots.drain()
 
     def hand_back(self, why: str, jobs: list[HeldJob]) -> None:

@@ -189,9 +189,9 @@ class Supervisor:
         services = self.services
         if services.start():
             services.register()
-            for thread in self._periodic:
-                thread.start()
             with services.claiming():
+                for thread in self._periodic:  # not before, or two threads would fire the first schedules
+                    thread.start()
                 _step_while(lambda: services.is_claiming, services.claimer.step, services.claimer.sleep)
 
     def _settle(self) -> None:
