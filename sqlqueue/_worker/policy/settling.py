@@ -73,7 +73,7 @@ class SettlePolicy:
             until, wake_at = min(until, self._not_before), MAX_GROUP_SIZE
         elif ended and self._is_urgent and not is_closing:
             self._gather_until = min(self._gather_until, now + GATHER_SECONDS)
-            until, wake_at = min(until, self._gather_until), min(max(held, 1), MAX_GROUP_SIZE)
+            until, wake_at = min(until, self._gather_until), min(held, MAX_GROUP_SIZE)
         if ended < wake_at and now < until:
             return Wait(until, wake_at)
         self._began, self._gather_until = now, math.inf

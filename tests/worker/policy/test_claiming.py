@@ -87,6 +87,10 @@ def test_what_limits_a_claim_of_quick_jobs(found, later, others, expected):
     assert size(after(found).decide(T + later, load(0, 0.00001, **others))) == expected
 
 
+def test_jobs_that_take_no_time_on_a_coarse_clock_are_prefetched():
+    assert size(after(Found(10)).decide(T, Load(runs=10, run_seconds=0.0))) == (10, 989)
+
+
 def test_claims_that_only_prefetch_do_not_put_off_the_plain_claim():
     policy = after(Found(10))
     policy.observe(T + 0.9, Claim(0, 50), Found(50))
@@ -99,7 +103,7 @@ def test_an_empty_claim_does_not_forget_that_jobs_are_gated():
     assert size(policy.decide(T, load(0, 0.00001))) == (10, 300)
 
 
-@pytest.mark.parametrize(("claimed", "slow_jobs", "prefetch"), [(10, 1, 14), (10, 16, 1), (994, 1, 113), (994, 16, 42)])
+@pytest.mark.parametrize(("claimed", "slow_jobs", "prefetch"), [(10, 1, 14), (1, 1, 14), (10, 16, 1), (994, 1, 113), (994, 16, 42)])
 def test_the_average_follows_about_as_many_jobs_as_the_last_claim_brought(claimed, slow_jobs, prefetch):
     policy = after(Found(claimed))
     policy.decide(T, quick := load(0, 0.0078125))
@@ -183,6 +187,21 @@ def test_wakeups_for_nothing_back_off(idle_for, seconds):
     policy.observe(T, Claim(10, 0), Found(0))
     policy.observe_wakeup()
     assert next_claim(policy) == pytest.approx(seconds)
+
+
+def test_a_wakeup_never_puts_a_claim_off():
+    policy = after(Found(10, took=0.01, may_have_more=True))
+    policy.observe_wakeup()
+    assert next_claim(policy, busy=5) == 0
+
+
+def test_a_worker_that_no_push_notifies_keeps_polling_often_after_a_job():
+    policy = after(Found(1))
+    policy.observe(T + 0.4, Claim(10, 0), Found(0))
+    assert next_claim(policy, T + 0.4) == pytest.approx(0.42)
+    policy.observe(T + 5, Claim(10, 0), Found(1))
+    policy.observe(T + 5, Claim(10, 0), Found(0, is_listening=True))
+    assert next_claim(policy, T + 5) == pytest.approx(5.02)
 
 
 def test_an_empty_poll_ends_the_backoff_of_wakeups():
