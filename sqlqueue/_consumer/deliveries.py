@@ -5,7 +5,7 @@ Claiming and settling by hand, for one's own loop instead of a worker.
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
@@ -44,15 +44,15 @@ class Deliveries:
     def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners) -> None:
         self._database = database
         self._registry = registry
-        self._repair_at = time.monotonic() + REPAIR_INTERVAL
         self._listeners = listeners
         self.reset()
 
-    def reset(self) -> None:
+    def reset(self, clock: Callable[[], float] = time.monotonic) -> None:
         """
         Forget what is known about the rows, for another database.
         """
-        self.consumer = Consumer(self._database, self._registry, self._listeners)
+        self._clock, self._repair_at = clock, clock() + REPAIR_INTERVAL
+        self.consumer = Consumer(self._database, self._registry, self._listeners, clock)
 
     def follow_up(self, work: FollowUp) -> bool:
         return self.consumer.repairs.follow_up(work)
@@ -87,8 +87,8 @@ class Deliveries:
         """
         Claim, and repair stalls as a worker would: there may be none.
         """
-        if time.monotonic() > self._repair_at:
-            self._repair_at = time.monotonic() + REPAIR_INTERVAL
+        if self._clock() > self._repair_at:
+            self._repair_at = self._clock() + REPAIR_INTERVAL
             self.consumer.repairs.repair()
         deliveries = self.consumer.source.claim(request)
         return self.consumer.source.claim(request) if not deliveries and self.consumer.repairs.repair() else deliveries
@@ -119,7 +119,7 @@ class Deliveries:
         Extend the lease, and return the delivery with its new end.
         """
         length = check_lease(lease)
-        until = time.monotonic() + length / 6
+        until = self._clock() + length / 6
         while True:
             renewed, lost = renew_leases(self._database, [(delivery.id, delivery.token)], length)
             if renewed:
@@ -127,12 +127,12 @@ class Deliveries:
                 return replace(delivery, lease_until=end or delivery.lease_until)
             if lost:
                 raise StaleDelivery("renew", delivery.id)
-            if time.monotonic() > until:
+            if self._clock() > until:
                 raise LockTimeout(f"job {delivery.id} could not be renewed: its row is locked by another transaction")
             time.sleep(BLOCKED_PAUSE)
 
     def _settle(self, operation: str, delivery: Delivery, outcome: Outcome) -> None:
-        until = time.monotonic() + DEFAULT_LEASE / 6
+        until = self._clock() + DEFAULT_LEASE / 6
         while True:
             results = self.consumer.writer.settle([Settlement(delivery, outcome)], worker=host_name())
             if results.settled:
@@ -142,7 +142,7 @@ class Deliveries:
             if results.stale:
                 self._listeners.emit_outcome(delivery, host_name(), outcome, lost=True)
                 raise StaleDelivery(operation, delivery.id)
-            if time.monotonic() > until:
+            if self._clock() > until:
                 raise LockTimeout(f"cannot {operation} job {delivery.id}: another transaction holds its row or its unique key")
             time.sleep(BLOCKED_PAUSE)
 

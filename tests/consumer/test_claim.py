@@ -4,9 +4,7 @@ Claiming: what is taken, in which order, for how long, and what a claim leaves a
 
 from __future__ import annotations
 
-import time
 from datetime import timedelta
-from types import SimpleNamespace
 
 import pytest
 import sqlalchemy as sa
@@ -14,8 +12,8 @@ from sqlalchemy import Engine
 
 from sqlqueue import Delivery, Queue
 from sqlqueue.errors import OptionError
+from tests.support.clocks import ManualClock
 from tests.support.internals import DONE, Settlement, consumer_of, own_database, tables_of
-from tests.support.internals import lanes as looks
 from tests.support.rows import (
     Trap,
     at_commit,
@@ -69,9 +67,12 @@ def test_a_job_under_a_lease_is_not_handed_out_again(queue: Queue, observer: Eng
 
 
 def test_a_job_that_is_not_due_yet_is_not_handed_out(queue: Queue, observer: Engine) -> None:
-    put(observer, queue, due_in=1)
+    (id,) = put(observer, queue, due_in=600)
     assert queue.claim() == []
-    assert len(queue.claim(wait=30)) == 1
+    due = moment_of(observer) + timedelta(seconds=0.2)
+    change(observer, queue, [id], available_at=due)
+    (delivery,) = queue.claim(lease=60, wait=30)
+    assert delivery.lease_until - timedelta(seconds=60) >= due
 
 
 def test_every_claim_has_a_token_of_its_own(queue: Queue, observer: Engine) -> None:
@@ -138,17 +139,13 @@ def test_a_lane_that_comes_up_while_another_is_remembered_keeps_its_rank(queue: 
     assert ids(queue.claim(limit=5)) == urgent + normal
 
 
-def test_a_new_lane_is_seen_within_a_second_while_the_others_are_busy(
-    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    put(observer, queue, 100)
-    stopped = time.monotonic()
-    monkeypatch.setattr(looks, "time", SimpleNamespace(monotonic=lambda: stopped))
+def test_a_new_lane_is_seen_within_a_second_while_the_others_are_busy(queue: Queue, observer: Engine) -> None:
+    clock = ManualClock(queue)
+    put(observer, queue, 10)
     queue.claim()
     urgent = put(observer, queue, priority=1)
     assert ids(queue.claim()) != urgent  # enough was found where the last look found it
-    monkeypatch.setattr(looks, "SHARE", 0)  # however slow this machine's last look was
-    monkeypatch.setattr(looks, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 1.0))
+    clock.now += 1.0
     assert ids(queue.claim()) == urgent
 
 

@@ -11,7 +11,8 @@ from sqlalchemy import Engine
 from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import Delivery, Queue, StaleDelivery
-from tests.support.internals import RETURNED, Settlement, claim_as_worker, consumer_of, lanes, own_database
+from tests.support.clocks import ManualClock, slow_statements
+from tests.support.internals import RETURNED, Settlement, claim_as_worker, consumer_of, own_database
 from tests.support.rows import Trap, apply_and_lose, at_commit, claims_commit, failed_in, jobs_in, put, put_each, statements_of, unheard
 
 
@@ -66,15 +67,17 @@ def test_many_that_may_not_wait_are_passed_over_without_being_touched(queue: Que
     assert {id: row for id, row in jobs_in(observer, queue).items() if id not in waits} == before
 
 
-def test_a_lane_in_which_that_takes_long_is_left_alone_for_a_while(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lane_in_which_that_takes_long_is_left_alone_for_a_while(queue: Queue, observer: Engine) -> None:
     """Each of these claims would read the whole backlog."""
-    monkeypatch.setattr(lanes, "SLOW_PREFETCH", 0.0)
-    monkeypatch.setattr(lanes, "SHARE", 1_000_000)
-    put(observer, queue, 30, max_attempts=1)
-    assert claim(queue, 0, 5) == []
-    with statements_of(own_database(queue).engine) as seen:
+    clock = ManualClock(queue)
+    put(observer, queue, 3, max_attempts=1)
+    with slow_statements(queue, clock, 1.0, "max_attempts - "):
         assert claim(queue, 0, 5) == []
-    assert not [statement for statement, _ in seen if "max_attempts - 1" in statement]
+    waits = put(observer, queue)
+    clock.now += 9
+    assert claim(queue, 0, 5) == []
+    clock.now += 2
+    assert claim(queue, 0, 5) == waits
 
 
 def test_damaged_jobs_are_moved_by_such_a_claim_too(queue: Queue, observer: Engine) -> None:

@@ -5,23 +5,18 @@ Taking what a push has announced: one statement on the connection that has heard
 from __future__ import annotations
 
 import socket
-import threading
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Protocol, cast
 
 import pytest
 import sqlalchemy as sa
-from sqlalchemy import Engine, create_engine, event
+from sqlalchemy import Engine, create_engine
 
 from sqlqueue import Delivery, Queue
 from tests.support.internals import (
-    ChangeListener,
-    Claimer,
     ClaimRequest,
-    HeldJob,
-    claiming,
     consumer_of,
-    lanes,
     listen,
     own_database,
     register_worker,
@@ -30,7 +25,8 @@ from tests.support.internals import (
 )
 from tests.support.rows import PATIENCE, Trap, at_statement, expire, failed_in, jobs_in, listening, put, put_each, raising, statements_of
 from tests.support.servers import Database
-from tests.support.workers import eventually, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import push
 
 pytestmark = pytest.mark.databases("postgresql")
 
@@ -84,7 +80,7 @@ def test_what_is_not_easily_taken_is_left_exactly_as_it_was(queue: Queue, observ
     put(observer, queue, lease_in=-30)
     put(observer, queue, lease_in=-30, max_attempts=2)
     put(observer, queue, attempts=5, due_in=-20)
-    put(observer, queue, due_in=0.5)
+    put(observer, queue, due_in=600)
     put(observer, queue, priority=3)
     put(observer, queue, queue="other")
     put(observer, queue, max_attempts=1)
@@ -196,101 +192,77 @@ def test_it_is_read_committed_whatever_the_server_s_default(queue: Queue, observ
 # --- a worker -----------------------------------------------------------------------------------------------------------
 
 
-@pytest.fixture
-def asleep(monkeypatch: pytest.MonkeyPatch) -> threading.Semaphore:
-    """Released whenever a worker begins to wait for new jobs."""
-    begun = threading.Semaphore(0)
-    wait = ChangeListener.wait
-
-    def waits(listener: ChangeListener, pause: float, *, has_room: bool) -> bool:
-        if has_room:
-            begun.release()
-        return wait(listener, pause, has_room=has_room)
-
-    monkeypatch.setattr(ChangeListener, "wait", waits)
-    return begun
+@contextmanager
+def asleep(queue: Queue, **options: Any) -> Iterator[SteppedWorker]:
+    """An idle worker that listens, and does nothing but claim, run and settle."""
+    with SteppedWorker(queue, "default", listens=True, **options) as worker:
+        worker.stalled = {"maintenance", "steering", "scheduling"}
+        worker.advance(5)
+        yield worker
 
 
-def test_a_sleeping_worker_takes_it_before_it_looks_around(
-    queue: Queue, engine: Engine, asleep: threading.Semaphore, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(claiming, "FIRST_PAUSE", PATIENCE)
-    monkeypatch.setattr(lanes, "SHARE", 0)  # however slow this machine searches
-    ran = threading.Event()
-    queue.job(name="note")(ran.set)
-    with working(queue, poll_max=60):
-        assert asleep.acquire(timeout=PATIENCE)
-        with statements_of(own_database(queue).engine) as sent:
-            with engine.begin() as connection:
-                queue.push_named(connection, "note", {})
-            assert ran.wait(PATIENCE)
-    steps = [word for statement, _ in sent for word in ("RETURNING", "RECURSIVE") if word in statement]
-    assert steps[0] == "RETURNING", "it was claimed before there was a search for lanes"
+def announce(worker: SteppedWorker, engine: Engine, priorities: list[int]) -> None:
+    """Push as another process does, and let the worker hear of it."""
+    with Queue(engine) as other, engine.begin() as connection:
+        for priority in priorities:
+            other.push_named(connection, "note", {"priority": priority}, priority=priority)
+    worker.hear(PATIENCE)
 
 
-def test_several_lanes_are_taken_in_their_order(queue: Queue, engine: Engine, asleep: threading.Semaphore) -> None:
+def test_a_sleeping_worker_takes_it_before_it_looks_around(queue: Queue, engine: Engine) -> None:
+    ran: list[int] = []
+    queue.job(name="note")(lambda priority: ran.append(priority))
+    with asleep(queue) as worker, statements_of(own_database(queue).engine) as sent:
+        announce(worker, engine, [0])
+        worker.run_until(lambda: ran, within=0.05)
+        steps = [word for statement, _ in sent for word in ("RETURNING", "RECURSIVE") if word in statement]
+    assert steps == ["RETURNING"], "it was claimed without a search for lanes"
+
+
+def test_several_lanes_are_taken_in_their_order(queue: Queue, engine: Engine) -> None:
     ran: list[int] = []
 
     @queue.job(name="note")
     def note(priority: int) -> None:
         ran.append(priority)
 
-    with working(queue, concurrency=1, poll_max=60):
-        assert asleep.acquire(timeout=PATIENCE)
-        with engine.begin() as connection:
-            for priority in (-1, 3, 0, 7):
-                queue.push_named(connection, "note", {"priority": priority}, priority=priority)
-        eventually(lambda: len(ran) == 4)
+    with asleep(queue, concurrency=1) as worker:
+        announce(worker, engine, [-1, 3, 0, 7])
+        worker.advance(1)
     assert ran == [7, 3, 0, -1]
 
 
-def test_after_a_full_claim_an_announced_job_is_not_taken_out_of_turn(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    claims: list[tuple[bool, int]] = []
-    claim = Claimer.claim
-
-    def note(claimer: Claimer, *arguments: Any, announced: bool, **options: Any) -> list[HeldJob]:
-        found = claim(claimer, *arguments, announced=announced, **options)
-        claims.append((announced, len(found)))
-        return found
-
-    monkeypatch.setattr(Claimer, "claim", note)
-    queue.job(name="note")(lambda: None)
-    push(queue, "note", 3, max_attempts=1)  # which never wait in memory
-    work_off(queue, concurrency=1)
-    assert claims[:4] == [(True, 1), (False, 1), (False, 1), (False, 0)]
+def test_after_a_full_claim_an_announced_job_is_not_taken_out_of_turn(queue: Queue, observer: Engine, engine: Engine) -> None:
+    ran: list[int] = []
+    queue.job(name="note")(lambda priority: ran.append(priority))
+    with asleep(queue, concurrency=1) as worker:
+        put(observer, queue, 2, name="note", payload='{"priority": 5}', priority=5, max_attempts=1)  # which never wait in memory
+        worker.run_until(lambda: worker.services.slots.busy)
+        announce(worker, engine, [0])
+        worker.advance(1)
+    assert ran == [5, 5, 0]
 
 
-def test_what_was_taken_while_the_worker_was_asked_to_stop_is_handed_back(
-    queue: Queue, observer: Engine, engine: Engine, asleep: threading.Semaphore
-) -> None:
-    ran = threading.Event()
-    queue.job(name="note", max_attempts=1)(ran.set)
-    with working(queue, poll_max=60) as worker:
-        assert asleep.acquire(timeout=PATIENCE)
+def test_what_was_taken_while_the_worker_was_asked_to_stop_is_handed_back(queue: Queue, observer: Engine, engine: Engine) -> None:
+    queue.job(name="note")(lambda priority: None)
 
-        def stop(*arguments: Any) -> None:
-            if "UPDATE" in arguments[2] and "RETURNING" in arguments[2] and worker._supervisor is not None:
-                worker._supervisor.stop("asked to")
+    def stop(connection: sa.Connection, cursor: object, statement: str, *rest: object) -> None:
+        if "UPDATE" in statement and "RETURNING" in statement:
+            worker.services.stop("asked to")
 
-        event.listen(own_database(queue).engine, "after_cursor_execute", stop)
-        with engine.begin() as connection:
-            queue.push_named(connection, "note", {})
-        eventually(lambda: worker.summary)
-        event.remove(own_database(queue).engine, "after_cursor_execute", stop)
+    with asleep(queue) as worker, listening(own_database(queue).engine, "after_cursor_execute", stop):
+        announce(worker, engine, [0])
+        worker.advance(1)
     assert [(row["attempts"], row["reserved_until"]) for row in jobs_in(observer, queue).values()] == [(0, None)]
-    assert not ran.is_set()
+    assert worker.counts == {"returned": 1}
 
 
-def test_no_more_announced_jobs_start_than_the_worker_may(
-    queue: Queue, observer: Engine, engine: Engine, asleep: threading.Semaphore
-) -> None:
-    queue.job(name="note")(lambda: None)
-    with working(queue, max_jobs=3, poll_max=60) as worker:
-        assert asleep.acquire(timeout=PATIENCE)
-        with engine.begin() as connection:
-            for _ in range(8):
-                queue.push_named(connection, "note", {})
-        eventually(lambda: worker.summary)
+def test_no_more_announced_jobs_start_than_the_worker_may(queue: Queue, observer: Engine, engine: Engine) -> None:
+    queue.job(name="note")(lambda priority: None)
+    with asleep(queue, max_jobs=3) as worker:
+        announce(worker, engine, [0] * 8)
+        worker.advance(1)
+    assert worker.counts == {"done": 3}
     assert [row["attempts"] for row in jobs_in(observer, queue).values()] == [0] * 5
 
 

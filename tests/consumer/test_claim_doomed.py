@@ -14,11 +14,9 @@ from sqlalchemy import Engine
 
 from sqlqueue import Queue
 from sqlqueue.errors import StaleDelivery
-from tests.support.internals import consumer as consumers
 from tests.support.internals import consumer_claims as claims
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import (
-    PATIENCE,
     can_lock_rows,
     change,
     expire,
@@ -195,20 +193,14 @@ def test_a_payload_of_bytes_is_moved_byte_for_byte(queue: Queue, observer: Engin
 
 
 @pytest.mark.parametrize("limit", [1, 3, 100])
-def test_many_damaged_rows_do_not_keep_a_claim_from_the_good_one_behind(
-    queue: Queue, observer: Engine, limit: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(consumers, "CLEARING_TIME", PATIENCE)
+def test_many_damaged_rows_do_not_keep_a_claim_from_the_good_one_behind(queue: Queue, observer: Engine, limit: int) -> None:
     put(observer, queue, 50, payload="[]", due_in=-60)
     good = put(observer, queue)
     assert [delivery.id for delivery in queue.claim(limit=limit)] == good
     assert len(failed_in(observer, queue)) == 50
 
 
-def test_a_thousand_jobs_past_their_deadline_are_moved_by_one_claim(
-    queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(consumers, "CLEARING_TIME", PATIENCE)
+def test_a_thousand_jobs_past_their_deadline_are_moved_by_one_claim(queue: Queue, observer: Engine) -> None:
     put(observer, queue, 1000, due_in=-60, deadline=moment_of(observer) - timedelta(hours=1))
     good = put(observer, queue)
     assert [delivery.id for delivery in queue.claim(limit=1000)] == good
@@ -217,7 +209,6 @@ def test_a_thousand_jobs_past_their_deadline_are_moved_by_one_claim(
 
 def test_jobs_that_must_not_run_do_not_starve_the_lanes_below(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(claims, "ROUNDS", 2)
-    monkeypatch.setattr(consumers, "CLEARING_TIME", 0.0)
     put(observer, queue, 10, payload="[]", priority=5)
     good = put(observer, queue)
     assert [delivery.id for delivery in queue.claim()] == good

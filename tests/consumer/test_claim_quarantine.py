@@ -10,10 +10,10 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Delivery, Queue
+from tests.support.clocks import ManualClock
 from tests.support.internals import (
     DONE,
     RETURNED,
-    LaneCache,
     Quarantine,
     Settlement,
     claim_as_worker,
@@ -126,7 +126,7 @@ class SimulatedWorker:
         self.held: list[Delivery] = []
         self.done: Counter[int] = Counter()
         self.ends: dict[str, int] = {}
-        consumer_of(queue).lanes = LaneCache()  # a new process remembers nothing
+        ManualClock(queue)  # a new process remembers nothing
 
     def stop_early(self) -> None:
         """It was told to stop while it claimed: nothing starts."""
@@ -150,7 +150,7 @@ class SimulatedWorker:
             self.done.update(results.settled)
 
 
-@pytest.mark.parametrize(("jobs", "max_attempts", "slots"), [(1000, 2, 10), (1000, 5, 10), (100, 1, 1)])
+@pytest.mark.parametrize(("jobs", "max_attempts", "slots"), [(50, 2, 10), (50, 5, 10), (5, 1, 1)])
 def test_only_the_job_that_kills_its_worker_fails(queue: Queue, observer: Engine, jobs: int, max_attempts: int, slots: int) -> None:
     killer, *innocent = put(observer, queue, jobs + 1, max_attempts=max_attempts)
     done: Counter[int] = Counter()

@@ -11,8 +11,10 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
+from tests.support.clocks import ManualClock
 from tests.support.rows import jobs_in, put
-from tests.support.workers import eventually, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import push, work_off
 
 Refusing = Callable[[], AbstractContextManager[None]]
 
@@ -87,17 +89,19 @@ def test_a_claim_by_hand_gets_the_job_behind_it(queue: Queue, observer: Engine, 
 
 def test_a_worker_that_sleeps_goes_on_and_pushes_wake_it(queue: Queue, observer: Engine, refusing: Refusing) -> None:
     queue.job(name="noop")(lambda: None)
-    with refusing(), working(queue):
+    with refusing(), SteppedWorker(queue) as worker:
         (bad,) = push(queue, "noop", priority=7)
-        push(queue, "noop", 5)
-        eventually(lambda: list(jobs_in(observer, queue)) == [bad], "the others are done")
-        push(queue, "noop", 5)
-        eventually(lambda: list(jobs_in(observer, queue)) == [bad], "later ones are done")
+        for done in (5, 10):
+            push(queue, "noop", 5)
+            worker.advance(0.1)
+            assert (worker.counts, list(jobs_in(observer, queue))) == ({"done": done}, [bad])
 
 
-def test_it_is_claimed_when_the_cause_is_gone(queue: Queue, observer: Engine, refusing: Refusing, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sqlqueue._consumer.consumer.REFUSED_PAUSE", 0.0)
+def test_it_is_claimed_when_the_cause_is_gone(queue: Queue, observer: Engine, refusing: Refusing) -> None:
+    clock = ManualClock(queue)
     (bad,) = put(observer, queue, priority=7)
     with refusing():
         assert queue.claim() == []
+    assert queue.claim() == []
+    clock.now += 61
     assert [delivery.id for delivery in queue.claim()] == [bad]

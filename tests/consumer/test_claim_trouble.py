@@ -1,11 +1,10 @@
 """
-ErrorKind at a claim: whatever passes costs a pause, never a job, an attempt or the worker.
+Trouble at a claim: whatever passes costs a pause, never a job, an attempt or the worker.
 """
 
 from __future__ import annotations
 
 import sqlite3
-import threading
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -15,7 +14,8 @@ from sqlalchemy import Engine
 from sqlqueue import JobContext, Queue
 from tests.support.internals import own_database
 from tests.support.rows import Trap, at_statement, conflicts, raising, sqlite_error
-from tests.support.workers import PATIENCE, failures, push, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import failures, push
 
 Makers = list[Callable[[], Exception]]
 
@@ -45,26 +45,19 @@ def test_a_worker_takes_the_next_job_after_any_trouble_that_passes(
 ) -> None:
     """Conflicts once more often than one claim tries again, so that it is the worker that has to bear them."""
     starts: list[int] = []
-    ran = threading.Semaphore(0)
 
     @queue.job(name="note")
     def note(context: JobContext) -> None:
         starts.append(context.attempt)
-        ran.release()
 
-    ids = []
-    with working(queue) as worker:
-        for make in kinds(observer):
+    makers = kinds(observer)
+    with SteppedWorker(queue) as worker:
+        worker.stalled = {"maintenance", "steering", "scheduling"}  # so that it is a claim that meets the trouble
+        for make in makers:
+            push(queue, "note")
             with at_statement(own_database(queue).engine, Trap(raising(make), times=times), "UPDATE") as trap:
-                for _ in range(10):  # a claim that had passed the trap before it was set may take the job
-                    ids += push(queue, "note")
-                    assert ran.acquire(timeout=PATIENCE), f"the worker did not get over {make()!r}"
-                    if trap.sprung == times:
-                        break
-            assert trap.sprung == times
-            assert queue.wait_empty(PATIENCE)
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert worker.summary.counts == {"done": len(ids)}
-    assert starts == [1] * len(ids)
+                worker.advance(1)
+            assert (trap.sprung, queue.size("default")) == (times, 0), f"the worker did not get over {make()!r}"
+    assert worker.counts == {"done": len(makers)}
+    assert starts == [1] * len(makers)
     assert failures(observer, queue) == []

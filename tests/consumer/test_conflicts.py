@@ -22,13 +22,12 @@ from tests.support.internals import (
     Failure,
     Settlement,
     again_in,
-    consumer,
     consumer_of,
     failing,
+    outcome_writer,
     own_database,
     shorten_lock_waits,
     tables_of,
-    transactions,
 )
 from tests.support.rows import (
     PATIENCE,
@@ -94,12 +93,6 @@ def check_done(operation: str, queue: Queue, observer: Engine, id: int) -> None:
     assert (id in failed) == (operation == "fail"), operation
     if found := jobs.get(id) or failed.get(id):
         assert found["attempts"] == (operation != "retry"), operation
-
-
-@pytest.fixture
-def queue(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> Queue:
-    monkeypatch.setattr(transactions, "PAUSE", 0.001)
-    return queue
 
 
 def places(observer: Engine, queue: Queue) -> tuple[set[int], set[int]]:
@@ -472,7 +465,7 @@ def test_a_settlement_that_the_server_is_still_at_when_its_connection_is_lost_co
 def test_only_the_latest_settlements_without_an_answer_are_remembered(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(consumer, "MAX_MAYBE_APPLIED", 2)
+    monkeypatch.setattr(outcome_writer, "MAX_MAYBE_APPLIED", 2)
     put(observer, queue, 3)
     first, *others = queue.claim(limit=3)
     for delivery in (first, *others):
@@ -502,7 +495,7 @@ def test_a_whole_group_may_be_repeated(queue: Queue, observer: Engine) -> None:
 def test_of_many_groups_it_is_known_which_were_settled_before_the_trouble(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(consumer, "MAX_IDS_PER_STATEMENT", 2)
+    monkeypatch.setattr(outcome_writer, "MAX_IDS_PER_STATEMENT", 2)
     ids = put(observer, queue, 5)
     group = [Settlement(one, DONE) for one in queue.claim(limit=5)]
     make = next(iter(conflicts(observer).values()))

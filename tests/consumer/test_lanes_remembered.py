@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 import json
 from collections.abc import Callable, Iterator
-from types import SimpleNamespace
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -17,6 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, create_engine
 
 from sqlqueue import Delivery, Queue
+from tests.support.clocks import ManualClock
 from tests.support.internals import RETURNED, Quarantine, Settlement, claim_as_worker, consumer_of, leases, own_database, tables_of
 from tests.support.internals import lanes as looks
 from tests.support.rows import (
@@ -36,26 +37,13 @@ from tests.support.rows import (
     statements_of,
 )
 from tests.support.servers import Database
-from tests.support.workers import eventually
 
 QUEUES = ("default",)
 
 
-class Clock:
-    """The monotonic clock by which looks grow old."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.now = 1000.0
-        monkeypatch.setattr(looks, "time", SimpleNamespace(monotonic=lambda: self.now))
-        monkeypatch.setattr(looks, "SHARE", 0)  # however slow this machine is
-
-    def pass_a_second(self) -> None:
-        self.now += 1.01
-
-
 @pytest.fixture
-def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
-    return Clock(monkeypatch)
+def clock(queue: Queue) -> ManualClock:
+    return ManualClock(queue)
 
 
 def deliveries(queue: Queue, limit: int, **options: Any) -> list[Delivery]:
@@ -77,13 +65,13 @@ def test_who_claims_from_another_queue_each_time_does_not_fill_the_memory(queue:
     assert len(consumer_of(queue).lanes) <= 256
 
 
-def test_full_claims_look_for_lanes_once_a_second(queue: Queue, observer: Engine, clock: Clock) -> None:
+def test_full_claims_look_for_lanes_once_a_second(queue: Queue, observer: Engine, clock: ManualClock) -> None:
     ids = backlog(queue, observer)
     for expected in (ids[:5], ids[5:10]):
         assert claim(queue, 5) == expected
     with statements_of(own_database(queue).engine) as without:
         assert claim(queue, 5) == ids[10:15]
-    clock.pass_a_second()
+    clock.now += 1
     with statements_of(own_database(queue).engine) as with_a_look:
         assert claim(queue, 5) == ids[15:]
     assert len(without) < len(with_a_look)
@@ -114,20 +102,20 @@ def died(queue: Queue, observer: Engine, first: Delivery) -> int:
 
 @pytest.mark.parametrize("appear", [pushed_late, handed_back, died])
 def test_a_row_before_the_beginning_is_found_by_the_next_look(
-    queue: Queue, observer: Engine, clock: Clock, appear: Callable[[Queue, Engine, Delivery], int]
+    queue: Queue, observer: Engine, clock: ManualClock, appear: Callable[[Queue, Engine, Delivery], int]
 ) -> None:
     backlog(queue, observer)
     put(observer, queue, 50, due_in=30)
     (first, *_) = deliveries(queue, 5)
     claim(queue, 5)
     id = appear(queue, observer, first)
-    clock.pass_a_second()
+    clock.now += 1
     assert claim(queue, 1) == [id]
 
 
 @pytest.mark.parametrize("appear", [pushed_late, released, handed_back, died])
 def test_a_claim_that_is_not_filled_finds_it_at_once(
-    queue: Queue, observer: Engine, clock: Clock, appear: Callable[[Queue, Engine, Delivery], int]
+    queue: Queue, observer: Engine, clock: ManualClock, appear: Callable[[Queue, Engine, Delivery], int]
 ) -> None:
     ids = backlog(queue, observer)
     (first, *_) = deliveries(queue, 10)
@@ -137,7 +125,7 @@ def test_a_claim_that_is_not_filled_finds_it_at_once(
 
 @pytest.mark.parametrize("appear", [pushed_late, released, handed_back, died])
 def test_nothing_is_empty_while_there_is_one(
-    queue: Queue, observer: Engine, clock: Clock, appear: Callable[[Queue, Engine, Delivery], int]
+    queue: Queue, observer: Engine, clock: ManualClock, appear: Callable[[Queue, Engine, Delivery], int]
 ) -> None:
     backlog(queue, observer, 10)
     (first, *_) = deliveries(queue, 10)
@@ -148,7 +136,7 @@ def test_nothing_is_empty_while_there_is_one(
     assert claim(queue, 1) == [id]
 
 
-def test_a_row_that_was_locked_is_found_by_the_next_look(queue: Queue, observer: Engine, engine: Engine, clock: Clock) -> None:
+def test_a_row_that_was_locked_is_found_by_the_next_look(queue: Queue, observer: Engine, engine: Engine, clock: ManualClock) -> None:
     if not can_lock_rows(engine):
         pytest.skip("no row can be locked here")
     ids = backlog(queue, observer)
@@ -157,11 +145,11 @@ def test_a_row_that_was_locked_is_found_by_the_next_look(queue: Queue, observer:
         due_in = consumer_of(queue).source.due_in(QUEUES)
         assert due_in is not None
         assert due_in <= 0, "a lock hides nothing"
-    clock.pass_a_second()
+    clock.now += 1
     assert claim(queue, 1) == [ids[1]]
 
 
-def test_what_a_claim_has_rolled_back_is_not_passed(queue: Queue, observer: Engine, clock: Clock) -> None:
+def test_what_a_claim_has_rolled_back_is_not_passed(queue: Queue, observer: Engine, clock: ManualClock) -> None:
     ids = backlog(queue, observer)
     claim(queue, 1)
 
@@ -175,7 +163,7 @@ def test_what_a_claim_has_rolled_back_is_not_passed(queue: Queue, observer: Engi
     assert claim(queue, 5) == ids[6:11]
 
 
-def test_a_look_of_before_a_long_freeze_is_not_relied_on(queue: Queue, observer: Engine, clock: Clock) -> None:
+def test_a_look_of_before_a_long_freeze_is_not_relied_on(queue: Queue, observer: Engine, clock: ManualClock) -> None:
     backlog(queue, observer)
     claim(queue, 5)
     clock.now += 3600
@@ -183,29 +171,31 @@ def test_a_look_of_before_a_long_freeze_is_not_relied_on(queue: Queue, observer:
     assert claim(queue, 1) == urgent
 
 
-def test_a_clock_of_the_server_that_steps_back_hides_nothing_for_long(queue: Queue, observer: Engine, clock: Clock) -> None:
+def test_a_clock_of_the_server_that_steps_back_hides_nothing_for_long(queue: Queue, observer: Engine, clock: ManualClock) -> None:
     """What was due an hour later is claimed; then rows are pushed an hour earlier."""
     backlog(queue, observer)
     claim(queue, 10)
     earlier = put_each(observer, queue, [{"due_in": -3600 + number} for number in range(5)])
-    clock.pass_a_second()
+    clock.now += 1
     assert claim(queue, 5) == earlier
 
 
-def test_a_lane_that_becomes_due_while_it_is_remembered_is_claimed_from(queue: Queue, observer: Engine, clock: Clock) -> None:
+def test_a_lane_that_becomes_due_while_it_is_remembered_is_claimed_from(queue: Queue, observer: Engine, clock: ManualClock) -> None:
     ids = backlog(queue, observer)
-    soon = put(observer, queue, due_in=0.8, priority=5)
-    due = jobs_in(observer, queue)[soon[0]]["available_at"]
+    (soon,) = put(observer, queue, due_in=600, priority=5)
     assert claim(queue, 1) == ids[:1]
-    eventually(lambda: moment_of(observer) > due)
-    clock.now += 0.9
-    assert claim(queue, 1) == soon
+    known = consumer_of(queue).lanes.get(QUEUES)
+    known.lanes[0] = replace(known.lanes[0], due_in=0.3)  # a real 0.3 s may be over before the first claim
+    change(observer, queue, [soon], available_at=moment_of(observer))
+    assert claim(queue, 1) == ids[1:2]
+    clock.now += 0.4
+    assert claim(queue, 1) == [soon]
 
 
 # --- kinds of claims
 
 
-def test_claims_ahead_do_not_pass_for_others_what_may_not_wait(queue: Queue, observer: Engine, clock: Clock) -> None:
+def test_claims_ahead_do_not_pass_for_others_what_may_not_wait(queue: Queue, observer: Engine, clock: ManualClock) -> None:
     single = put(observer, queue, 2, due_in=-90, max_attempts=1)
     ended = put(observer, queue, due_in=-80, lease_in=-70)
     ids = backlog(queue, observer)
@@ -216,7 +206,7 @@ def test_claims_ahead_do_not_pass_for_others_what_may_not_wait(queue: Queue, obs
     assert claim(queue, 0, prefetch=2) == ids[11:13]
 
 
-def test_what_company_kept_out_is_not_passed(queue: Queue, observer: Engine, clock: Clock) -> None:
+def test_what_company_kept_out_is_not_passed(queue: Queue, observer: Engine, clock: ManualClock) -> None:
     ended = put(observer, queue, 2, lease_in=-70, max_attempts=2)
     ids = backlog(queue, observer)
     assert claim(queue, 3, quarantine=Quarantine.LAST_ATTEMPT) == ids[:3]
@@ -226,16 +216,16 @@ def test_what_company_kept_out_is_not_passed(queue: Queue, observer: Engine, clo
     assert claim(queue, 1) == ended[1:]
 
 
-def test_what_must_not_run_is_moved_by_whichever_claim_comes_by(queue: Queue, observer: Engine, clock: Clock) -> None:
+def test_what_must_not_run_is_moved_by_whichever_claim_comes_by(queue: Queue, observer: Engine, clock: ManualClock) -> None:
     ids = backlog(queue, observer)
     claim(queue, 5)
     late = put(observer, queue, 30, due_in=-100, payload="[]")
-    clock.pass_a_second()
+    clock.now += 1
     assert claim(queue, 0, prefetch=5) == ids[5:10]
     assert sorted(failed_in(observer, queue)) == late
 
 
-def test_threads_that_share_a_look_take_every_row_once(queue: Queue, observer: Engine, clock: Clock) -> None:
+def test_threads_that_share_a_look_take_every_row_once(queue: Queue, observer: Engine, clock: ManualClock) -> None:
     """One has taken its rows and not committed yet, while another goes on behind them and is done before."""
     if not can_lock_rows(observer):
         pytest.skip("one transaction at a time writes here")
@@ -260,7 +250,7 @@ PASSING: dict[str, list[dict[str, Any]]] = {
 
 @pytest.mark.databases("postgresql")
 @pytest.mark.parametrize("due", PASSING)
-def test_a_claim_behind_many_dead_rows_reads_few(queue: Queue, observer: Engine, database: Database, clock: Clock, due: str) -> None:
+def test_a_claim_behind_many_dead_rows_reads_few(queue: Queue, observer: Engine, database: Database, clock: ManualClock, due: str) -> None:
     """As long as anybody may still see them, they stay in the way: here an open transaction with an old snapshot."""
     put_each(observer, queue, PASSING[due])
     elsewhere = create_engine(database.url, isolation_level="REPEATABLE READ")
@@ -279,7 +269,7 @@ def test_a_claim_behind_many_dead_rows_reads_few(queue: Queue, observer: Engine,
 
 
 @pytest.fixture
-def slow_searches(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> list[float]:
+def slow_searches(clock: ManualClock, monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Each search for lanes takes 50 ms; when they were."""
     searches: list[float] = []
     find = leases.find_lanes
@@ -290,12 +280,11 @@ def slow_searches(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> list[float]:
         return find(*arguments)
 
     monkeypatch.setattr(looks, "find_lanes", find_slowly)
-    monkeypatch.setattr(looks, "SHARE", 10)
     return searches
 
 
 def test_slow_searches_take_a_tenth_of_the_time_and_claims_go_on(
-    queue: Queue, observer: Engine, clock: Clock, slow_searches: list[float]
+    queue: Queue, observer: Engine, clock: ManualClock, slow_searches: list[float]
 ) -> None:
     """A queue that is nearly empty: whoever asks for ten jobs never gets as many."""
     began = clock.now
@@ -307,7 +296,7 @@ def test_slow_searches_take_a_tenth_of_the_time_and_claims_go_on(
     assert 50 * len(slow_searches) <= 100 * (clock.now - began) + 50
 
 
-def test_a_new_lane_is_found_by_the_next_search(queue: Queue, observer: Engine, clock: Clock, slow_searches: list[float]) -> None:
+def test_a_new_lane_is_found_by_the_next_search(queue: Queue, observer: Engine, clock: ManualClock, slow_searches: list[float]) -> None:
     put(observer, queue)
     claim(queue, 10, best_effort=True)
     urgent = put(observer, queue, priority=9)
@@ -321,7 +310,7 @@ def test_a_new_lane_is_found_by_the_next_search(queue: Queue, observer: Engine, 
 
 @pytest.mark.databases("postgresql")
 def test_claims_in_a_queue_that_is_nearly_empty_pass_over_few_dead_rows(
-    queue: Queue, observer: Engine, database: Database, clock: Clock, slow_searches: list[float]
+    queue: Queue, observer: Engine, database: Database, clock: ManualClock, slow_searches: list[float]
 ) -> None:
     """As long as anybody may still see them: here an open transaction with an old snapshot."""
     put_each(observer, queue, PASSING["one after another"])

@@ -2,13 +2,16 @@
 Whatever says that no job is due is right about it.
 """
 
+import time
+
 import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Worker
-from tests.support.internals import consumer as consumers
-from tests.support.internals import lanes, own_database, tables_of
-from tests.support.rows import Trap, at_commit, driver_of, holding, lock_of, moment_of, put, put_key
+from tests.support.clocks import ManualClock, slow_statements
+from tests.support.internals import job_source, own_database, tables_of
+from tests.support.rows import Trap, at_commit, at_statement, driver_of, holding, lock_of, moment_of, put, put_key
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import push, work_off
 
 
@@ -35,20 +38,46 @@ def run(queue, request):
     return lambda: WAYS[request.param](queue)
 
 
-def test_after_a_slow_search_for_lanes(queue, run, monkeypatch):
-    monkeypatch.setattr(lanes, "CHEAP_SEARCH", 0)
-    monkeypatch.setattr(lanes, "SHARE", 1e9)
-    assert run() == 0
-    for priority in (0, 5):
-        push(queue, "noop", priority=priority)
-        assert run() == 1
+def test_a_claim_after_a_slow_search_for_lanes(queue):
+    queue.job(name="noop")(lambda: None)
+    with slow_statements(queue, ManualClock(queue), 0.1):
+        assert claim_one(queue) == 0
+        for priority in (0, 5):
+            push(queue, "noop", priority=priority)
+            assert claim_one(queue) == 1
 
 
-def test_behind_more_expired_jobs_than_a_worker_clears_in_one_claim(queue, observer, run, monkeypatch):
-    monkeypatch.setattr(consumers, "CLEARING_TIME", 0.0)
+def test_a_worker_after_a_slow_search_for_lanes(queue):
+    queue.job(name="first")(lambda: push(queue, "second", priority=5))
+    queue.job(name="second")(lambda: None)
+    push(queue, "first")
+    worker = SteppedWorker(queue, stop_when_empty=True)
+    worker.stalled = {"maintenance", "steering", "scheduling"}
+    with slow_statements(queue, worker, 0.1):
+        assert worker.run() == {"done": 2}
+
+
+@pytest.fixture
+def behind_expired_jobs(queue, observer):
     put(observer, queue, 50, due_in=-60, deadline=moment_of(observer))
-    push(queue, "noop")
-    assert run() == 1
+    queue.job(name="behind")(lambda: None).enqueue_now()
+
+
+@pytest.mark.usefixtures("behind_expired_jobs")
+@pytest.mark.parametrize("max_jobs", [None, 1])
+def test_behind_more_expired_jobs_than_a_worker_clears_in_one_claim(queue, max_jobs):
+    worker = SteppedWorker(queue, stop_when_empty=True, concurrency=1, max_jobs=max_jobs)
+    with slow_statements(queue, worker, 0.1, "UPDATE sqlqueue_jobs"):
+        assert worker.run() == {"done": 1, "failed": 50}
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.usefixtures("behind_expired_jobs")
+@pytest.mark.parametrize("way", ["run_once", "claim", "drain"])
+def test_behind_expired_jobs_that_take_more_than_a_second_to_clear(queue, way):
+    with at_statement(own_database(queue).engine, Trap(lambda connection: time.sleep(1.01)), "UPDATE sqlqueue_jobs") as slow:
+        assert WAYS[way](queue) == 1
+    assert slow.sprung
 
 
 def test_after_a_pause_that_an_earlier_worker_has_seen(queue, run):
@@ -91,15 +120,15 @@ def test_beside_a_row_whose_due_time_sorts_otherwise_than_it_reads(queue, observ
 @pytest.mark.databases("sqlite")
 def test_behind_rows_that_the_database_refuses(queue, observer, monkeypatch):
     """A claim passes over a few. With more it raises, as it cannot tell whether a job is behind them."""
-    monkeypatch.setattr(consumers, "CLEARING_TIME", 0.0)
-    monkeypatch.setattr(consumers, "MAX_REFUSED", 3)
+    clock = ManualClock(queue)
+    monkeypatch.setattr(job_source, "MAX_REFUSED", 3)
     put(observer, queue, 5, due_in=-60, name="bad")
     good = put(observer, queue)
     with observer.connect() as connection:
         connection.exec_driver_sql(
             "CREATE TRIGGER t BEFORE UPDATE ON sqlqueue_jobs WHEN old.name = 'bad' BEGIN SELECT RAISE(ABORT, 'no'); END"
         )
-    with pytest.raises(sa.exc.IntegrityError):
+    with slow_statements(queue, clock, 1.0, "UPDATE"), pytest.raises(sa.exc.IntegrityError):
         queue.claim()
     assert [delivery.id for delivery in queue.claim()] == good
 

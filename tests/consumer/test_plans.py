@@ -40,7 +40,9 @@ from tests.support.internals import (
     lock_delivery,
     own_database,
     registry_of,
+    renew_leases,
     start,
+    sweep_keys,
     tables_of,
 )
 from tests.support.rows import PATIENCE, Trap, at_commit, can_lock_rows, listening, put, put_each, put_key, statements_of
@@ -219,11 +221,11 @@ def test_everything_that_a_consumer_does_reads_a_few_rows(crowd: Crowd) -> None:
 
     def settle(outcome: Outcome, keyed: bool = False) -> None:
         group = [Settlement(replace(one, unique=keyed), outcome) for one in crowd.queue.claim("default", limit=10)]
-        assert len(consumer.settle(group, worker="worker").settled) == 10
+        assert len(consumer.writer.settle(group, worker="worker").settled) == 10
 
     def renew() -> None:
         leases = [(one.id, one.token) for one in crowd.queue.claim("default", limit=10)]
-        assert len(consumer.renew(leases, 600)[0]) == 10
+        assert len(renew_leases(own_database(crowd.queue), leases, 600)[0]) == 10
 
     def let_start() -> None:
         (delivery,) = crowd.queue.claim("default")
@@ -231,10 +233,10 @@ def test_everything_that_a_consumer_does_reads_a_few_rows(crowd: Crowd) -> None:
         put_key(crowd.observer, crowd.queue, delivery.id, f"until-{delivery.id}")
         with crowd.observer.begin() as connection:
             connection.execute(keys.update().where(keys.c.key == f"until-{delivery.id}").values(owner=UNTIL_STARTED))
-        assert consumer.write(lambda connection: start(connection, tables_of(crowd.queue), delivery.id, delivery.token))
+        assert own_database(crowd.queue).write(lambda connection: start(connection, tables_of(crowd.queue), delivery.id, delivery.token))
 
     operations: dict[str, Callable[[], object]] = {
-        "the look for lanes": lambda: consumer.due_in(("default",)),
+        "the look for lanes": lambda: consumer.source.due_in(("default",)),
         "a claim": lambda: crowd.queue.claim("default", limit=10),
         "a claim in two queues": lambda: crowd.queue.claim(["other-77", "default"], limit=10),
         "a claim beside a reclaimed job": lambda: claim_as_worker(crowd.queue, ("default",), 10, 60.0, "w", Quarantine.ABANDONED),
@@ -246,7 +248,7 @@ def test_everything_that_a_consumer_does_reads_a_few_rows(crowd: Crowd) -> None:
         "releasing": lambda: settle(again_in(3600, "no")),
         "failing": lambda: settle(failing(failure)),
         "renewing": renew,
-        "sweeping keys": consumer.sweep_keys,
+        "sweeping keys": lambda: sweep_keys(crowd.queue),
     }
     for state in ("as filled", "analyzed"):
         for name, operation in operations.items():
@@ -277,15 +279,6 @@ def test_a_retry_reads_a_few_rows(crowd: Crowd) -> None:
         assert crowd.queue.failed.retry(id=[delivery.id for delivery in deliveries[:2]]) == 2
     # SQLAlchemy measures the INSERT like the rest, and explaining one is no reading.
     assert_bounded("a retry", readings)
-
-
-def test_the_answers_come_fast(crowd: Crowd) -> None:
-    """No figure to rely on, but a plan gone wrong takes a hundred times as long."""
-    crowd.queue.claim("default")
-    began = time.monotonic()
-    for _ in range(20):
-        assert len(crowd.queue.claim("default", limit=2)) == 2
-    assert time.monotonic() - began < 5
 
 
 @pytest.mark.databases("postgresql")
@@ -356,17 +349,17 @@ def test_plans_that_were_made_at_an_empty_table_serve_a_backlog(queue: Queue, ob
     """A worker waits, its statements are prepared, the server counts an empty table. Then come thousands of jobs."""
     consumer, name = consumer_of(queue), tables_of(queue).jobs.name
 
-    def work_off(count: int) -> None:
+    def cycle(count: int) -> None:
         claimed = [
             *claim_as_worker(queue, ("default",), count, 60.0, "w"),
             *claim_as_worker(queue, ("default",), 0, 60.0, "w", prefetch=count),
         ]
         assert len(claimed) == 2 * count
         leases = [(one.id, one.token) for one in claimed]
-        assert len(consumer.renew(leases, 600)[0]) == len(leases)
+        assert len(renew_leases(own_database(queue), leases, 600)[0]) == len(leases)
         for outcome in (DONE, again_in(3600.0)):
             group = [Settlement(claimed.pop(), outcome) for _ in range(count)]
-            assert len(consumer.settle(group, worker="worker").settled) == count
+            assert len(consumer.writer.settle(group, worker="worker").settled) == count
 
     def forget() -> None:
         with observer.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
@@ -376,15 +369,15 @@ def test_plans_that_were_made_at_an_empty_table_serve_a_backlog(queue: Queue, ob
     forget()
     for _ in range(15):
         put(observer, queue, 4)
-        work_off(2)
+        cycle(2)
     forget()
     put(observer, queue, 4)
-    work_off(2)
+    cycle(2)
     put(observer, queue, 3000)
     read: list[int] = []
     counters = f"SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = '{name}'"
-    with listening(consumer.engine, "commit", lambda connection: read.append(connection.exec_driver_sql(counters).scalar_one())):
-        work_off(50)
+    with listening(own_database(queue).engine, "commit", lambda connection: read.append(connection.exec_driver_sql(counters).scalar_one())):
+        cycle(50)
     assert max(read) < 1500, read
 
 

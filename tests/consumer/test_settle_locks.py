@@ -15,6 +15,7 @@ from sqlalchemy import Connection, Engine
 
 from sqlqueue import Delivery, Queue, Reason
 from sqlqueue.errors import LockTimeout
+from tests.support.clocks import ManualClock, slow_statements
 from tests.support.internals import (
     DONE,
     GROUP,
@@ -27,7 +28,6 @@ from tests.support.internals import (
     consumer_of,
     database_of,
     failing,
-    operations,
     own_database,
     renew_leases,
     supervisor_for,
@@ -145,9 +145,9 @@ def test_a_real_duplicate_push_delays_nobody_else(queue: Queue, observer: Engine
 
 @pytest.mark.parametrize("operation", ["complete", "release", "fail"])
 def test_an_operation_on_a_locked_row_gives_up_after_a_sixth_of_the_lease(
-    queue: Queue, observer: Engine, engine: Engine, monkeypatch: pytest.MonkeyPatch, operation: str
+    queue: Queue, observer: Engine, engine: Engine, operation: str
 ) -> None:
-    monkeypatch.setattr(operations, "DEFAULT_LEASE", 0.6)
+    clock = ManualClock(queue)
     (id,) = put(observer, queue)
     (delivery,) = queue.claim()
     jobs = tables_of(queue).jobs
@@ -158,8 +158,10 @@ def test_an_operation_on_a_locked_row_gives_up_after_a_sixth_of_the_lease(
         "fail": lambda: queue.fail(delivery, "no"),
     }[operation]
     with holding(engine, lock_of(jobs, jobs.c.id == id)):
-        with pytest.raises(LockTimeout, match=f"cannot {operation} job {id}"):
-            at_once(act)
+        began = clock.now
+        with slow_statements(queue, clock, 1.0), pytest.raises(LockTimeout, match=f"cannot {operation} job {id}"):
+            act()
+        assert 10 < clock.now - began < 20
         assert jobs_in(observer, queue) == before
         assert failed_in(observer, queue) == {}
     act()

@@ -4,40 +4,35 @@ How many statements a job costs, and how many an idle worker: what a fast networ
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
-from types import SimpleNamespace
 
 import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Delivery, Queue, Reason
+from tests.support.clocks import ManualClock
 from tests.support.internals import (
     DONE,
-    ChangeListener,
-    Claimer,
     Failure,
     Outcome,
     ServerKind,
     Settlement,
     again_in,
     claim_as_worker,
-    claiming,
     consumer_of,
     database_of,
     failing,
     own_database,
-    supervisor_for,
-    wakeups,
 )
-from tests.support.internals import lanes as looks
 from tests.support.rows import put, put_key, statements_of
+from tests.support.stepped import SteppedWorker
 
 MINUTE = 60.0
 
 
 @pytest.fixture
 def kind(queue: Queue) -> ServerKind:
+    ManualClock(queue)  # so that what a search has found does not expire
     queue.claim()  # so that it is known
     return database_of(own_database(queue).engine.dialect)
 
@@ -56,9 +51,8 @@ def test_a_claim_of_n_beside_a_look_a_second(queue: Queue, observer: Engine, kin
     assert len(sent) == (kinds if kind.writes_with_key else 2 * kinds)
 
 
-def test_a_first_claim_looks_for_lanes(queue: Queue, observer: Engine, kind: ServerKind, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(looks, "REMEMBERED", 0.0)
-    monkeypatch.setattr(looks, "SHARE", 0)
+def test_a_first_claim_looks_for_lanes(queue: Queue, observer: Engine, kind: ServerKind) -> None:
+    ManualClock(queue)  # it has not searched yet
     put(observer, queue, 10)
     with statements_of(own_database(queue).engine) as sent:
         assert len(claim(queue, 10)) == 10
@@ -93,36 +87,12 @@ def test_a_settlement_of_n(queue: Queue, observer: Engine, kind: ServerKind, out
     assert len(sent) == expected(kind) + (OUTCOMES["done"][2](kind) if plain else 0)
 
 
-class Hours:
-    """A clock that every pause moves on at once."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.now = 1000.0
-        for module in (claiming, wakeups, looks):
-            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now))
-        monkeypatch.setattr(ChangeListener, "wait", lambda listener, pause, has_room: self.pass_by(pause))
-
-    def pass_by(self, seconds: float) -> bool:
-        self.now += max(seconds, 0.001)
-        return False
-
-
-def test_an_idle_minute(queue: Queue, kind: ServerKind, monkeypatch: pytest.MonkeyPatch) -> None:
-    hours = Hours(monkeypatch)
-    supervisor = supervisor_for(queue, ("default", "mail"))
-    supervisor._maintenance.register()
-    end = hours.now + 2 * MINUTE
-    first: list[int] = []
-    with statements_of(own_database(queue).engine) as sent:
-
-        def two_minutes(claimer: Claimer, seconds: float) -> str | None:
-            if seconds >= MINUTE and not first:
-                first.append(len(sent))
-            return "max time" if hours.now >= end else None
-
-        monkeypatch.setattr(Claimer, "_reached_limit", two_minutes)
-        assert supervisor._claimer.run(threading.Event()) == "max time"
-    second = len(sent) - first[0]
-    supervisor._listener.close()
+def test_an_idle_minute(queue: Queue, kind: ServerKind) -> None:
+    with SteppedWorker(queue, ("default", "mail"), listens=True) as worker, statements_of(own_database(queue).engine) as sent:
+        worker.stalled = {"maintenance", "steering", "scheduling"}
+        worker.advance(MINUTE)
+        first = len(sent)
+        worker.advance(MINUTE)
+        second = len(sent) - first
     assert second < (1 if kind.writes_with_key or not kind.locks_rows else 4) * MINUTE
-    assert first[0] < 2 * second
+    assert first < 2 * second

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import socket
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
@@ -255,6 +255,7 @@ __all__ = [
     "scheduler_of",
     "seconds",
     "services_for",
+    "set_clock",
     "settle_policy",
     "shorten_lock_waits",
     "shutdown_policy",
@@ -277,6 +278,11 @@ __all__ = [
 def consumer_of(queue: Queue) -> Consumer:
     """What serves `queue.claim()`. Each worker has its own."""
     return queue._deliveries.consumer
+
+
+def set_clock(queue: Queue, clock: Callable[[], float]) -> None:
+    """Give `queue.claim()` and its kin another monotonic clock."""
+    queue._deliveries.reset(clock)
 
 
 def own_database(queue: Queue) -> QueueDatabase:

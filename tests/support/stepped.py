@@ -63,6 +63,12 @@ class SteppedWorker:
         services.deregister()
         services.withdraw_schedules()
 
+    def run(self) -> Counter[str]:
+        """From the start until it stops by itself, as with `stop_when_empty`."""
+        with self:
+            self.run_until(lambda: not self.services.is_claiming and self.services.settler.is_idle)
+        return self.counts
+
     def step(self, name: str) -> None:
         """One step of one service, due or not."""
         self._stepping.add(name)  # a listener or a hook of the test may call `advance` inside it

@@ -60,8 +60,8 @@ def push(queue: Queue, name: str, count: int = 1, /, **options: Any) -> list[int
 
 def work_off(queue: Queue, **options: Any) -> Summary:
     """Step a worker until its queues are empty."""
-    with SteppedWorker(queue, stop_when_empty=True, **options) as worker:
-        worker.run_until(lambda: not worker.services.is_claiming and worker.services.settler.is_idle)
+    worker = SteppedWorker(queue, stop_when_empty=True, **options)
+    worker.run()
     return Summary(str(worker.services.reason), 0.0, worker.counts)
 
 
