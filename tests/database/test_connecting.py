@@ -15,7 +15,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 
 from sqlqueue import NotConfigured, Queue, Worker
 from tests.support.internals import own_database
-from tests.support.workers import PATIENCE, eventually, push, run_beside, work_off, working
+from tests.support.workers import PATIENCE, ends, eventually, push, run_beside, work_off_in_threads, working
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
@@ -124,7 +124,7 @@ def silent_port():
 
 
 def set_default_timeout(monkeypatch, seconds):
-    for module in ("postgresql", "mysql", "async_engines"):
+    for module in ("dialects.postgresql", "dialects.mysql", "connections.async_engines"):
         monkeypatch.setattr(f"sqlqueue._database.{module}.CONNECT_TIMEOUT", seconds)
 
 
@@ -167,7 +167,7 @@ def test_a_default_socket_timeout_does_no_harm(queue, engine, request):
     with Queue(sa.create_engine(engine.url, connect_args={"ssl_disabled": True} if engine.dialect.name == "mysql" else {})) as own:
         own.job(name="note")(lambda: None)
         push(own, "note", 20)
-        assert work_off(own).counts == {"done": 20}
+        assert ends(work_off_in_threads(own)) == {"done": 20}
 
 
 async def test_async_sessions_of_a_url_give_up_on_a_silent_server(engine, silent_port, monkeypatch):

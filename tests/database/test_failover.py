@@ -13,7 +13,7 @@ from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import JobContext, Queue, Worker
 from tests.support.internals import own_database
-from tests.support.workers import PATIENCE, eventually, failures, jobs, push, working
+from tests.support.workers import PATIENCE, eventually, failures, jobs, make_due, push, work_off, working
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
@@ -82,9 +82,14 @@ def test_a_connection_that_is_read_only_on_purpose_is_kept(queue, engine):
 WRITE = sa.text("DELETE FROM sqlqueue_keys")
 
 
-@pytest.fixture(autouse=True)
-def short_delay(monkeypatch):
-    monkeypatch.setattr("sqlqueue._execution.errors.NOT_STARTED_DELAY", 0.01)
+def work_off_without_delays(queue, observer):
+    """A job that got no transaction is due again after a second."""
+    for _ in range(20):
+        work_off(queue)
+        if not jobs(observer, queue):
+            return
+        make_due(observer, queue)
+    pytest.fail("its jobs come back for ever")
 
 
 @pytest.mark.parametrize("handler", ["writes", "swallows the error", "only reads"])
@@ -97,8 +102,7 @@ def test_transactional_jobs_use_no_attempt(queue, demoted, observer, handler):
 
     queue.job(name="note", max_attempts=1)(lambda: None)
     push(queue, "note", 20)
-    with working(demoted):
-        assert queue.wait_empty(PATIENCE)
+    work_off_without_delays(demoted, observer)
     assert failures(observer, queue) == []
 
 
@@ -163,9 +167,8 @@ def test_a_handler_that_causes_the_error_itself_is_not_repeated_for_ever(queue, 
                 (session if where == "its session" else other).execute(statement)
 
     push(queue, "note")
-    with working(queue):
-        eventually(lambda: failures(observer, queue))
-    assert len(runs) == expected
+    work_off_without_delays(queue, observer)
+    assert (len(runs), len(failures(observer, queue))) == (expected, 1)
 
 
 @pytest.mark.databases("postgresql")

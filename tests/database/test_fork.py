@@ -26,7 +26,7 @@ from sqlqueue import Queue, UnusableDatabase, Worker
 from tests.support.internals import own_database, registry_of, tables_of, transactions
 from tests.support.rows import in_threads, jobs_in, lock_of
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, Gate, push, work_off, working
+from tests.support.workers import PATIENCE, Gate, ends, push, work_off, work_off_in_threads, working
 
 # Newer Pythons warn of what is tested here.
 pytestmark = [
@@ -259,8 +259,7 @@ def test_the_child_of_a_fork_inside_of_a_transaction_is_told(shop: Queue, observ
 
 
 @pytest.mark.databases("sqlite")
-def test_a_fork_waits_a_little_only(shop: Queue, observer: Engine, fork: Fork, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(transactions, "FORK_WAIT", 0.05)
+def test_a_fork_waits_a_little_only(shop: Queue, observer: Engine, fork: Fork) -> None:
     gate = Gate()
     thread = threading.Thread(target=own_database(shop).write, args=(lambda connection: gate.pass_through(),))
     thread.start()
@@ -348,7 +347,7 @@ def test_a_handler_may_fork(queue: Queue, fork: Fork) -> None:
         children[-1].join()
 
     push(queue, "forks", 3)
-    assert work_off(queue, concurrency=1).counts == {"done": 3}
+    assert ends(work_off_in_threads(queue, concurrency=1)) == {"done": 3}
     assert len(children) == 3
 
 

@@ -30,7 +30,7 @@ from tests.support.internals import own_database, tables_of
 from tests.support.producers import Order, job_ids, make_orders, order_ids
 from tests.support.rows import moment_of
 from tests.support.servers import Database, PgBouncer, Server, find_pgbouncer, needed, pooler_before
-from tests.support.workers import PATIENCE, Gate, eventually, failures, push, work_off, working
+from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, push, work_off_in_threads, working
 
 MANUAL = (Path(__file__).parents[2] / "docs/operations/postgresql.md").read_text()
 
@@ -162,14 +162,14 @@ def test_a_push_joins_the_caller_s_transaction(observer: Engine, queue: Queue, o
     engine = engine_of_manual(one)
     queue.job(name="note")(lambda: None)
     make_orders(engine)
-    for note, ends, expected in (("kept", Session.commit, ((0, 0), (1, 2))), ("undone", Session.rollback, ((1, 2), (1, 2)))):
+    for note, end, expected in (("kept", Session.commit, ((0, 0), (1, 2))), ("undone", Session.rollback, ((1, 2), (1, 2)))):
         with Session(engine) as session:
             session.add(Order(note=note))
             session.flush()
             queue.push_named(session, "note", {})
             queue.push_named(session, "note", {}, unique=note)
             before = (len(order_ids(observer)), len(job_ids(observer, queue)))
-            ends(session)
+            end(session)
         assert (before, (len(order_ids(observer)), len(job_ids(observer, queue)))) == expected
 
 
@@ -243,7 +243,7 @@ def test_async_handlers_of_a_queue_with_only_a_url_prepare_nothing(one: Database
 
         before = state_left(one)["statements"]
         push(queue, "count", 12)
-        assert work_off(queue).counts == {"done": 12}
+        assert ends(work_off_in_threads(queue)) == {"done": 12}
         assert state_left(one)["statements"] == before
 
 
@@ -337,7 +337,7 @@ def test_a_worker_with_more_slots_than_the_pool_has_sessions(queue: Queue, two: 
 
     queue.job(name="note")(lambda: None)
     ids = push(queue, "note", 60)
-    assert work_off(own, concurrency=12).counts == {"done": 60}
+    assert ends(work_off_in_threads(own, concurrency=12)) == {"done": 60}
     assert runs == Counter(ids)
     own.close()
 

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 from sqlalchemy import URL, create_engine
 
-from sqlqueue import Queue, UnusableDatabase, Worker
+from sqlqueue import Queue, UnusableDatabase
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import push, work_off
 
 
@@ -45,12 +46,13 @@ def test_the_journal_stays_as_it_is_whatever_the_file_is_called(tmp_path: Path, 
     queue.close()
 
 
-def test_a_file_that_cannot_be_written_is_named_as_such(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_file_that_cannot_be_written_is_named_as_such(tmp_path: Path) -> None:
     """A folder without the right to write cannot be had everywhere (root may do anything), a connection without it can."""
-    monkeypatch.setattr("sqlqueue._worker.outages.LONGEST_OUTAGE", 0.2)
     file = tmp_path / "queue.db"
     push(queue_in(file, "delete"), "noop")
     queue = Queue(f"sqlite:///file:{file}?mode=ro&uri=true")
+    worker = SteppedWorker(queue)
+    worker.stalled = {"maintenance", "steering", "scheduling"}
     with pytest.raises(UnusableDatabase, match=r"no statement has succeeded .*readonly database"):
-        Worker(queue).run()
+        worker.run()
     queue.close()

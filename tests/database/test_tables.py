@@ -17,6 +17,7 @@ from sqlqueue import OptionError, Queue
 from sqlqueue.install import render_sql
 from tests.support.internals import Instant, database_of, own_database, tables_of
 from tests.support.servers import Database
+from tests.support.workers import PATIENCE
 
 
 @pytest.mark.parametrize("prefix", ["order", "work queue", "Select", "a-b_", "", "group "])
@@ -101,7 +102,7 @@ def test_instants_without_fractions_of_a_second_serve(fresh_database: Database) 
     queue.fail(failed, "no")
     assert queue.failed.retry(id=failed.id) == 1
     found: list[int] = []
-    until = time.monotonic() + 10
+    until = time.monotonic() + PATIENCE
     while len(found) < 2:  # a moment may have been rounded up
         assert time.monotonic() < until
         found += (delivery.id for delivery in queue.claim(limit=9, wait=1))

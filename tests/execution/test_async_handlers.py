@@ -25,7 +25,7 @@ from tests.acceptance.processes import Site, site_on
 from tests.execution.test_executor import error_of, run, run_named
 from tests.support.internals import Status, tables_of
 from tests.support.servers import Database
-from tests.support.workers import Gate, eventually, expire, failures, jobs, make_due, push, work_off, working
+from tests.support.workers import Gate, ends, eventually, expire, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
 variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", default="untouched")
 
@@ -64,11 +64,11 @@ def test_they_share_one_loop_in_a_thread_that_handlers_without_async_do_not_star
     queue.job(name="async")(on_the_loop)
     queue.job(name="sync")(lambda: seen.append((",".join(thread.name for thread in threading.enumerate()), 0)))
     push(queue, "sync")
-    work_off(queue)
+    work_off_in_threads(queue)
     assert "sqlqueue-slot-1" in seen[0][0]
     assert "sqlqueue-loop" not in seen[0][0]
     push(queue, "async", 20)
-    assert work_off(queue).counts == {"done": 20}
+    assert ends(work_off_in_threads(queue)) == {"done": 20}
     assert len(set(seen[1:])) == 1
     assert seen[1][0] == "sqlqueue-loop"
     assert not any(thread.name == "sqlqueue-loop" for thread in threading.enumerate())
@@ -202,7 +202,7 @@ def test_the_outcomes_that_they_choose(queue: Queue, how: str, outcome: Exceptio
         return outcome
 
     push(queue, "choose")
-    assert work_off(queue).counts == {status: 1}
+    assert ends(work_off_in_threads(queue)) == {status: 1}
 
 
 async def leave() -> None:
@@ -259,7 +259,7 @@ def test_whatever_they_do_their_jobs_are_recorded_and_the_loop_goes_on(queue: Qu
         queue.job(name=handler.__name__, max_attempts=1)(handler)
         push(queue, handler.__name__)
     push(queue, "fine", 2)
-    assert work_off(queue).counts == {"failed": len(HOSTILE), "done": 4}
+    assert ends(work_off_in_threads(queue)) == {"failed": len(HOSTILE), "done": 4}
     assert {row["name"]: row["error_class"] for row in failures(observer, queue)} == {
         "leave": "SystemExit",
         "interrupt": "KeyboardInterrupt",
@@ -280,7 +280,7 @@ def test_a_cancellation_that_nobody_awaits_does_not_undo_the_end(queue: Queue) -
         task.cancel()
 
     push(queue, "odd")
-    assert work_off(queue).counts == {"done": 1}
+    assert ends(work_off_in_threads(queue)) == {"done": 1}
 
 
 def test_what_stops_the_loop_does_not_stop_the_others(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
@@ -300,7 +300,7 @@ def test_what_stops_the_loop_does_not_stop_the_others(queue: Queue, caplog: pyte
     push(queue, "rude")
     push(queue, "fine", 2)
     with caplog.at_level(logging.ERROR, "sqlqueue"):
-        assert work_off(queue).counts == {"done": 5}
+        assert ends(work_off_in_threads(queue)) == {"done": 5}
     assert "a task that a job has left on the event loop raised SystemExit" in caplog.text
     with pytest.raises(SystemExit):
         left[0].result()
@@ -319,7 +319,7 @@ def test_who_cancels_all_tasks_fails_the_others_and_the_worker_lives(queue: Queu
     queue.job(name="enter", max_attempts=1)(crowd.enter)
     push(queue, "enter", 3)
     push(queue, "rude")
-    assert work_off(queue).counts == {"failed": 3, "done": 1}
+    assert ends(work_off_in_threads(queue)) == {"failed": 3, "done": 1}
     assert {row["error_class"] for row in failures(observer, queue)} == {"asyncio.exceptions.CancelledError"}
 
 
@@ -354,7 +354,7 @@ def test_each_has_its_own_context_variables(queue: Queue) -> None:
         seen.append((before, context.id))
 
     ids = push(queue, "look", 20)
-    assert work_off(queue).counts == {"done": 20}
+    assert ends(work_off_in_threads(queue)) == {"done": 20}
     assert sorted(seen, key=str) == sorted((("untouched", id) for id in ids), key=str)
 
 
@@ -437,7 +437,7 @@ def test_tasks_that_a_job_has_left_do_not_keep_the_worker(queue: Queue) -> None:
         await asyncio.sleep(0)
 
     push(queue, "leave")
-    assert work_off(queue).counts == {"done": 1}
+    assert ends(work_off_in_threads(queue)) == {"done": 1}
     assert cancelled == [True]
 
 
@@ -513,10 +513,10 @@ def test_a_lifespan_is_open_while_async_handlers_run(engine: Engine, queue: Queu
 
     shop.job(name="plain")(lambda: None)
     push(shop, "plain")
-    work_off(shop)
+    work_off_in_threads(shop)
     assert seen == [], "no async handler has run"
     push(shop, "a", 3)
-    work_off(shop)
+    work_off_in_threads(shop)
     assert seen == ["open", "run", "run", "run", "closed"]
     seen.clear()
     push(shop, "a")
@@ -570,7 +570,7 @@ def test_jobs_wait_for_a_lifespan_that_cannot_be_opened(engine: Engine, queue: Q
     async def run() -> None: ...
 
     push(shop, "a")
-    assert work_off(shop).counts == {"released": 1}
+    assert work_off(shop, max_jobs=1).counts == {"released": 1}
     make_due(observer, queue)
     assert work_off(shop).counts == {"done": 1}
     assert len(tries) == 2

@@ -19,7 +19,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Discard, Fail, Fixed, JobContext, NotConfigured, Queue, Release, Worker, batch, chain, current_job
 from sqlqueue.prometheus import Metrics
 from sqlqueue.testing import Clock, worker_dies
-from tests.support.workers import PATIENCE, Gate, change, eventually, jobs
+from tests.support.workers import PATIENCE, Gate, change, ends, eventually, jobs
 
 DRIVERS = {
     "sqlite": ["sqlite+aiosqlite"],
@@ -77,8 +77,7 @@ class Shop:
     async def work(self, **options):
         async with Worker(self.queue, stop_when_empty=True, **options) as worker:
             await until(lambda: worker.summary)
-        del worker.summary.counts["returned"]  # on a busy machine it may return prefetched jobs and claim them again
-        return +worker.summary.counts
+        return ends(worker.summary)
 
     def stored(self, kind):
         with self.observer.connect() as connection:

@@ -24,7 +24,7 @@ from sqlqueue.events import WorkerStopping
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.internals import tables_of
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, Gate, change, eventually, jobs, push, work_off, working
+from tests.support.workers import PATIENCE, Gate, change, eventually, jobs, push, work_off, work_off_in_threads, working
 
 on_sqlite = pytest.mark.databases("sqlite")
 PAGES = sa.Table("checkpoint_pages", sa.MetaData(), sa.Column("page", sa.Integer))
@@ -213,7 +213,7 @@ def test_a_worker_for_one_job_lets_it_finish(queue: Queue) -> None:
     queue.on(WorkerStopping)(lambda event: gate.open())
     backfill(queue, "plain", lambda context, page: gate.pass_through())
     push(queue, "backfill")
-    assert work_off(queue, max_jobs=1).counts["done"] == 1
+    assert work_off_in_threads(queue, max_jobs=1).counts["done"] == 1
 
 
 @on_sqlite

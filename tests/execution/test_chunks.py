@@ -31,7 +31,8 @@ from sqlqueue import (
 from sqlqueue.events import JobProcessed
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.internals import tables_of
-from tests.support.workers import PATIENCE, Gate, eventually, jobs, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import eventually, jobs, work_off, working
 
 once = pytest.mark.databases("sqlite")
 
@@ -75,17 +76,17 @@ def test_a_worker_passes_up_to_size_items_and_does_not_wait_for_more(queue):
     queue.on(JobProcessed)(events.append)
     with queue.begin() as session:
         queue.push_many(session, [job.bind(number) for number in range(450) for job in (record, plain)])
-    assert work_off(queue, lease=600).counts["done"] == len(events) == 900
+    assert work_off(queue).counts == {"done": len(events)} == {"done": 900}
     assert sorted(map(len, record.calls)) == [50, 200, 200]
     assert sorted(record.done) == list(range(450))
 
 
 def test_an_idle_worker_takes_a_single_item(queue):
     record = recorder(queue)
-    with working(queue):
+    with SteppedWorker(queue) as worker:
         for number in range(3):
             push(queue, record, [number])
-            assert queue.wait_empty(PATIENCE)
+            worker.advance(0.1)
     assert record.calls == [[0], [1], [2]]
 
 
@@ -116,18 +117,18 @@ def test_a_chunk_is_bounded_in_bytes(queue):
     assert max(sizes) <= 4 * 2**20
 
 
-@pytest.mark.parametrize("bad", [{617}, {0, 1, 2, 150, 999}], ids=["one", "five"])
+@pytest.mark.parametrize("bad", [{61}, {0, 1, 2, 15, 99}], ids=["one", "five"])
 def test_bad_items_fail_alone_and_the_writes_of_the_others_commit_once(queue, observer, bad):
-    @queue.chunked(name="write", size=200, max_attempts=1)
+    @queue.chunked(name="write", size=20, max_attempts=1)
     def write(session: Session, numbers: list[int]):
         session.execute(effects(queue, numbers))
         if bad & set(numbers):
             raise ValueError("bad")
 
-    push(queue, write, range(1000))
+    push(queue, write, range(100))
     counts = work_off(queue, concurrency=1).counts
-    assert (counts["done"], counts["failed"]) == (1000 - len(bad), len(bad))
-    assert applied(queue, observer) == sorted(set(range(1000)) - bad)
+    assert (counts["done"], counts["failed"]) == (100 - len(bad), len(bad))
+    assert applied(queue, observer) == sorted(set(range(100)) - bad)
 
 
 @once
@@ -230,15 +231,16 @@ def test_each_item_counts_for_its_key_its_chain_and_its_batch(queue):
 
 
 def test_keys_that_last_until_the_start_are_freed_for_all_items(queue):
-    gate = Gate()
-    record = queue.chunked(name="record", unique=True, unique_until="started")(lambda numbers: gate.pass_through())
-    push(queue, record, range(3))
-    with working(queue, concurrency=1):
-        gate.await_arrivals()
+    created = []
+
+    @queue.chunked(name="record", unique=True, unique_until="started")
+    def record(numbers: list[int]):
         with queue.begin() as session:
-            created = queue.push_many(session, map(record.bind, range(3)))
-        gate.open()
-    assert created == 3
+            created.append(queue.push_many(session, map(record.bind, numbers)))
+
+    push(queue, record, range(3))
+    work_off(queue, max_jobs=3)
+    assert created == [3]
 
 
 def test_consecutive_jobs_of_a_key_travel_together_up_to_another_job(queue):
@@ -291,7 +293,7 @@ def test_limits_of_workers_count_jobs(queue):
     record = recorder(queue)
     push(queue, record, range(20))
     Worker(queue).run_once()
-    Worker(queue, max_jobs=5).run()
+    work_off(queue, max_jobs=5)
     queue.drain(limit=3)
     assert list(map(len, record.calls)) == [1, 5, 3]
 

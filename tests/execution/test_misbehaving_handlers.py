@@ -27,13 +27,13 @@ import sqlalchemy as sa
 from sqlalchemy import Engine
 from sqlalchemy.pool import NullPool
 
-from sqlqueue import Delivery, Fixed, JobContext, Queue, Release, Worker
+from sqlqueue import Delivery, Fixed, JobContext, Queue, Release
 from tests.cli.test_cli_work import Process as Program
 from tests.execution.test_executor import run
-from tests.support.internals import Status, consumer_of, database_of, own_database, tables_of
+from tests.support.internals import OutcomeWriter, Status, database_of, own_database, tables_of
 from tests.support.rows import lock_of
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, eventually, jobs, push, work_off, working
+from tests.support.workers import PATIENCE, ends, eventually, jobs, push, work_off, work_off_in_threads, working
 
 # --- what they raise
 
@@ -251,8 +251,7 @@ def test_what_a_handler_changes_in_the_process_does_not_reach_the_next_jobs(
     caplog.set_level(logging.INFO, "sqlqueue")  # one line a job
     log.addHandler(handler)
     try:
-        # Beside a slow connection what waits for the slot may have been handed back, and come again.
-        assert work_off(queue, concurrency=1).counts.keys() <= {"done", "returned"}
+        assert ends(work_off_in_threads(queue, concurrency=1)) == {"done": 3 * len(CHANGES)}
     finally:
         log.removeHandler(handler)
     assert ran["pushed"] == len(CHANGES)
@@ -276,7 +275,7 @@ def test_a_handler_cannot_change_signal_handlers(queue: Queue, observer: Engine,
     before = signal.getsignal(signal.SIGTERM)
     queue.job(name="deaf", backoff=Fixed(3600))(change)
     push(queue, "deaf")
-    assert work_off(queue).counts == {"retrying": 1}
+    assert ends(work_off_in_threads(queue)) == {"retrying": 1}
     assert "main thread" in jobs(observer, queue)[0]["last_error"]
     assert signal.getsignal(signal.SIGTERM) is before
 
@@ -346,20 +345,20 @@ def test_a_transaction_that_is_left_open_keeps_one_job_waiting_until_somebody_en
 ) -> None:
     """It holds the job's own row where rows have locks, the whole database elsewhere."""
     opened, waiting = threading.Event(), threading.Event()
-    ends: list[Callable[[], None]] = []
+    closers: list[Callable[[], None]] = []
     ran: list[str] = []
-    table, settle = tables_of(queue).jobs, consumer_of(queue).writer.settle
+    table, settle = tables_of(queue).jobs, OutcomeWriter.settle
     rows = database_of(own_database(queue).engine.dialect).locks_rows
 
-    def watched(group: Any, **options: Any) -> Any:
+    def watched(writer: OutcomeWriter, group: Any, **options: Any) -> Any:
         if not rows:
             waiting.set()  # it will not come back before the lock is free
-        results = settle(group, **options)
+        results = settle(writer, group, **options)
         if results.blocked:
             waiting.set()
         return results
 
-    monkeypatch.setattr(consumer_of(queue), "settle", watched)
+    monkeypatch.setattr(OutcomeWriter, "settle", watched)
 
     @queue.job(name="untidy", max_attempts=1)
     def untidy(context: JobContext) -> None:
@@ -369,7 +368,7 @@ def test_a_transaction_that_is_left_open_keeps_one_job_waiting_until_somebody_en
             connection.execute(lock_of(table, table.c.id == context.id)).all()
         else:
             connection.execute(sa.update(table).values(priority=table.c.priority))
-        ends.append(leave(engine, connection))
+        closers.append(leave(engine, connection))
         opened.set()
 
     @queue.job(name="tidy", max_attempts=1)
@@ -377,13 +376,13 @@ def test_a_transaction_that_is_left_open_keeps_one_job_waiting_until_somebody_en
         ran.append("tidy")
         assert opened.wait(PATIENCE)
         assert waiting.wait(PATIENCE), "nothing had to wait"
-        ends[0]()
+        closers[0]()
 
     push(queue, "untidy")
     push(queue, "tidy")
     gc.disable()  # so that the circle lives until somebody looks for it
     try:
-        assert work_off(queue, concurrency=2, max_time=PATIENCE).counts == {"done": 2}
+        assert ends(work_off_in_threads(queue, concurrency=2, max_time=PATIENCE)) == {"done": 2}
     finally:
         gc.enable()
         queue.close()
@@ -480,9 +479,6 @@ def test_a_handler_that_claims_and_settles_behind_its_worker_s_back(queue: Queue
     queue.job(name="noop")(lambda: None)
     push(queue, "meddles")
     push(queue, "noop", queue="other")
-    worker = Worker(queue, "default", concurrency=1, stop_when_empty=True)
-    assert worker.run() == 0
-    assert worker.summary is not None
-    assert worker.summary.counts == {"lost": 1}
+    assert work_off(queue, queues="default").counts == {"lost": 1}
     assert len(seen) == 1
     assert jobs(observer, queue) == []

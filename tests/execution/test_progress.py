@@ -14,38 +14,40 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Fixed, JobContext, Progress, Queue, batch
-from sqlqueue.cli import batches
 from sqlqueue.events import JobProgressed
 from tests.cli.test_cli import done, refused
 from tests.support.internals import own_database
 from tests.support.rows import statements_of
 from tests.support.servers import Database
-from tests.support.workers import Gate, eventually, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import push, work_off, working
 
 
 def test_a_handler_says_how_far_it_is(queue: Queue, database: Database) -> None:
-    gate = Gate()
     heard: list[JobProgressed] = []
+    seen: list[Any] = []
     queue.on(JobProgressed)(heard.append)
 
     @queue.job(name="read")
     def read(context: JobContext) -> None:
         for row in range(1, 1001):
             context.progress(row, 1000, "rows read")
-        gate.pass_through()
+        worker.advance(5)
+        seen.append(queue.get(id))
+        seen.extend(done("jobs", "show", str(id), *form, "--url", database.url) for form in ([], ["--json"]))
 
     (id,) = push(queue, "read")
     waiting = queue.get(id)
     assert waiting is not None
     assert (waiting.name, waiting.state, waiting.attempts, waiting.progress) == ("read", "waiting", 0, None)
-    with working(queue, lease=1.5), statements_of(own_database(queue).engine) as sent:
-        gate.await_arrivals()
-        running = eventually(lambda: (job := queue.get(id)) and job.progress and job.progress.done == 1000 and job)
-        assert (running.state, running.progress) == ("running", Progress(1000, 1000, "rows read"))
-        assert re.search(r"progress +1000 of 1000 \(100 %\), rows read\n", done("jobs", "show", str(id), "--url", database.url))
-        assert json.loads(done("jobs", "show", str(id), "--json", "--url", database.url))["progress"]["total"] == 1000
-        gate.open()
-    assert len([statement for statement, _ in sent if "progress" in statement and "UPDATE" in statement]) < 10
+    worker = SteppedWorker(queue, stop_when_empty=True, concurrency=1)
+    with statements_of(own_database(queue).engine) as sent:
+        assert worker.run() == {"done": 1}
+    running, text, as_json = seen
+    assert (running.state, running.progress) == ("running", Progress(1000, 1000, "rows read"))
+    assert re.search(r"progress +1000 of 1000 \(100 %\), rows read\n", text)
+    assert json.loads(as_json)["progress"]["total"] == 1000
+    assert len([statement for statement, _ in sent if statement.startswith("UPDATE") and "progress=" in statement]) == 1
     assert [(event.done, event.total, event.note) for event in heard] == [(row, 1000, "rows read") for row in range(1, 1001)]
     assert queue.get(id) is None
     assert refused(1, "jobs", "show", str(id), "--url", database.url).startswith(f"there is no job {id}")
@@ -107,8 +109,7 @@ def test_batches_are_listed_shown_and_cancelled(queue: Queue, engine: Engine, da
     assert refused(1, "batches", "show", "99999", *url) == "there is no batch 99999"
 
 
-def test_watching_a_batch_ends_with_it(queue: Queue, database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(batches, "WATCH_PAUSE", 0.01)
+def test_watching_a_batch_ends_with_it(queue: Queue, database: Database) -> None:
     step = queue.job(name="step")(lambda: None)
     with queue.begin() as session:
         id = batch([step.bind() for _ in range(20)]).push(session).id

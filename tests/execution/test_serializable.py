@@ -12,7 +12,7 @@ from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import JobContext
 from tests.support.internals import tables_of
-from tests.support.workers import PATIENCE, work_off
+from tests.support.workers import PATIENCE, ends, work_off, work_off_in_threads
 
 pytestmark = pytest.mark.databases("postgresql")
 
@@ -35,7 +35,7 @@ def test_handlers_of_a_short_queue_do_not_conflict(queue, observer, unique):
     with observer.connect() as connection:  # the planner learns that the tables fit in one page
         for table in (tables_of(queue).jobs, tables_of(queue).keys):
             connection.exec_driver_sql(f"VACUUM FULL ANALYZE {table.name}")
-    assert work_off(queue).counts == {"done": 4}
+    assert ends(work_off_in_threads(queue)) == {"done": 4}
 
 
 def test_the_handler_keeps_its_planner_settings(queue):

@@ -35,7 +35,7 @@ from tests.support.internals import HeldJob, Status, ThreadWatch, Timeouts, run_
 from tests.support.internals import TimeoutWatch as Watch
 from tests.support.producers import ORDERS, make_orders
 from tests.support.servers import Database
-from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, work_off, working
+from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, jobs, push, work_off_in_threads, working
 
 SHORT = 0.05
 SECRET = "hunter2"
@@ -148,7 +148,7 @@ def test_no_thread_watches_handlers_without_a_timeout(queue: Queue) -> None:
     seen: list[bool] = []
     queue.job(name="look")(lambda: seen.append(any(thread.name == "sqlqueue-timeouts" for thread in threading.enumerate())))
     push(queue, "look")
-    work_off(queue)
+    work_off_in_threads(queue)
     assert seen == [False]
 
 
@@ -487,7 +487,7 @@ def test_the_failed_table_says_that_it_timed_out(queue: Queue, observer: Engine,
 
     queue.job(name="slow", timeout=SHORT, max_attempts=2, backoff=Fixed(0))(wait_for_ever if kind == "sync" else sleep_for_ever)
     push(queue, "slow")
-    assert work_off(queue).counts == {"retrying": 1, "failed": 1}
+    assert ends(work_off_in_threads(queue)) == {"retrying": 1, "failed": 1}
     (row,) = failures(observer, queue)
     assert (row["reason"], row["attempts"]) == ("timed_out", 2)
     assert row["error_class"] == "sqlqueue.errors.JobTimeout"
@@ -498,21 +498,22 @@ def test_a_route_sets_the_timeout_of_jobs_that_wait(queue: Queue, observer: Engi
     queue.job(name="slow", timeout=60)(wait_for_ever)
     push(queue, "slow")
     queue.route("slow", timeout=SHORT, fail_on_timeout=True)
-    assert work_off(queue).counts == {"failed": 1}
+    assert ends(work_off_in_threads(queue)) == {"failed": 1}
     assert failures(observer, queue)[0]["reason"] == "timed_out"
 
 
 def test_many_timeouts_beside_each_other_hit_the_right_jobs(queue: Queue, observer: Engine) -> None:
-    @queue.job(name="sometimes", max_attempts=1, timeout=0.5)
+    @queue.job(name="sometimes", max_attempts=1)
     def sometimes(is_slow: bool) -> None:
         if is_slow:
             wait_for_ever()
 
+    slow = set()
     with queue.begin() as session:
-        slow = {sometimes.push(session, number % 10 == 0).id for number in range(200) if number % 10 == 0}
-        for _ in range(180):
-            sometimes.push(session, False)
-    assert work_off(queue, concurrency=5).counts == {"done": 180, "failed": 20}
+        for _ in range(20):
+            slow.add(sometimes.options(timeout=SHORT).push(session, True).id)
+            queue.push_many(session, [sometimes.options(timeout=PATIENCE).bind(False)] * 4)
+    assert ends(work_off_in_threads(queue, concurrency=5)) == {"done": 80, "failed": 20}
     assert {row["id"] for row in failures(observer, queue)} == slow
 
 
@@ -541,7 +542,7 @@ def test_a_transactional_handler_that_was_told_commits_nothing(queue: Queue, eng
                 wait_for_ever()
 
     push(queue, "write")
-    assert work_off(queue).counts == {"retrying": 1, "done": 1}
+    assert ends(work_off_in_threads(queue)) == {"retrying": 1, "done": 1}
     assert drivers[0] is not drivers[1]
     with observer.connect() as connection:
         assert list(connection.scalars(sa.select(ORDERS.c.id))) == [2]
@@ -575,7 +576,7 @@ def test_a_timeout_unlocks_sqlite_although_a_statement_outlives_the_connection(q
         wait_for_ever()
 
     push(queue, "write")
-    assert work_off(queue).counts == {"failed": 1}
+    assert ends(work_off_in_threads(queue)) == {"failed": 1}
     assert unlocked == [1]
     assert [job.reason for job in queue.failed.list()] == [Reason.TIMED_OUT]
 
@@ -607,7 +608,7 @@ def test_a_connection_that_was_in_an_exchange_is_not_used_again(queue: Queue, en
             ask.push(session)
             own.push(session)
             check.push(session, number)
-        assert work_off(queue, concurrency=1).counts == {"failed": 2, "done": 1}
+        assert ends(work_off_in_threads(queue, concurrency=1)) == {"failed": 2, "done": 1}
     assert answers == [0, 1, 2]
     assert {row["reason"] for row in failures(observer, queue)} == {"timed_out"}
 

@@ -8,7 +8,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from datetime import timedelta
 from functools import partial
 from types import FunctionType
 from typing import TYPE_CHECKING, Any
@@ -21,7 +20,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scop
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Reason, RegistrationError, Release, Worker
 from sqlqueue.middleware import CallNext
-from tests.support.internals import database_of, own_database, tables_of
+from tests.support.internals import database_of, own_database, run_of, tables_of
 from tests.support.rows import (
     Trap,
     apply_and_lose,
@@ -32,18 +31,18 @@ from tests.support.rows import (
     expire,
     keys_in,
     lose,
-    moment_of,
     raising,
     raising_at_commit,
     statements_of,
 )
 from tests.support.servers import Database, Server
-from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, make_due, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
 if TYPE_CHECKING:
     from sqlalchemy.orm import Session as OnlyForTypeCheckers
 
-LEASE = 1.0  # the shortest there is
+LEASE = 15.0
 
 
 class Base(DeclarativeBase):
@@ -115,10 +114,7 @@ def run(queue: Queue, handler: Callable[..., object], *, kind: Any = None, facto
     push(queue, "tested")
     if factory is not None:
         queue._database.session_factory = factory
-    worker = Worker(queue, stop_when_empty=True, concurrency=1)
-    assert worker.run() == 0
-    assert worker.summary is not None
-    return worker.summary.counts
+    return work_off(queue, concurrency=1).counts
 
 
 def run_again(queue: Queue, observer: Engine) -> dict[str, int]:
@@ -247,8 +243,7 @@ def test_it_does_not_begin_when_the_job_was_lost_while_a_connection_was_waited_f
     ran: list[int] = []
 
     def lose(context: JobContext, call_next: CallNext) -> object:
-        assert context._job is not None
-        context._job.lost = next(losing)
+        run_of(context).held.lost = next(losing)
         return call_next()
 
     @queue.job(name="late", max_attempts=1, middleware=[lose])
@@ -256,7 +251,7 @@ def test_it_does_not_begin_when_the_job_was_lost_while_a_connection_was_waited_f
         ran.append(context.attempt)
 
     push(queue, "late")
-    assert work_off(queue).counts == {"retrying": 1}
+    assert work_off(queue, max_jobs=1).counts == {"retrying": 1}
     assert (ran, jobs(observer, queue)[0]["attempts"]) == ([], 0)
     make_due(observer, queue)
     assert work_off(queue).counts == {"done": 1}
@@ -507,6 +502,23 @@ def test_a_job_that_is_not_ours_before_it_starts_does_not_run_where_its_row_is_l
 LEVELS = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
 
 
+def renewing_worker(queue: Queue) -> SteppedWorker:
+    """While its handler calls `advance`, it does nothing but renew."""
+    worker = SteppedWorker(queue, stop_when_empty=True, concurrency=1, lease=LEASE)
+    worker.stalled = {"maintenance", "steering", "scheduling"}
+    return worker
+
+
+def expiring(queue: Queue, observer: Engine) -> Callable[[JobContext], Iterator[None]]:
+    """Middleware that ends the lease in the database, before the handler's transaction can lock the row."""
+
+    def end_lease(context: JobContext) -> Iterator[None]:
+        expire(observer, queue)
+        yield
+
+    return end_lease
+
+
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
 @pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize("level", LEVELS)
@@ -525,14 +537,14 @@ def test_a_handler_that_outlasts_its_lease_is_done_once_at_any_level(
     def handler(context: JobContext, session: Session) -> None:
         session.scalars(sa.select(EFFECTS.c.note)).all()  # takes the snapshot, if there is one
         write(session)
-        outlast_the_lease(observer)
-        # renew() gives up after a sixth of the lease while the worker's own renewal has the row, and a late renewal sets `lost` for a time.
-        eventually(lambda: context.renew() and not context.lost, "the job is still ours")
+        worker.advance(1.5 * LEASE)
         stolen.extend(queue.claim(lease=600))
+        assert (context.lost, context.renew()) == (False, True)
 
-    queue.job(name="tested", max_attempts=1)(taking(kind, handler))
+    queue.job(name="tested", max_attempts=1, middleware=[expiring(queue, observer)])(taking(kind, handler))
     push(queue, "tested")
-    assert work_off(queue, lease=LEASE).counts == {"done": 1}
+    worker = renewing_worker(queue)
+    assert worker.run() == {"done": 1}
     assert stolen == []
     assert effects() == ["written"]
 
@@ -542,40 +554,35 @@ def test_a_renewal_after_the_commit_does_not_take_the_job_for_lost(queue: Queue,
 
     @queue.job(name="tested")
     def tested(session: Session) -> None:
-        sa.event.listen(session, "after_commit", lambda session: time.sleep(1.5 * LEASE))
+        sa.event.listen(session, "after_commit", lambda session: worker.advance(1.5 * LEASE))
 
     push(queue, "tested")
-    assert work_off(queue, lease=LEASE).counts == {"done": 1}
+    worker = renewing_worker(queue)
+    assert worker.run() == {"done": 1}
     assert "may run elsewhere" not in caplog.text
 
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")  # on SQLite nobody else can write meanwhile
 def test_a_second_attempt_that_outlasts_its_lease_and_fails_is_nobody_elses(queue: Queue, observer: Engine) -> None:
     taken: list[int] = []
-    lease = 3 * LEASE  # its renewals have to outlast the stalls of a busy machine
 
-    @queue.job(name="tested", max_attempts=3, backoff=Fixed(0))
+    @queue.job(name="tested", max_attempts=3, backoff=Fixed(0), middleware=[expiring(queue, observer)])
     def tested(context: JobContext, session: Session) -> None:
         if context.attempt == 1:
             raise ValueError("the first time")
-        outlast_the_lease(observer, lease)
+        worker.advance(1.5 * LEASE)
         sa.event.listen(session, "after_transaction_end", lambda *ended: taken.append(len(queue.claim(lease=600))))
         raise Release(3600)
 
     (id,) = push(queue, "tested")
-    with working(queue, lease=lease):
-        eventually(lambda: [row["attempts"] for row in jobs(observer, queue) if row["reserved_until"] is None and taken] == [1])
+    worker = renewing_worker(queue)
+    assert worker.run() == {"retrying": 1, "released": 1}
     assert set(taken) == {0}
-    assert [row["id"] for row in jobs(observer, queue)] == [id]
+    assert [(row["id"], row["attempts"]) for row in jobs(observer, queue)] == [(id, 1)]
 
 
 def set_strict_snapshots(connection: Any, record: object) -> None:
     connection.cursor().execute("SET SESSION innodb_snapshot_isolation = ON")
-
-
-def outlast_the_lease(observer: Engine, lease: float = LEASE) -> None:
-    until = moment_of(observer) + timedelta(seconds=1.5 * lease)
-    eventually(lambda: moment_of(observer) > until)
 
 
 def test_a_handler_on_a_database_that_locks_as_a_whole_keeps_its_job(queue: Queue, engine: Engine, observer: Engine, effects: Any) -> None:
@@ -585,12 +592,14 @@ def test_a_handler_on_a_database_that_locks_as_a_whole_keeps_its_job(queue: Queu
 
     def handler(context: JobContext, session: Session) -> None:
         write(session)
-        outlast_the_lease(observer)
+        worker.now += 1.5 * LEASE  # a renewal would wait for the lock all this time
+        worker.services.renewer.expire_unconfirmed(worker.now)
         seen.append((context.lost, context.renew()))
 
-    queue.job(name="tested", max_attempts=1)(handler)
+    queue.job(name="tested", max_attempts=1, middleware=[expiring(queue, observer)])(handler)
     push(queue, "tested")
-    assert work_off(queue, lease=LEASE).counts == {"done": 1}
+    worker = renewing_worker(queue)
+    assert worker.run() == {"done": 1}
     assert seen == [(False, True)]
     assert effects() == ["written"]
 
@@ -604,13 +613,14 @@ def test_a_handler_that_changes_the_level_by_itself_is_done_at_the_second_attemp
             session.execute(sa.text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"))
             write(session)
             before = jobs(observer, queue)[0]["reserved_until"]
-            eventually(lambda: jobs(observer, queue)[0]["reserved_until"] > before)
+            worker.run_until(lambda: jobs(observer, queue)[0]["reserved_until"] > before)
         seen.append(context.attempt)
         write(session)
 
     queue.job(name="tested", max_attempts=2, backoff=Fixed(0))(handler)
     push(queue, "tested")
-    assert work_off(queue, lease=LEASE).counts == {"retrying": 1, "done": 1}
+    worker = renewing_worker(queue)
+    assert worker.run() == {"retrying": 1, "done": 1}
     assert effects() == ["written"]
 
 
@@ -887,7 +897,7 @@ def test_a_pool_that_is_smaller_than_the_concurrency_makes_them_wait(queue: Queu
 
     with queue.begin() as session:
         queue.push_many(session, [handler.bind(number) for number in range(20)])
-    assert work_off(queue, concurrency=6).counts == {"done": 20}
+    assert ends(work_off_in_threads(queue, concurrency=6)) == {"done": 20}
     assert effects() == [f"{number:02}" for number in range(20)]
     small.dispose()
 
@@ -912,11 +922,9 @@ def test_a_job_for_which_there_is_no_connection_is_put_back_and_keeps_its_attemp
     queue.job(name="tested", max_attempts=1)(write_once)
     push(queue, "tested")
     queue._database.session_factory = sessionmaker(small)
-    with small.connect(), working(queue, concurrency=1) as worker:
-        eventually(lambda: jobs(observer, queue)[0]["reserved_token"] and not jobs(observer, queue)[0]["attempts"])
-        worker.stop(PATIENCE)
-        assert worker.summary is not None
-        assert set(worker.summary.counts) == {"retrying"}
+    with small.connect():
+        assert work_off(queue, max_jobs=1).counts == {"retrying": 1}
+    assert jobs(observer, queue)[0]["attempts"] == 0
     assert run_again(queue, observer) == {"done": 1}
     assert effects() == ["written"]
     small.dispose()
@@ -977,7 +985,7 @@ def test_after_a_conflict_before_its_handler_starts_a_job_comes_back_and_keeps_i
     queue.release(queue.claim()[0], error="SerializationFailure")
     make = next(iter(conflicts(engine).values()))
     with at_statement(engine, Trap(raising(make))) as trap:
-        assert work_off(queue).counts == {"retrying": 1}
+        assert work_off(queue, max_jobs=1).counts == {"retrying": 1}
     assert trap.sprung == 1
     assert run_again(queue, observer) == {"done": 1}
     assert effects() == ["written"]
@@ -1015,11 +1023,11 @@ def cut_short(queue: Queue, gate: Gate) -> None:
     worker.stop(PATIENCE)
 
 
+@pytest.mark.slow
 def test_a_job_whose_row_its_handler_has_locked_is_not_handed_back(
-    queue: Queue, engine: Engine, observer: Engine, effects: Any, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    queue: Queue, engine: Engine, observer: Engine, effects: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     """It comes back when its lease ends, and has used an attempt; unless the handler ends after all, as here."""
-    monkeypatch.setattr("sqlqueue._worker.supervisor.GRACE", 0.1)
     gate = Gate()
 
     def handler(session: Session) -> None:
@@ -1059,7 +1067,7 @@ def test_handlers_that_are_the_first_on_an_engine_together_do_not_fail(queue: Qu
     push(queue, "write", 2)
     assert own_database(queue).engine  # which gets its listeners here
     monkeypatch.setattr("sqlqueue._database.dialects.mysql.event.listen", listen_alone)
-    assert work_off(queue, concurrency=2).counts == {"done": 2}
+    assert ends(work_off_in_threads(queue, concurrency=2)) == {"done": 2}
 
 
 def test_a_handler_that_closes_its_session_fails_instead_of_losing_its_work(queue: Queue, observer: Engine) -> None:

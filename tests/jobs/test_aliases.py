@@ -13,7 +13,7 @@ from sqlqueue import Fixed, JobContext, OptionError, Queue, RegistrationError, U
 from sqlqueue.middleware import RateLimited, ThrottlesExceptions, WithoutOverlapping
 from tests.support.internals import registry_of
 from tests.support.producers import key_names
-from tests.support.workers import eventually, expire, failures, jobs, push, work_off, working
+from tests.support.workers import expire, failures, jobs, push, work_off
 
 
 @pytest.fixture
@@ -57,8 +57,7 @@ def test_they_are_not_repeated_if_the_renamed_job_is_not(queue: Queue, observer:
     push_old(queue)
     queue.claim()
     expire(observer, queue)
-    with working(queue):
-        eventually(lambda: failures(observer, queue))
+    assert work_off(queue).counts == {"failed": 1}
     (row,) = failures(observer, queue)
     assert (row["name"], row["reason"]) == ("old", "worker_lost")
 

@@ -55,7 +55,21 @@ from tests.support.internals import after_commit as commits
 from tests.support.producers import job_ids
 from tests.support.rows import put
 from tests.support.servers import Database, Server
-from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, jobs, make_due, push, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import (
+    PATIENCE,
+    Gate,
+    change,
+    ends,
+    eventually,
+    expire,
+    failures,
+    jobs,
+    make_due,
+    push,
+    work_off,
+    work_off_in_threads,
+)
 
 
 class Heard:
@@ -361,7 +375,7 @@ def test_where_nobody_listens_no_event_is_made(
     with Session(engine) as session, session.begin():
         note.push(session)
         queue.push_many(session, [note.bind()])
-    assert work_off(queue).counts == {"done": 2}
+    assert ends(work_off_in_threads(queue)) == {"done": 2}
 
 
 # --- deliveries
@@ -482,7 +496,7 @@ def slow_job(queue: Queue, kind: str) -> sqlqueue.Job[..., None]:
     return queue.job(name="slow", timeout=0.1, backoff=Fixed(60))(handlers[kind])
 
 
-@pytest.mark.parametrize("run", [work_off, Queue.drain], ids=["worker", "drain"])
+@pytest.mark.parametrize("run", [work_off_in_threads, Queue.drain], ids=["worker", "drain"])
 @pytest.mark.parametrize("kind", ["sync", "async", "transactional"])
 def test_a_timeout_is_told_whatever_the_handler_makes_of_it(queue: Queue, kind: str, run: Callable[[Queue], object]) -> None:
     slow = slow_job(queue, kind)
@@ -523,7 +537,7 @@ def test_finals_are_told_in_the_order_of_settlement_and_before_the_worker_ends(q
     heard = Heard(queue, FinalEvent)
     threads: set[str] = set()
     queue.on(FinalEvent)(lambda event: threads.add(threading.current_thread().name))
-    work_off(queue, concurrency=1)
+    work_off_in_threads(queue, concurrency=1)
     assert [one.id for one in heard.all] == ids
     assert threads == {"sqlqueue-settle"}
 
@@ -537,8 +551,8 @@ def test_a_listener_that_raises_changes_no_outcome(queue: Queue, observer: Engin
     def broken(event: Event) -> None:
         sys.exit(type(event).__name__)
 
-    summary = work_off(queue)
-    assert summary.counts == ({"done": 5} if handler is not raises else {"retrying": 5, "failed": 5})
+    summary = work_off_in_threads(queue)
+    assert ends(summary) == ({"done": 5} if handler is not raises else {"retrying": 5, "failed": 5})
     assert jobs(observer, queue) == []
 
 
@@ -685,7 +699,7 @@ def test_listeners_of_a_worker_that_raise_do_not_stop_it(queue: Queue, note: sql
         sys.exit(1)
 
     push(queue, "note")
-    assert work_off(queue).counts == {"done": 1}
+    assert ends(work_off_in_threads(queue)) == {"done": 1}
 
 
 @pytest.mark.parametrize("hangs", [False, True], ids=["quick", "a listener hangs"])
@@ -724,22 +738,15 @@ def test_a_worker_that_is_interrupted(queue: Queue, observer: Engine, hangs: boo
 
 
 def test_a_job_that_is_handed_back_before_it_started_is_not_told(queue: Queue, observer: Engine) -> None:
-    gate = Gate()
-    queue.job(name="tested")(gate.pass_through)
+    queue.job(name="stops")(lambda: worker.services.stop("asked to"))
     queue.job(name="quick")(lambda: None)
-    push(queue, "quick", 50)
-    (held,) = push(queue, "tested")
-    push(queue, "quick", 20)
+    ran = push(queue, "quick", 5) + push(queue, "stops")
+    push(queue, "quick", 4)
     heard = Heard(queue)
-    with working(queue, concurrency=1) as worker:
-        gate.await_arrivals()
-        assert worker._supervisor is not None
-        worker._supervisor.stop("asked to")
-        gate.open()
-    ended = {one.id for one in heard.of(FinalEvent)}
-    assert held in ended
-    assert ended == {one.id for one in heard.of(JobProcessing)}
-    assert len(ended) + len(jobs(observer, queue)) == 71
+    worker = SteppedWorker(queue, concurrency=1)
+    assert worker.run() == {"done": 6, "returned": 4}
+    assert {one.id for one in heard.all} == {one.id for one in heard.of(FinalEvent)} == set(ran)
+    assert len(jobs(observer, queue)) == 4
 
 
 def test_listeners_belong_to_their_queue() -> None:

@@ -13,7 +13,8 @@ from sqlqueue import Key, OptionError, Queue, batch, chain
 from tests.producer.test_enqueue import ASYNC_DRIVERS
 from tests.support.producers import job_ids, key_names, statements, wait_at_most
 from tests.support.rows import Trap, at_statement
-from tests.support.workers import Gate, eventually, failures, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import Gate, failures
 
 on_servers = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
@@ -82,21 +83,15 @@ def test_its_chain_ends_its_batch_counts_it_as_skipped_and_keep_records_it(queue
 
 @pytest.mark.parametrize("kind", ["ordered_by", "limit"])
 def test_workers_pass_over_a_deleted_job_that_was_parked(queue, ran, kind):
-    gate = Gate()
-
-    @queue.job(name="step", **{kind: "key" if kind == "ordered_by" else 1})
-    def step(number):
-        ran.append(number)
-        gate.pass_through()
-
+    step = queue.job(name="step", **{kind: "key" if kind == "ordered_by" else 1})(lambda number: ran.append(number))
     ids = [step.enqueue_now(number).id for number in range(3)]
-    with working(queue):
-        gate.await_arrivals()
-        eventually(lambda: len(queue.find(state="blocked")) == 2)
+    with SteppedWorker(queue) as worker:
+        worker.step("claimer")
+        assert len(queue.find(state="blocked")) == 2
         with queue.begin() as session:
             assert queue.delete(session, ids[1])
-        gate.open()
-        eventually(lambda: ran == [0, 2])
+        worker.advance(3)
+    assert ran == [0, 2]
 
 
 def test_workers_pass_on_the_turn_of_a_deleted_job_that_was_waiting_for_its_retry(queue, engine, remind, ran):
@@ -105,8 +100,8 @@ def test_workers_pass_on_the_turn_of_a_deleted_job_that_was_waiting_for_its_retr
     with statements(engine) as sent, queue.begin() as session:
         assert queue.delete(session, first)
     assert not [statement for statement in sent if "sqlqueue_turns" in statement]
-    with working(queue):
-        eventually(lambda: ran == [2])
+    with SteppedWorker(queue) as worker:
+        worker.run_until(lambda: ran == [2], within=3)
 
 
 @on_servers

@@ -13,7 +13,8 @@ from sqlqueue import Discard, Fail, Fixed, JobContext, OptionError, Queue, Regis
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.internals import own_database
 from tests.support.rows import before_each, change
-from tests.support.workers import eventually, failures, jobs, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import failures, jobs, work_off
 
 
 @pytest.fixture
@@ -98,9 +99,9 @@ def test_it_is_no_member_of_the_batch_and_no_link_of_the_chain(queue, pay, marke
 
 
 def test_a_running_worker_takes_it(queue, pay, marked):
-    with working(queue, None):
+    with SteppedWorker(queue) as worker:
         pay.enqueue_now(1)
-        eventually(lambda: marked)
+        worker.run_until(lambda: marked, within=1)
 
 
 @pytest.mark.databases("sqlite")

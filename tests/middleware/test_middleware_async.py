@@ -10,7 +10,6 @@ import functools
 import gc
 import itertools
 import threading
-import time
 import weakref
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
@@ -38,7 +37,7 @@ from tests.producer.test_push_async import ASYNC_DRIVERS
 from tests.support.internals import MAX_THREADS, Outcome, Status, maintenance, own_database, registry_of, run_one, tables_of
 from tests.support.rows import can_lock_rows, holding, lock_of
 from tests.support.servers import Database
-from tests.support.workers import eventually, failures, jobs, make_due, push, work_off, working
+from tests.support.workers import ends, eventually, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
 variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", default="untouched")
 
@@ -117,7 +116,7 @@ def test_middleware_and_handlers_of_any_kinds_go_together(queue, kinds, error, s
     outer = layer(kinds[0], lambda: variable.set("outer"), lambda: log.append("outer"))
     inner = layer(kinds[1], lambda: variable.set(f"{variable.get()}, inner"), lambda: log.append("inner"))
     queue.job(name="tested", middleware=[outer, WithoutOverlapping(), inner], backoff=Fixed(600))(handler(kinds[2], body))
-    for work in (queue.drain, lambda: work_off(queue)):
+    for work in (queue.drain, lambda: work_off_in_threads(queue)):
         push(queue, "tested")
         assert +work().counts == {status: 1}
     assert log == [("outer, inner", True), "inner", "outer"] * 2
@@ -133,14 +132,14 @@ def test_a_lock_that_middleware_of_the_other_kind_takes_is_held_while_the_handle
     middleware = locking if kinds[0] == "a" else lambda context, call_next: lock(context, call_next)
     queue.job(name="tested", middleware=[middleware])(handler(kinds[1], lambda context: held.extend(keys_in(observer, queue))))
     push(queue, "tested")
-    assert (work_off(queue).counts["done"], sum(key.endswith("/0") for key in held)) == (1, 1)
+    assert (work_off_in_threads(queue).counts["done"], sum(key.endswith("/0") for key in held)) == (1, 1)
 
 
 def test_async_middleware_of_plain_handlers_shares_the_loop_of_the_worker(queue):
     loops = set()
     queue.job(name="tested", middleware=[layer("a", lambda: loops.add(asyncio.get_running_loop()))])(lambda: None)
     push(queue, "tested", 5)
-    assert (work_off(queue).counts["done"], len(loops)) == (5, 1)
+    assert (work_off_in_threads(queue).counts["done"], len(loops)) == (5, 1)
 
 
 def test_a_cancellation_reaches_an_async_handler_through_plain_middleware(queue):
@@ -390,7 +389,7 @@ def test_what_is_built_in_may_stand_inside_of_an_own_middleware(queue: Queue, ob
     middleware = own_async if kind == "a" else own
     register(queue, kind, lambda context: seen.append(set(keys_in(observer, queue))), "job", middleware=[middleware])
     push(queue, "job")
-    assert work_off(queue).counts == {"done": 1}
+    assert ends(work_off_in_threads(queue)) == {"done": 1}
     assert seen == [{"overlap:/a/0", "overlap:/a/lock"}]
 
 
@@ -462,7 +461,7 @@ def test_who_has_timed_out_or_was_cancelled_gives_up_its_place(queue: Queue, obs
         layers: list[Middleware] = [WithoutOverlapping(name), layer("a"), listen]
         queue.job(name=name, middleware=layers, **options)(wait)
         push(queue, name)
-        assert work_off(queue).counts == {"failed": 1}
+        assert ends(work_off_in_threads(queue)) == {"failed": 1}
     assert {row["name"]: row["reason"] for row in failures(observer, queue)} == {
         "late": Reason.TIMED_OUT,
         "cancelled": Reason.EXCEPTION,
@@ -508,36 +507,37 @@ def test_the_loop_goes_on_while_a_stranger_has_locked_a_key(queue, engine, obser
     holder, *_ = delivered(queue, observer, 1)
     for number in range(2):
         take(queue, holder, base=["overlap:/a", "limit:job/"][number])
-    gaps: list[float] = []
+    ticks: list[None] = []
+    askers: set[str] = set()
     done: list[int] = []
     gate = threading.Event()
 
     @queue.job(name="tick")
     async def tick() -> None:
-        last = time.monotonic()
         while not gate.is_set():
             await asyncio.sleep(0.01)
-            last, before = time.monotonic(), last
-            gaps.append(last - before)
+            ticks.append(None)
 
     register(queue, "a", lambda context: done.append(context.id), "job", limit=1, middleware=[WithoutOverlapping("a")])
     register(queue, "a", lambda context: done.append(0), "other")
     queue.complete(holder)
     push(queue, "tick")
     keys = tables_of(queue).keys
+    event.listen(own_database(queue).engine, "begin", lambda connection: askers.add(threading.current_thread().name))
     with working(queue, concurrency=4, async_concurrency=50):
-        eventually(lambda: gaps)
+        eventually(lambda: ticks)
         with holding(engine, lock_of(keys, keys.c.key == "limit:job//0")):
             push(queue, "job", 20)
             eventually(lambda: sum(row["reserved_until"] is not None for row in jobs(observer, queue)) > MAX_THREADS)
-            gaps.clear()
+            ticks.clear()
             push(queue, "other", 5)
             eventually(lambda: done == [0] * 5, "jobs without middleware go on")
-            eventually(lambda: len(gaps) > 50)
+            eventually(lambda: len(ticks) > 50)
         gate.set()
         wait_until_empty(observer, queue)
     assert len(done) == 25
-    assert max(gaps) < 1.0
+    assert "sqlqueue-blocking-calls" in askers
+    assert "sqlqueue-loop" not in askers
 
 
 def test_many_jobs_at_once_take_few_connections_and_threads(queue: Queue, observer: Engine) -> None:

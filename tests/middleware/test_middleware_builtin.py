@@ -43,7 +43,7 @@ from tests.support.internals import (
     take_permits,
 )
 from tests.support.rows import can_lock_rows, conflicts, expire, holding, in_threads, lock_of, moment_of, put, statements_of
-from tests.support.workers import PATIENCE, Gate, failures, jobs, make_due, push, work_off, working
+from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, make_due, push, work_off, working
 
 
 def keys_in(observer: Engine, queue: Queue) -> dict[str, Any]:
@@ -254,10 +254,7 @@ def test_jobs_of_one_key_do_not_overlap_and_lose_no_attempt(queue: Queue, observ
 
 
 def wait_until_empty(observer: Engine, queue: Queue) -> None:
-    until = time.monotonic() + PATIENCE
-    while jobs(observer, queue):
-        assert time.monotonic() < until
-        time.sleep(0.02)
+    eventually(lambda: not jobs(observer, queue), "all jobs have ended")
 
 
 def test_jobs_of_different_keys_run_at_once(queue: Queue) -> None:
@@ -294,12 +291,10 @@ def test_a_job_that_cannot_ask_the_database_is_released(queue: Queue, engine: En
 
     for module, name in ((concurrency, "acquire_slot"), (rate_limit, "take_permits"), (exceptions, "closed_for")):
         monkeypatch.setattr(module, name, fail)
-    monkeypatch.setattr("sqlqueue._database.connections.transactions.PAUSE", 0.0)
-    monkeypatch.setattr("sqlqueue.middleware.keys.TROUBLE_DELAY", 3600.0)  # or they may be due again before a slow worker stops
     for number, middleware in enumerate([WithoutOverlapping(release_after=1), RateLimited(1, per=1), ThrottlesExceptions(1, per=1)]):
         register(queue, lambda context: None, f"job-{number}", middleware=[middleware])
         push(queue, f"job-{number}")
-    assert work_off(queue).counts == {"released": 3}
+    assert work_off(queue, max_jobs=3).counts == {"released": 3}
 
 
 def test_a_function_for_a_key_that_returns_no_text_is_the_jobs_failure(queue: Queue, observer: Engine) -> None:

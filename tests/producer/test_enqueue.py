@@ -18,7 +18,8 @@ from sqlqueue.events import JobCommitted, JobFailed, JobPushing
 from sqlqueue.relay import RedisStreams
 from tests.support.internals import shorten_lock_waits
 from tests.support.producers import Order, job_ids, make_orders, order_ids, use_begin_recipe
-from tests.support.workers import eventually, failures, jobs, work_off, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import ends, failures, jobs, work_off, work_off_in_threads
 
 ASYNC_DRIVERS = {"sqlite": ["aiosqlite"], "postgresql": ["asyncpg"], "mysql": ["asyncmy"], "mariadb": ["aiomysql"]}
 
@@ -265,7 +266,7 @@ def test_an_async_handler_fails_if_the_rollback_for_another_took_its_job_along(q
 
     commits.enqueue_now()
     raises.enqueue_now()
-    assert work_off(queue).counts == {"failed": 2}
+    assert ends(work_off_in_threads(queue)) == {"failed": 2}
 
 
 def test_what_a_failed_handler_has_enqueued_is_not_committed_by_the_next_job(queue, scoped, mail, ran):
@@ -370,9 +371,10 @@ def test_enqueue_now_needs_no_connection_of_the_applications_pool(queue, databas
 def test_enqueue_now_wakes_a_worker_and_tells_listeners(queue, mail, ran):
     committed = []
     queue.on(JobCommitted)(lambda event: committed.append(event.id))
-    with working(queue):
+    with SteppedWorker(queue) as worker:
+        worker.advance(10)
         pushed = mail.enqueue_now(1)
-        eventually(lambda: ran)
+        worker.run_until(lambda: ran, within=0)
     assert committed == [pushed.id]
 
 

@@ -18,6 +18,7 @@ from tests.support.callers import JobOfNumber
 from tests.support.internals import ClaimRequest, after, consumer_of, database_of, own_database, tables_of
 from tests.support.producers import job_ids, key_names, make_orders, only_job, statements
 from tests.support.rows import expire, failed_in, jobs_in, make_due, statements_of
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import Gate, eventually, working
 
 INSTANT = datetime(2031, 1, 1, tzinfo=UTC)
@@ -419,10 +420,11 @@ def test_a_replacement_wakes_a_worker_that_waits_for_the_old_due_time(engine: En
     def note(number: int) -> None:
         ran.append(number)
 
-    with working(queue, poll_max=20.0):
+    with SteppedWorker(queue, poll_max=20.0) as worker:
         push(engine, note, 1, delay=3600)
+        worker.advance(10)
         push(engine, note, 2)
-        eventually(lambda: ran == [2])
+        worker.run_until(lambda: ran == [2], within=0.05)
 
 
 def test_what_a_replacing_push_costs(engine: Engine, queue: Queue, job: JobOfNumber) -> None:

@@ -5,18 +5,18 @@ Expired keys that no job holds are swept by the workers.
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import Any
 
 import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
-from tests.support.internals import LONGEST_AGO, consumer_of, maintenance, own_database, sweep_keys, tables_of
+from tests.support.internals import LONGEST_AGO, own_database, sweep_keys, tables_of
 from tests.support.internals import unique_keys as driver
 from tests.support.producers import key_names
-from tests.support.rows import holding, lock_of, moment_of, put, statements_of
-from tests.support.workers import Gate, eventually, push, working
+from tests.support.rows import Trap, at_statement, holding, lock_of, moment_of, put, raising, statements_of
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import push
 
 
 def write_keys(observer: Engine, queue: Queue, names: list[str], *, expired_for: float | None, job_id: int | None = None) -> None:
@@ -87,13 +87,13 @@ def test_a_key_that_somebody_has_locked_is_left_for_the_next_time(engine: Engine
 
 def test_a_key_that_is_taken_again_after_the_look_stays(engine: Engine, observer: Engine, queue: Queue) -> None:
     write_keys(observer, queue, ["once:/a", "once:/b", "unique:job/a"], expired_for=60, job_id=10**12)
-    tables, consumer = tables_of(queue), consumer_of(queue)
-    found, _ = consumer.read(lambda connection: driver.expired_keys(connection, tables, LONGEST_AGO))
+    tables, database = tables_of(queue), own_database(queue)
+    found, _ = database.read(lambda connection: driver.expired_keys(connection, tables, LONGEST_AGO))
     assert len(found) == 3
     with engine.begin() as caller:
         assert queue.once(caller, "a", expire_after=60)
         assert queue.push_named(caller, "job", {}, unique="a").created
-    assert consumer.write(lambda connection: driver.delete_expired(connection, tables, found)) == 1
+    assert database.write(lambda connection: driver.delete_expired(connection, tables, found)) == 1
     assert key_names(observer, queue) == ["once:/a", "unique:job/a"]
 
 
@@ -107,36 +107,25 @@ def test_a_look_that_finds_nothing_is_one_statement_that_writes_nothing(observer
 # --- the worker ---------------------------------------------------------------------------------------------------------
 
 
-def test_a_worker_deletes_expired_keys_while_all_of_its_slots_are_busy(
-    observer: Engine, queue: Queue, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(maintenance, "CLEANING", 0.05)
-    gate = Gate()
-    queue.job(name="wait")(gate.pass_through)
-    push(queue, "wait")
-    with working(queue, concurrency=1):
-        gate.await_arrivals()
+def test_a_worker_deletes_expired_keys_while_all_of_its_slots_are_busy(observer: Engine, queue: Queue) -> None:
+    @queue.job(name="long")
+    def long() -> None:
         write_keys(observer, queue, [f"once:{number}" for number in range(150)], expired_for=60)
-        write_keys(observer, queue, ["once:ahead"], expired_for=-60)
-        eventually(lambda: key_names(observer, queue) == ["once:ahead"])
-        gate.open()
+        write_keys(observer, queue, ["once:ahead"], expired_for=-600)
+        worker.run_until(lambda: key_names(observer, queue) == ["once:ahead"], within=61)
+
+    push(queue, "long")
+    worker = SteppedWorker(queue, concurrency=1, stop_when_empty=True)
+    worker.stalled = {"steering", "scheduling"}
+    assert worker.run() == {"done": 1}
 
 
-def test_trouble_with_expired_keys_is_not_the_workers(
-    observer: Engine, queue: Queue, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(maintenance, "CLEANING", 0.05)
-    sweep = consumer_of(queue).sweep_keys
-    tries = iter((sa.exc.TimeoutError("made up"),))
-
-    def fail_once(*arguments: Any) -> Any:
-        for error in tries:
-            raise error
-        return sweep(*arguments)
-
-    monkeypatch.setattr(consumer_of(queue), "sweep_keys", fail_once)
+def test_trouble_with_expired_keys_is_not_the_workers(observer: Engine, queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
     write_keys(observer, queue, ["once:a"], expired_for=60)
-    with caplog.at_level("INFO", logger="sqlqueue"), working(queue) as worker:
-        eventually(lambda: key_names(observer, queue) == [])
-        assert worker.status == "running"
+    trouble = Trap(raising(lambda: sa.exc.TimeoutError("made up")))
+    caplog.set_level("INFO", "sqlqueue")
+    with SteppedWorker(queue) as worker, at_statement(own_database(queue).engine, trouble, "DELETE FROM sqlqueue_keys"):
+        worker.stalled = {"claimer", "steering", "scheduling"}
+        worker.run_until(lambda: key_names(observer, queue) == [], within=140)
+        assert worker.services.is_claiming
     assert "maintenance: expired keys: made up" in caplog.text

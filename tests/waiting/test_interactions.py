@@ -10,11 +10,12 @@ import threading
 import pytest
 from sqlalchemy.orm import Session
 
-from sqlqueue import JobContext, Queue, Worker
+from sqlqueue import JobContext, Queue
 from sqlqueue.events import JobReleased
 from sqlqueue.middleware import WithoutOverlapping
 from tests.support.internals import own_database
 from tests.support.rows import statements_of
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, jobs, work_off, working
 
 pytestmark = pytest.mark.databases("sqlite")
@@ -53,7 +54,7 @@ def test_ordered_items_with_different_headers_are_not_claimed_over_and_over(queu
     def job(context: JobContext, session: Session, numbers: list[int]) -> None: ...
 
     push_all(queue, [job.options(ordered_by="key", headers={"request": str(number)}).bind(number) for number in range(40)])
-    assert work_off(queue, count_returned=True).counts.get("returned", 0) < 3 * 40
+    assert work_off(queue).counts.get("returned", 0) < 3 * 40
 
 
 def test_the_cost_of_a_claim_does_not_grow_with_unused_slots(queue):
@@ -67,16 +68,17 @@ def test_the_cost_of_a_claim_does_not_grow_with_unused_slots(queue):
 
 
 def test_a_shutdown_does_not_wait_for_the_remaining_calls_of_a_chunk(queue, observer):
-    calls, worker = [], Worker(queue, concurrency=1)
+    calls = []
 
     @queue.chunked(name="job")
     def job(context: JobContext, numbers: list[int]) -> None:
         calls.append(numbers)
-        worker.stop()
-        eventually(lambda: context.stopping)
+        worker.services.stop("asked to")
+        assert context.stopping
 
     push_all(queue, [job.options(headers={"tenant": str(number)}).bind(number) for number in range(3)])
-    assert worker.run() == 0
+    worker = SteppedWorker(queue, concurrency=1)
+    assert worker.run() == {"done": 1, "returned": 2}
     assert calls == [[0]]
     assert [(row["attempts"], row["reserved_until"]) for row in jobs(observer, queue)] == [(0, None)] * 2
 

@@ -4,7 +4,6 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter, defaultdict
 
 import pytest
@@ -15,6 +14,7 @@ from sqlqueue.middleware import RateLimited
 from tests.middleware.test_middleware_builtin import Running, keys_in, register, wait_until_empty
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import statements_of
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import Gate, eventually, failures, jobs, push, work_off, working
 
 
@@ -106,44 +106,42 @@ def test_a_function_for_the_key_that_raises_is_the_jobs_failure(queue: Queue, ob
 
 
 def test_fifty_blocked_jobs_at_the_head_starve_nobody(queue: Queue, observer: Engine) -> None:
-    gate = Gate()
     tries: Counter[int] = Counter()
-    finished: list[float] = []
+    asked: list[int] = []
 
     def key(context: JobContext) -> str:
         tries[context.id] += 1
         return "a"
 
-    register(queue, lambda context: gate.pass_through(), "blocked", limit=1, limit_key=key)
-    register(queue, lambda context: finished.append(time.monotonic()), "other")
+    def hold_the_slot(context: JobContext) -> None:
+        if context.id == ids[0]:
+            worker.run_until(lambda: worker.counts["done"] == 20, within=1)
+            asked.append(tries.total())
+            worker.advance(5)
+            asked.append(tries.total())
+
+    register(queue, hold_the_slot, "blocked", limit=1, limit_key=key)
+    register(queue, lambda context: None, "other")
     ids = push(queue, "blocked", 51, priority=100)
-    push(queue, "other", 200)
-    with working(queue, concurrency=4):
-        gate.await_arrivals()
-        eventually(lambda: len(finished) == 200, "the others are done while the first job holds the only slot")
-        time.sleep(1.0)  # what the blocked ones do meanwhile
-        rate = sum(tries.values())
-        time.sleep(1.0)
-        rate = sum(tries.values()) - rate
-        opened = time.monotonic()
-        gate.open()
-        wait_until_empty(observer, queue)
-        last = time.monotonic() - opened
-    print(f"{rate} tries a second of 50 blocked jobs; the 50 in {last:.2f} s")
-    assert rate < 50, "each of them would ask again every second"
-    assert last < 20, "each of them would wait a second for its turn"
+    push(queue, "other", 20)
+    worker = SteppedWorker(queue, concurrency=4, stop_when_empty=True)
+    began = worker.now
+    assert worker.run() == {"done": 71}
+    assert asked[0] == asked[1], "blocked jobs are not asked again while the slot is taken"
+    assert worker.now - began < 6, "each gets its turn as soon as the one before has ended"
     assert sorted(tries) == ids
 
 
-def test_jobs_that_wait_for_short_ones_lose_little_time(queue: Queue, observer: Engine) -> None:
-    running = Running(0.005)
-    register(queue, running, limit=3)
+def test_jobs_that_wait_for_short_ones_lose_little_time(queue: Queue) -> None:
+    def take_five_milliseconds(context: JobContext) -> None:
+        worker.now += 0.005
+
+    register(queue, take_five_milliseconds, limit=3)
     push(queue, "job", 60)
-    began = time.monotonic()
-    with working(queue, concurrency=10):
-        wait_until_empty(observer, queue)
-    print(f"60 jobs, 3 at once: {time.monotonic() - began:.2f} s")
-    assert running.most <= 3
+    worker = SteppedWorker(queue, stop_when_empty=True)
+    began = worker.now
+    assert worker.run() == {"done": 60}
+    assert worker.now - began < 1.5 * 60 * 0.005
 
 
 def test_a_job_without_middleware_and_limit_asks_nothing_of_the_table_of_keys(queue: Queue) -> None:

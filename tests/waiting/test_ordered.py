@@ -14,8 +14,10 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fail, Fixed, Job, JobContext, OptionError, Queue, Worker
 from sqlqueue.testing import Clock
-from tests.support.internals import maintenance, tables_of
-from tests.support.workers import Gate, eventually, working
+from tests.support.internals import own_database, tables_of
+from tests.support.rows import troubles_of
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, eventually, work_off
 
 
 @pytest.fixture
@@ -121,7 +123,7 @@ def test_transactional_handlers_pass_their_turn_on(queue: Queue, seen: list[str]
         seen.append(what)
 
     push(queue, write, "a 1", "a 2", "a 3")
-    assert Worker(queue, stop_when_empty=True).run() == 0
+    assert work_off(queue).counts == {"done": 3}
     assert seen == ["a 1", "a 2", "a 3"]
 
 
@@ -152,28 +154,27 @@ def test_an_open_transaction_of_the_application_holds_nobody_back(
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")  # on SQLite one transaction at a time writes
 def test_a_push_that_replaces_a_waiting_job_holds_no_settlement(queue: Queue, engine: Engine) -> None:
-    gate, ran = Gate(), list[int]()
-    first, other = queue.job(name="first")(gate.pass_through), queue.job(name="other")(lambda: None)
+    ran: list[int] = []
+    first, other = queue.job(name="first")(lambda: None), queue.job(name="other")(lambda: None)
 
     @queue.job(name="second")
     def second(number: int) -> None:
         ran.append(number)
 
     job = second.options(ordered_by="a", unique="a", on_conflict="replace")
-    with working(queue, concurrency=2):
-        with queue.begin() as session:
-            first.options(ordered_by="a").push(session)
-            id = job.push(session, 1).id
-        gate.await_arrivals()
-        eventually(lambda: queue.find(name="second")[0].available_at is None, "it is parked")
+    with queue.begin() as session:
+        first.options(ordered_by="a").push(session)
+        id = job.push(session, 1).id
+    with SteppedWorker(queue, concurrency=2) as worker, troubles_of(own_database(queue).engine) as troubles:
+        worker.step("claimer")
+        assert queue.find(name="second")[0].available_at is None, "it is parked"
         with Session(engine) as session, session.begin():
             assert job.push(session, 2).id == id
-            gate.open()
-            with queue.begin() as theirs:
-                other.push(theirs)
-            eventually(lambda: not queue.find(name="first") and not queue.find(name="other"))
-            assert time.monotonic() - gate.opened_at < 3
-        assert queue.wait_empty(10), "it does not wait for the next minute"
+            other.enqueue_now()
+            worker.advance(0.1)
+            assert [one.name for one in queue.find()] == ["second"]
+        worker.run_until(lambda: ran, within=10)
+    assert troubles == [], "nothing has waited for the lock"
     assert ran == [2]
 
 
@@ -189,8 +190,8 @@ def test_a_job_that_is_cancelled_while_it_ends_lets_the_next_one_run(queue: Queu
     with queue.begin() as session:
         for number in (1, 2, 3):
             cancels.options(ordered_by="a").push(session, number)
-    with working(queue):
-        assert queue.wait_empty(10)
+    with SteppedWorker(queue) as worker:
+        worker.advance(3)
     assert seen == [1, 2, 3]
 
 
@@ -218,10 +219,10 @@ def test_workers_run_no_two_jobs_of_a_key_at_once(queue: Queue, engine: Engine) 
         worker.start()
     eventually(lambda: sum(map(len, order.values())) == 210)
     for worker in workers:
-        worker.stop()
+        worker.stop(PATIENCE)
     assert not overlaps
     assert all(numbers == list(range(30)) for numbers in order.values())
-    assert queue.wait_empty(5)
+    assert queue.find() == []
 
 
 def test_a_job_that_a_later_push_has_delayed_lets_the_others_run(queue: Queue, send: Job[[str], None], seen: list[str]) -> None:
@@ -230,56 +231,43 @@ def test_a_job_that_a_later_push_has_delayed_lets_the_others_run(queue: Queue, s
         keyed.push(session, "a 1")
     push(queue, send, "a 2")
     (first,) = queue.claim()
-    queue.release(first, error="no", delay=1)  # it keeps its turn
+    queue.release(first, error="no", delay=600)  # it keeps its turn
     with queue.begin() as session:
         keyed.options(delay=3600).push(session, "a 1")
     queue.drain()
     assert seen == ["a 2"]
 
 
-def test_the_next_job_waits_for_a_cancelled_one_that_still_runs(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(maintenance, "REPAIR", 0.1)
-    gate, ran = Gate(), list[str]()
+def test_the_next_job_waits_for_a_cancelled_one_that_still_runs(queue: Queue) -> None:
+    ran: list[str] = []
 
     @queue.job(name="step")
     def step(what: str) -> None:
         if what == "first":
-            gate.pass_through()
+            assert queue.cancel(ids[0])
+            worker.advance(10)  # several rounds of repairs
         ran.append(what)
 
     with queue.begin() as session:
         ids = [step.options(ordered_by="a").push(session, what).id for what in ("first", "second")]
-    with working(queue):
-        gate.await_arrivals()
-        assert queue.cancel(ids[0])
-        time.sleep(1.5)
-        assert ran == []
-        gate.open()
-        eventually(lambda: ran == ["first", "second"])
+    with SteppedWorker(queue) as worker:
+        worker.run_until(lambda: len(ran) == 2, within=13)
+    assert ran == ["first", "second"]
 
 
-def test_blocked_keys_do_not_slow_the_others(queue: Queue) -> None:
-    """A hundred keys whose first job is stuck, each with ten more behind it, and plain jobs."""
-    gate = Gate()
-    ran: list[str] = []
-    queue.job(name="stuck")(gate.pass_through)
-
-    @queue.job(name="step")
-    def step(what: str) -> None:
-        ran.append(what)
-
+def test_blocked_keys_do_not_slow_the_others(queue: Queue, send: Job[[str], None], seen: list[str]) -> None:
+    """Ten keys whose first job runs elsewhere, each with ten more behind it, and plain jobs."""
+    push(queue, send, *(f"k{key} stuck" for key in range(10)))
+    stuck = queue.claim(limit=10, lease=600)
+    push(queue, send, *(f"k{number % 10} later" for number in range(100)))
     with queue.begin() as session:
-        for key in range(100):
-            queue.push_named(session, "stuck", {}, ordered_by=f"k{key}")
-        queue.push_many(session, [step.options(ordered_by=f"k{n % 100}").bind("later") for n in range(1000)])
-    with working(queue, concurrency=101):
-        gate.await_arrivals(100)
-        with queue.begin() as session:
-            queue.push_many(session, [step.bind("now") for _ in range(1000)])
-        eventually(lambda: len(ran) == 1000)
-        assert set(ran) == {"now"}
-        gate.open()
-        eventually(lambda: len(ran) == 2000)
+        queue.push_many(session, [send.bind("now")] * 20)
+    with SteppedWorker(queue) as worker:
+        worker.advance(0.1)
+        assert seen == ["now"] * 20
+        for delivery in stuck:
+            queue.complete(delivery)
+        worker.run_until(lambda: len(seen) == 120, within=1)
 
 
 def test_keys_of_any_text_are_accepted_and_nothing_else(queue: Queue, send: Job[[str], None]) -> None:

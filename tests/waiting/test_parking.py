@@ -13,8 +13,9 @@ from sqlqueue import JobContext
 from sqlqueue.events import JobProcessing
 from sqlqueue.middleware import WithoutOverlapping
 from tests.middleware.test_middleware_builtin import Running, keys_in, register
-from tests.support.internals import consumer_of, own_database
+from tests.support.internals import own_database
 from tests.support.rows import statements_of
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, push, working
 
 
@@ -37,17 +38,22 @@ def test_a_tenant_s_backlog_is_parked_in_a_few_claims_and_without_a_slot(queue):
 
 
 def test_waiters_in_a_paused_queue_do_not_hold_up_the_others(queue):
-    gate, ran = Gate(), []
-    register(queue, lambda context: (gate.pass_through(), ran.append(context.queue)), limit=1)
-    with working(queue, None):
-        push(queue, "job")
-        gate.await_arrivals()
-        ids = push(queue, "job", 20, queue="bulk") + push(queue, "job")
-        eventually(lambda: all(is_parked(queue, id) for id in ids))
-        queue.pause("bulk")
-        eventually(lambda: consumer_of(queue).paused)
-        gate.open()
-        eventually(lambda: ran == ["default", "default"])
+    ran = []
+
+    def run(context: JobContext):
+        if not ran:
+            ids = push(queue, "job", 20, queue="bulk") + push(queue, "job")
+            worker.run_until(lambda: all(is_parked(queue, id) for id in ids))
+            queue.pause("bulk")
+            worker.advance(2)
+        ran.append(context.queue)
+
+    register(queue, run, limit=1)
+    push(queue, "job")
+    with SteppedWorker(queue) as worker:
+        worker.run_until(lambda: ran)
+        worker.advance(3)
+    assert ran == ["default", "default"]
 
 
 def test_a_key_that_depends_on_outer_middleware_still_excludes(queue, observer):
@@ -71,6 +77,7 @@ def test_an_endless_key_lets_more_urgent_jobs_in(queue):
 
     def step(context: JobContext):
         ran[context.name] += 1
+        worker.now += 0.02
         if ran["step"] == 5 and context.name == "step":
             push(queue, "urgent", priority=1)
         if not ran["urgent"]:
@@ -79,5 +86,5 @@ def test_an_endless_key_lets_more_urgent_jobs_in(queue):
     register(queue, step, "step")
     register(queue, step, "urgent")
     push(queue, "step", 20, ordered_by="a")
-    with working(queue, concurrency=1):
-        eventually(lambda: ran["urgent"])
+    with SteppedWorker(queue, concurrency=1) as worker:
+        worker.run_until(lambda: ran["urgent"], within=2)

@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session, sessionmaker
 from sqlqueue import JobContext, Queue, batch
 from tests.support.producers import complete_together
 from tests.support.servers import Database
-from tests.support.workers import work_off
+from tests.support.workers import ends, work_off_in_threads
 
 PROCESSES, ROUNDS, PACE = 4, 40, 0.05
 
@@ -53,7 +53,7 @@ def test_a_batch_gives_transactional_members_no_conflicts(queue: Queue, engine: 
     queue.configure(engine, session_factory=sessionmaker(engine.execution_options(isolation_level=level)))
     with queue.begin() as session:
         id = batch([member.bind() for _ in range(60)], on_success=done.bind()).push(session).id
-    assert work_off(queue, concurrency=8).counts == {"done": 61}
+    assert ends(work_off_in_threads(queue, concurrency=8)) == {"done": 61}
     state = queue.batches.get(id)
     assert state is not None
     assert state.succeeded

@@ -4,7 +4,6 @@ Chains and batches, on every database: what runs, in which order, how often, and
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 import pytest
@@ -13,13 +12,14 @@ from sqlalchemy import Engine
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import BoundJob, Discard, Fail, Fixed, Job, JobContext, OptionError, Queue, Worker, batch, chain, current_job
+from sqlqueue import BoundJob, Discard, Fail, Fixed, Job, JobContext, OptionError, Queue, batch, chain, current_job
 from sqlqueue.testing import Clock
 from tests.producer.test_push_async import ASYNC_DRIVERS
-from tests.support.internals import maintenance, tables_of
+from tests.support.internals import tables_of
 from tests.support.rows import jobs_in
 from tests.support.servers import Database
-from tests.support.workers import eventually, working
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import work_off
 
 
 @pytest.fixture
@@ -384,10 +384,7 @@ def test_a_running_member_adds_others(queue: Queue, step: Job[[str], None], seen
         queue.batches.add(session, id, bind(step, "c"))
 
 
-def test_finished_batches_can_be_forgotten_and_are_after_a_month(
-    queue: Queue, step: Job[[str], None], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(maintenance, "CLEANING", 0.05)
+def test_finished_batches_can_be_forgotten_and_are_after_a_month(queue: Queue, step: Job[[str], None]) -> None:
     waiting = push(queue, batch([step.options(delay=10**8).bind("b")]))
     id, old = (push(queue, batch(bind(step, "a"))) for _ in range(2))
     assert not queue.batches.forget(id)
@@ -395,11 +392,13 @@ def test_finished_batches_can_be_forgotten_and_are_after_a_month(
     assert queue.batches.forget(id)
     assert queue.batches.get(id) is None
     Clock(queue).advance(days=29)
-    with working(queue):
-        time.sleep(0.3)
+    with SteppedWorker(queue) as worker:
+        worker.stalled = {"claimer", "steering", "scheduling"}
+        worker.advance(60)
         assert queue.batches.get(old)
         Clock(queue).advance(days=2)
-        eventually(lambda: queue.batches.get(old) is None)
+        worker.advance(75)
+        assert queue.batches.get(old) is None
     assert queue.batches.get(waiting)
 
 
@@ -433,7 +432,7 @@ async def test_workflows_are_pushed_with_async_sessions(queue: Queue, step: Job[
 
 def test_a_worker_runs_workflows_to_their_end(queue: Queue, step: Job[[str], None], seen: list[str]) -> None:
     push(queue, chain(batch(bind(step, "a", "b"), on_finish=step.bind("finish")), *bind(step, "c", "d")))
-    assert Worker(queue, stop_when_empty=True).run() == 0
+    assert work_off(queue).counts == {"done": 5}
     assert sorted(seen) == ["a", "b", "c", "d", "finish"]
 
 
