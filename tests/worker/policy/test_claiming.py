@@ -105,7 +105,7 @@ def test_an_empty_claim_does_not_forget_that_jobs_are_gated():
 
 @pytest.mark.parametrize(("claimed", "slow_jobs", "prefetch"), [(10, 1, 14), (1, 1, 14), (10, 16, 1), (994, 1, 113), (994, 16, 42)])
 def test_the_average_follows_about_as_many_jobs_as_the_last_claim_brought(claimed, slow_jobs, prefetch):
-    policy = after(Found(claimed))
+    policy = after(Found(claimed), asked=claimed)
     policy.decide(T, quick := load(0, 0.0078125))
     slow = Load(0, runs=quick.runs + slow_jobs, run_seconds=quick.run_seconds + slow_jobs)
     assert size(policy.decide(T, slow)) == (10, prefetch)
