@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import threading
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 
 from .._consumer.judging import Quarantine, quarantine_of
 from .._finished.statistics import Tally
@@ -26,6 +26,7 @@ class InFlight:
         self._held: dict[int, HeldJob] = {}
         self._unended: dict[HeldJob, bool] = {}
         """`pop` is atomic. A lock that every slot takes for every job would make the threads queue up behind each other."""
+        self._cancelled: Set[tuple[int, str | None]] = frozenset()
         self.counts: Counter[str] = Counter()
         """How the jobs that are not held any more have ended."""
         self._recent: defaultdict[tuple[str, str], Tally] = defaultdict(Tally)
@@ -44,6 +45,19 @@ class InFlight:
         self._unended.update(dict.fromkeys(jobs, True))
         with self._guard:
             self._held.update({held.delivery.id: held for held in jobs})
+        self._apply_cancellations(jobs)  # last: steering may have seen one while the claim was under way
+
+    def cancel(self, leases: Set[tuple[int, str | None]]) -> None:
+        """
+        Cancel the jobs with these leases, also those that are added before the next call.
+        """
+        self._cancelled = leases
+        self._apply_cancellations(self.all())
+
+    def _apply_cancellations(self, jobs: Iterable[HeldJob]) -> None:
+        for held in jobs if self._cancelled else ():
+            if held.lease in self._cancelled:
+                held.cancel()
 
     def end(self, held: HeldJob, outcome: Outcome) -> bool:
         """

@@ -45,9 +45,7 @@ class Steering:
         controls = database.read(lambda connection: list_controls(connection, tables))
         if self._lanes.pause(paused := paused_queues(controls)):
             self._wake()
-        for name, token in controls.items():
-            if name.startswith(CANCEL) and (held := self._in_flight.get(int(name.removeprefix(CANCEL)))) and held.delivery.token == token:
-                held.cancel()
+        self._in_flight.cancel({(int(name.removeprefix(CANCEL)), token) for name, token in controls.items() if name.startswith(CANCEL)})
         if self._has_looked and controls.get(RESTART) != self._asked:
             self._restart()
         self._asked, self._has_looked = controls.get(RESTART), True
