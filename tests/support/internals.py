@@ -105,10 +105,8 @@ from sqlqueue._worker.policy import claiming as claim_policy
 from sqlqueue._worker.policy import leases as lease_policy
 from sqlqueue._worker.policy import settling as settle_policy
 from sqlqueue._worker.policy import shutdown as shutdown_policy
-from sqlqueue._worker.policy.claiming import MAX_PREFETCHED
 from sqlqueue._worker.services import Services
 from sqlqueue._worker.settings import Environment
-from sqlqueue._worker.settler import Settler
 from sqlqueue._worker.slots import Slots
 from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import SocketWakeup, Wakeup
@@ -126,7 +124,6 @@ __all__ = [
     "LAST_ERROR_LENGTH",
     "LOCK_WAIT",
     "LONGEST_AGO",
-    "MAX_PREFETCHED",
     "MAX_THREADS",
     "MESSAGE_LENGTH",
     "OFFLINE_URLS",
@@ -172,7 +169,6 @@ __all__ = [
     "ServerKind",
     "Services",
     "Settlement",
-    "Settler",
     "Signature",
     "Slots",
     "SocketWakeup",

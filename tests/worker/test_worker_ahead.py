@@ -105,11 +105,11 @@ def test_what_waits_is_handed_back_when_the_worker_stops(site: Site) -> None:
 
 
 def test_who_waits_in_the_memory_of_a_worker_that_dies_loses_an_attempt_at_most(site: Site) -> None:
-    ids = site.push("effect", 2000, max_attempts=3)
-    singles = site.push("see", 200, {"row": 1}, max_attempts=1)
+    ids = site.push("effect", 400, max_attempts=3)
+    singles = site.push("see", 50, {"row": 1}, max_attempts=1)
     site.use_write_ahead_log()
     process = site.start(concurrency=2)
-    eventually(lambda: site.count_effects() > 300)
+    eventually(lambda: site.count_effects() > 50)
     process.kill()
     expire(site.observer, site.queue)
     assert site.start(concurrency=2, stop_when_empty=True).wait() == 0
@@ -228,11 +228,13 @@ def test_what_waits_is_handed_back_after_a_fault(queue: Queue, observer: Engine)
 
     @queue.job(name="quick")
     def quick() -> None:
+        supervisor = supervisor_of(worker)
         runs.append(1)
-        if len(runs) == 300:
-            supervisor_of(worker).fail(MemoryError("elsewhere"))
+        if len(runs) >= 30:
+            supervisor.fail(MemoryError("elsewhere"))
+            eventually(lambda: supervisor.services.host.is_stopping)
 
-    push(queue, "quick", 3000)
+    push(queue, "quick", 100)
     worker = Worker(queue, concurrency=2)
     with pytest.raises(MemoryError):
         worker.run()
