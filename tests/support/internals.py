@@ -93,8 +93,6 @@ from sqlqueue._waiting.admission import acquire_slot
 from sqlqueue._worker import Summary, change_listener, maintenance, outages, steering, wakeups
 from sqlqueue._worker import claimer as claiming
 from sqlqueue._worker import lease_renewer as renewing
-from sqlqueue._worker.change_listener import ChangeListener
-from sqlqueue._worker.claimer import Claimer
 from sqlqueue._worker.ended_jobs import EndedJobs
 from sqlqueue._worker.host import WorkerHost
 from sqlqueue._worker.isolation.loading import QueueLoader
@@ -135,10 +133,8 @@ __all__ = [
     "UNTIL_STARTED",
     "Backoff",
     "BlockingCalls",
-    "ChangeListener",
     "ClaimRequest",
     "ClaimedRow",
-    "Claimer",
     "Consumer",
     "EndedJobs",
     "Environment",
