@@ -1074,7 +1074,8 @@ class Queue(QueueNames):
         stopping: bool = False,
     ) -> Drained:
         """
-        Run all due jobs in this thread, one after another, as a worker would.
+        Run all due jobs in this thread, one after another, with a real worker that has no threads. It obeys pauses, and first pushes each
+        stored schedule that is due.
 
         Args:
             on: an Engine, or a Session or Connection of the test's own. With the latter everything happens in its transaction, each step
@@ -1088,6 +1089,7 @@ class Queue(QueueNames):
         Raises:
             RuntimeError: after 10,000 deliveries there still was a due job, and no limit was given.
             LockTimeout: another open transaction has locked a row that has to be changed.
+            RegistrationError: a job is defined so that no worker would start.
 
         Example:
             ```python

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 DATABASE_INDEPENDENT = (
     "aliases annotations cli events failure_log headers memory middleware middleware_async misbehaving_handlers options publish"
-    " testing_clock testing_fake testing_inline worker_garbage"
+    " like_a_worker testing_clock testing_fake testing_inline worker_garbage"
 )
 """Modules about code that is the same on every database. They run on the first one; only `nox -s nightly` repeats them on the others."""
 

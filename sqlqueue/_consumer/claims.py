@@ -169,7 +169,7 @@ class Claim:
         Count, log and emit the jobs that were failed or skipped, once that is committed.
         """
         if self.screening.rejected and self._request.count_failed is not None:
-            self._request.count_failed([(queue, row.name) for queue, row, _ in self.screening.rejected])
+            self._request.count_failed(self.screening.rejected)
         if self.may_have_more:
             report(listeners, self.screening, self._request.worker)
 

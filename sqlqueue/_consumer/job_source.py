@@ -67,7 +67,7 @@ class JobSource:
         self._writer.give_back()
         if self._refused:
             self._refused = {id: until for id, until in self._refused.items() if until > self._clock()}
-            request = replace(request, skip=list(self._refused))
+            request = replace(request, skip={*request.skip, *self._refused})
         until = self._clock() + CLEARING_TIME
         while True:
             try:
@@ -141,7 +141,7 @@ class JobSource:
                     break
                 quarantine = max(request.quarantine, quarantine_of(taken))
                 claim = self._claim(
-                    replace(request, limit=1, prefetch=0, quarantine=quarantine, skip=list(self._refused), best_effort=False)
+                    replace(request, limit=1, prefetch=0, quarantine=quarantine, skip={*request.skip, *self._refused}, best_effort=False)
                 )
                 if claim is None or not (claim.deliveries or claim.may_have_more):
                     break

@@ -132,7 +132,7 @@ class LaneCache:
 
     def __init__(self, tables: Tables, held_queues: Callable[[], Set[str]], clock: Callable[[], float]) -> None:
         self._tables = tables
-        self._held_queues = held_queues
+        self.held_queues = held_queues
         self._clock = clock
         self._paused: frozenset[str] = frozenset()
         self._known: dict[tuple[str, ...], KnownLanes] = {}
@@ -158,7 +158,7 @@ class LaneCache:
         """
         The lanes of queues that are neither paused nor held.
         """
-        closed = self._paused | self._held_queues()
+        closed = self._paused | self.held_queues()
         return [lane for lane in lanes if lane.queue not in closed] if closed else lanes
 
     def soonest(self, queues: Sequence[str]) -> float | None:

@@ -9,7 +9,9 @@ from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from .._jobs.delivery import Delivery
+from .._jobs.failure import Failure
 from .judging import Quarantine
+from .leases import ClaimedRow
 
 __all__ = ["ClaimRequest"]
 
@@ -40,8 +42,8 @@ class ClaimRequest:
     """For callers that claim again soon: limit the time spent searching, so an empty result does not prove that nothing is due."""
     skip: Collection[int] = ()
     """The ids of jobs that may not be taken."""
-    count_failed: Callable[[list[tuple[str, str]]], None] | None = None
-    """Called with the queue and the name of each job that was moved to the failed table."""
+    count_failed: Callable[[Sequence[tuple[str, ClaimedRow, Failure]]], None] | None = None
+    """Called with the queue, the row and the failure of each job that was moved to the failed table."""
     find_limits: Callable[[Sequence[Delivery]], None] | None = None
     """Sets `limits` of the jobs that have some. Without it the claim knows no limits."""
     chunk_sizes: Mapping[str, int] = field(default_factory=dict)

@@ -11,7 +11,6 @@ import contextlib
 import contextvars
 import time
 from collections.abc import Awaitable, Callable
-from contextlib import closing
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Any, Protocol
@@ -40,11 +39,10 @@ from ..errors import JobTimeout
 from ..middleware.concurrency import ConcurrencyLimit
 from ..middleware.keys import free_key_at_start
 from .adapters import adapted, await_on
-from .blocking_calls import BlockingCalls
 from .checkpoints import Halted, load_cursor, raise_if_halted
 from .errors import judge_error
 from .event_loop import HandlerLoop, is_cancelled_with_host
-from .greenlets import await_only, can_await, greenlet_spawn
+from .greenlets import await_only, greenlet_spawn
 from .handler_sessions import HandlerSession, SessionType
 from .lifespan import REOPEN_PAUSE, Lifespan
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts, Watch
@@ -71,28 +69,20 @@ def run_delivery(
     app: Application,
     run: HandlerRun,
     *,
+    timeouts: Timeouts,
     caught: Callable[[BaseException], None] | None = None,
-    timeouts: Timeouts | None = None,
     in_session: InSession = run_in_session,
     loop: HandlerLoop | None = None,
 ) -> Outcome:
     """
-    Run the job of a delivery and wait for it. Never raises, whatever the handler does.
-
-    An async job runs on the caller's event loop if the caller can await, and otherwise on a loop in another thread.
+    Run the plain handler of a delivery in this thread. Never raises, whatever the handler does.
 
     Args:
-        caught: called with the handler's exception. The outcome keeps one without variables, and none for a sensitive job.
+        caught: called with the handler's exception. Otherwise it loses its variables. The outcome of a sensitive job has none.
         timeouts: watches the clock for handlers with a timeout.
         in_session: runs a transactional handler.
         loop: runs async middleware around a plain handler.
     """
-    if timeouts is None:
-        with closing(Timeouts()) as own:
-            return run_delivery(app, run, caught=caught, timeouts=own, in_session=in_session, loop=loop)
-    if run.held.delivery.name in app.registry.async_names:
-        options = {"caught": caught, "timeouts": timeouts, "in_session": in_session}
-        return await_only(_run_on_this_loop(app, run, **options)) if can_await() else _run_on_own_loop(app, run, **options)
     call = _Call(app, run, timeouts, caught)
     # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
     variables = contextvars.copy_context()
@@ -147,35 +137,6 @@ async def run_delivery_async(
         ended(call.judge_cut_off(error) if is_cut_off else call.judge(error))
     else:
         ended(call.judge())
-
-
-async def _run_on_this_loop(app: Application, run: HandlerRun, **options: Any) -> Outcome:
-    """
-    Run an async job in a task, so that its context variables and cancellations do not reach the caller.
-    """
-    outcomes: list[Outcome] = []
-    lifespan = Lifespan(app.registry.lifespan)
-    work = run_delivery_async(app, run, ended=outcomes.append, lifespan=lifespan, in_thread=greenlet_spawn, **options)
-    try:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(work)
-    finally:
-        await lifespan.close()
-    return outcomes[0]
-
-
-def _run_on_own_loop(app: Application, run: HandlerRun, **options: Any) -> Outcome:
-    """
-    Run an async job on a loop in another thread, as this one may have a loop already. The blocking calls of its middleware are made in
-    this thread: the database connection may be a test's own.
-    """
-    outcomes: list[Outcome] = []
-    loop, calls = HandlerLoop(lifespan=app.registry.lifespan), BlockingCalls(0)
-    work = partial(run_delivery_async, app, run, ended=outcomes.append, lifespan=loop.lifespan, in_thread=calls.run, **options)
-    loop.start(work, lambda task: calls.close())
-    calls.serve()
-    loop.close()
-    return outcomes[0]
 
 
 class _Call:
@@ -310,7 +271,7 @@ class _Call:
                 self._run.commit_page = self._run.in_greenlet = None
                 # A thread may be interrupted in the middle of an exchange with the database, and the next answer could be an earlier one.
                 # A task is cancelled only where it awaits, and SQLAlchemy handles that.
-                if self._timed_out and not is_async:
+                if self._timed_out and not is_async and self._run.host.test_connection is None:
                     with contextlib.suppress(Exception):
                         session.sync.invalidate()
 
@@ -382,9 +343,10 @@ class _Call:
             is_own = len(self._deliveries) == 1 and not self._run.held.lost
             outcome = self._trace.end(outcome, error if is_own else None, may_be_killed=self._run.host.is_child)
         trace = outcome.failure and outcome.failure.traceback  # none after a Release that came too late for the deadline
-        if not trace or self._caught is not None or self._is_sensitive:
+        if not trace or self._is_sensitive:
             return outcome
-        forget_variables(error)
+        if self._caught is None:
+            forget_variables(error)
         return replace(outcome, error=shortened(error, trace))
 
     def judge_cut_off(self, error: BaseException) -> Outcome:

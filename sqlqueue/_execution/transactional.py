@@ -26,7 +26,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release
 from .._lifecycle.in_handler import lock_deliveries, lock_delivery, needs_lock
-from .._runs.handler_run import HandlerRun
+from .._runs.handler_run import HandlerRun, Host, Store
 from .._runs.held_job import HeldJob
 from ..errors import NotTransactional, StaleDelivery
 from .greenlets import await_only, can_await
@@ -37,6 +37,7 @@ __all__ = ["Complete", "InSession", "Work", "run_in_session", "was_committed"]
 Work: TypeAlias = Callable[[HandlerSession], object]
 Complete: TypeAlias = Callable[[sa.Connection], object]
 """Completes the job on the connection of its handler, or raises StaleDelivery."""
+Open: TypeAlias = Callable[[QueueDatabase, SessionType], HandlerSession]
 InSession: TypeAlias = Callable[[QueueDatabase, HandlerRun, SessionType, Work, Complete], object]
 """
 Runs a transactional handler: `run_in_session`, or another function in its place.
@@ -55,7 +56,9 @@ Parts of error texts: the row had changed since the handler's snapshot, or canno
 """
 
 
-def run_in_session(database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete) -> object:
+def run_in_session(
+    database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete, *, open_session: Open = open_within_share
+) -> object:
     """
     Run `work` and complete the job in one transaction. Returns what `work` returned when that is committed, and raises when it is
     rolled back.
@@ -68,9 +71,8 @@ def run_in_session(database: QueueDatabase, run: HandlerRun, kind: SessionType, 
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
     delivery = run.delivery
-    is_in_child = run.host.is_child
-    opened, connection, is_locked = _begin(database, delivery, kind, is_marked=is_in_child)
-    transaction = _Transaction(database.tables, delivery, opened.sync, connection, is_locked=is_locked, is_marked=is_in_child)
+    opened, connection, is_locked = _begin(partial(open_session, database, kind), database.tables, delivery, run.host)
+    transaction = _Transaction(database.tables, delivery, opened.sync, connection, run.host, is_locked=is_locked)
     run.held.has_lock, opened.commit_page = transaction.has_lock, transaction.commit_page
     try:
         if run.held.lost and not is_locked:
@@ -91,7 +93,7 @@ def run_in_session(database: QueueDatabase, run: HandlerRun, kind: SessionType, 
         transaction.commit()
     except BaseException as error:
         opened.close()
-        if not (run.held.is_committing and was_committed(database, run.held, run.in_thread)):
+        if not (run.held.is_committing and was_committed(run.host.store, run.held, run.in_thread)):
             _retry_after_failover(database.interrupted, delivery, error, failover_during(transaction.on_server))
             raise
     else:
@@ -110,15 +112,16 @@ class _Transaction:
         delivery: Delivery,
         session: Session | sa.Connection,
         connection: sa.Connection,
+        host: Host,
         *,
         is_locked: bool,
-        is_marked: bool,
     ) -> None:
         self._tables = tables
         self._delivery = delivery
         self._session = session
         self._is_locked = is_locked
-        self._is_marked = is_marked
+        self._is_marked = host.is_child
+        self._is_borrowed = connection is host.test_connection
         self._is_between_pages = False
         self._yield_at = time.monotonic() + YIELD_EVERY
         self._adopt(connection)
@@ -143,12 +146,14 @@ class _Transaction:
         try:
             self._session.commit()
         except BaseException:  # a COMMIT that failed may leave the transaction open, as SQLite's does when the database is busy
-            with contextlib.suppress(Exception):
-                self._connection.invalidate()
+            if not self._is_borrowed:
+                with contextlib.suppress(Exception):
+                    self._connection.invalidate()
             raise
 
     def commit_page(self, operation: Callable[[sa.Connection, Tables], object]) -> None:
-        if self._session.in_nested_transaction():
+        is_same = self._session.get_transaction() is self._transaction
+        if self._session.in_nested_transaction() or (is_same and self._connection.get_nested_transaction() is not self._savepoint):
             raise RuntimeError("context.checkpoint() commits, so it cannot be called inside a savepoint")
         connection = self.flush()
         with database_of(connection.dialect).avoiding_scans(connection):
@@ -189,6 +194,7 @@ class _Transaction:
 
     def _adopt(self, connection: sa.Connection) -> None:
         self._connection, self.on_server = connection, connection.get_transaction()
+        self._savepoint = connection.get_nested_transaction()  # in a test's transaction
         self._transaction: object = self._session.get_transaction()
         if isinstance(self._session, Session):
             _ended_by_handler[self._session] = False
@@ -219,23 +225,24 @@ def _note_end(session: Session) -> None:
         _ended_by_handler[session] = True
 
 
-def was_committed(database: QueueDatabase, held: HeldJob, in_thread: Callable[[Callable[[], bool]], Awaitable[bool]] | None = None) -> bool:
+def was_committed(store: Store | None, held: HeldJob, in_thread: Callable[[Callable[[], bool]], Awaitable[bool]] | None = None) -> bool:
     """
     Whether a COMMIT that raised was applied: its answer was lost, or a listener of the application raised after it.
 
     While our lease lasts only we can have deleted the row. If that cannot be found out now, the answer is False. Then the error is settled
     like any other: the settlement finds the row if the COMMIT was not applied, and changes nothing if it was.
     """
-    id, token = held.lease
+    if store is None:
+        return False
     with contextlib.suppress(Exception):
-        ask = partial(database.write, lambda connection: lock_delivery(connection, database.tables, id, token))
+        ask = partial(store.write, lambda connection, tables: lock_delivery(connection, tables, *held.lease))
         is_ours = ask() if in_thread is None else await_only(in_thread(ask))
         return not is_ours and held.lease_left > 0
     return False
 
 
 def _begin(
-    database: QueueDatabase, delivery: Delivery, kind: SessionType, *, is_marked: bool
+    open_session: Callable[[], HandlerSession], tables: Tables, delivery: Delivery, host: Host
 ) -> tuple[HandlerSession, sa.Connection, bool]:
     """
     Open a session or Connection in a transaction. Returns it, the connection it uses, and whether the job's row is locked.
@@ -245,14 +252,14 @@ def _begin(
     """
     opened: HandlerSession | None = None
     try:
-        opened = open_within_share(database, kind)
-        connection = _connection_of(opened.sync, database.tables)
+        opened = open_session()
+        connection = _connection_of(opened.sync, tables)
         database_of(connection.dialect).guard(connection)
-        if is_marked:
+        if host.is_child:
             mark(connection, (delivery.id, delivery.token))
         has_missed_lock = delivery.last_error is not None and any(sign in delivery.last_error for sign in MISSED_A_LOCK)
-        is_locked = has_missed_lock or needs_lock(connection)
-        if is_locked and not lock_delivery(connection, database.tables, delivery.id, delivery.token):
+        is_locked = host.store is not None and (has_missed_lock or needs_lock(connection))  # without a store the job has no row
+        if is_locked and not lock_delivery(connection, tables, delivery.id, delivery.token):
             raise NotTransactional(
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "
                 "it is in another database than the queue, or its lease has ended"

@@ -51,6 +51,10 @@ class HeldJob:
     took: float = 0.0
     outcome: Outcome | None = None
 
+    # Written by the settlement.
+    is_unwritten: bool = False
+    """Its outcome came too late, or the database refused it."""
+
     # Written by renewal and steering.
     lost: bool = False
     """Another worker may have it by now."""

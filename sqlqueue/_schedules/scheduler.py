@@ -90,6 +90,14 @@ class Scheduler:
             while self._fire_stored(present) == GROUP_SIZE and not (stop and stop.is_set()):
                 pass
 
+    def run_stored_once(self) -> None:
+        """
+        In place of `run`, for `drain()`: push each stored schedule that is due once, however late it is.
+        """
+        present, first_due = self._database.read(lambda connection: clock_and_first_due(connection, self._tables))
+        while first_due is not None and first_due <= present and self._fire_stored(present) == GROUP_SIZE:
+            pass
+
     def withdraw(self, moment: datetime | None = None) -> None:
         """
         Let this worker's rules expire in a few seconds. Workers of release 0.2 understand that, too.

@@ -36,7 +36,6 @@ __all__ = [
     "clock_and_first_due",
     "due_names",
     "encode",
-    "fire_all_once",
     "fire_due",
     "list_stored",
     "record_error",
@@ -228,15 +227,6 @@ def fire_due(
     fire(connection, tables, pusher, firings)
     _move_on(connection, tables, firings, moment)
     return firings, errors
-
-
-def fire_all_once(connection: sa.Connection, tables: Tables, pusher: Pusher) -> None:
-    """
-    Push each due schedule once, for `drain()`.
-    """
-    moment, first_due = clock_and_first_due(connection, tables)
-    while first_due is not None and first_due <= moment and any(fire_due(connection, tables, pusher, moment, None)):
-        pass
 
 
 def run_stored(connection: sa.Connection, tables: Tables, pusher: Pusher, row: sa.Row[Any]) -> Firing:

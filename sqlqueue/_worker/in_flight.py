@@ -9,6 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Set
 
 from .._consumer.judging import Quarantine, quarantine_of
+from .._consumer.leases import ClaimedRow
 from .._finished.statistics import Tally
 from .._jobs.outcomes import Outcome, Status
 from .._runs.held_job import HeldJob
@@ -99,14 +100,14 @@ class InFlight:
             for key, tally in recent.items():
                 self._recent[key].merge(tally)
 
-    def count_failed(self, jobs: Iterable[tuple[str, str]]) -> None:
+    def count_failed(self, jobs: Iterable[tuple[str, ClaimedRow, object]]) -> None:
         """
-        Count jobs that failed at their claim, each given by its queue and name.
+        Count jobs that failed at their claim.
         """
         with self._guard:
-            for key in jobs:
+            for queue, row, _ in jobs:
                 self.counts[Status.FAILED] += 1
-                self._recent[key].counts[Status.FAILED] += 1
+                self._recent[queue, row.name].counts[Status.FAILED] += 1
 
     def count(self, status: str, number: int = 1) -> None:
         """

@@ -58,15 +58,15 @@ class Intake:
         Emit that the worker claims for so many free slots, and return the request.
         """
         self._emit(WorkerLooping, free=free)
-        return self._request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), **options)
+        return self.request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), **options)
 
     def successor_request(self, count: int) -> ClaimRequest | None:
         """
         What a settlement may lease in place of so many jobs. They may have to wait for a slot.
         """
-        return self._request(0, prefetch=min(count, MAX_GATED_PREFETCH)) if self.is_open and self._settings.max_jobs is None else None
+        return self.request(0, prefetch=min(count, MAX_GATED_PREFETCH)) if self.is_open and self._settings.max_jobs is None else None
 
-    def _request(self, limit: int, **options: Any) -> ClaimRequest:
+    def request(self, limit: int, **options: Any) -> ClaimRequest:
         settings = self._settings
         return ClaimRequest(
             settings.queues,

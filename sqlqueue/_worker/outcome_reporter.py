@@ -57,6 +57,7 @@ class OutcomeReporter:
         if problem is not None and held.lost_because == CANCELLED:
             problem = f"is not written: {CANCELLED}"
         if problem is not None:
+            held.is_unwritten = True
             if outcome.failure is not None:  # it is recorded nowhere else
                 problem += f"; the attempt had failed with {one_line(outcome.failure.last_error)}"
             text = "the outcome of job %d (%s, attempt %d) %s"

@@ -75,7 +75,7 @@ class Services:
         self.consumer = consumer = Consumer(database, registry, listeners, clock)
         self.ended = ended = EndedJobs(environment.new_wakeup())
         self._listener = listener = ChangeListener(settings, clock, database, consumer.source, outages, wakeup)
-        reporter = OutcomeReporter(settings.name, listeners, in_flight)
+        self.reporter = reporter = OutcomeReporter(settings.name, listeners, in_flight)
 
         self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages)
         self.host = host = make_host(settings, parts, self.renewer.renew_one)
@@ -87,11 +87,11 @@ class Services:
         restart = restart or partial(self.stop, "restart")
         self.controls = Steering(database, consumer.lanes, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs))
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
-        self._chores = Maintenance(settings, database, in_flight, listener)
+        self.chores = Maintenance(settings, database, in_flight, listener)
         # Three loops: a pause must take effect within two seconds and a schedule on time, while maintenance can wait for a lock.
         self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
         self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
-        self.maintenance = Periodic(environment, self._chores.tasks(Repairer(consumer.repairs, clock, wakeup.set), parts.keep_failed))
+        self.maintenance = Periodic(environment, self.chores.tasks(Repairer(consumer.repairs, clock, wakeup.set), parts.keep_failed))
 
     @property
     def is_claiming(self) -> bool:
@@ -117,7 +117,7 @@ class Services:
         return self.scheduler.try_to_run(self.stopping) + self._random() * SCHEDULE_JITTER
 
     def register(self) -> None:
-        self.maintenance.attempt("register", self._chores.register)
+        self.maintenance.attempt("register", self.chores.register)
 
     @contextlib.contextmanager
     def claiming(self) -> Iterator[None]:
@@ -170,8 +170,8 @@ class Services:
         """
         After the last step of `maintenance`.
         """
-        self.maintenance.attempt("history", self._chores.write_history)
-        self.maintenance.attempt("deregister", self._chores.deregister)
+        self.maintenance.attempt("history", self.chores.write_history)
+        self.maintenance.attempt("deregister", self.chores.deregister)
 
     def withdraw_schedules(self) -> None:
         """

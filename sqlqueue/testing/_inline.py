@@ -9,27 +9,32 @@ import math
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
+from dataclasses import replace
 from functools import cache, partial
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
+from .._consumer.requests import ClaimRequest
 from .._database import now
 from .._database.connections.addresses import is_same_database
 from .._database.connections.sessions import jobs_bind, producer_connection
 from .._execution.greenlets import await_only, can_await
+from .._jobs.endings import LEAVING
+from .._jobs.outcomes import Status
 from .._jobs.stored_keys import stored_once_key
 from .._producer.pusher import Recipient
 from .._queue import Queue, parts_of
+from .._runs.held_job import HeldJob
 from .._unique.taking import is_taken
 from ..errors import NotTransactional
 from ._commits import Commits
-from ._drain import InlineWorker
 from ._records import JobRun, Recorded
-from ._transactions import Target, transactions_on
+from ._stepped_worker import SteppedWorker
+from ._transactions import Target, TargetDatabase, database_on
 from ._without_tables import WithoutTables
 
 __all__ = ["InlineRuns", "inline"]
@@ -59,6 +64,32 @@ class InlineRuns(Recorded[JobRun]):
         The errors of handlers, and errors that kept jobs from running.
         """
         return [run.error for run in self._records if run.error is not None] + self._errors
+
+
+class _InlineWorker(SteppedWorker):
+    """
+    Runs each job once, whatever its limits are, also in a paused queue.
+
+    Args:
+        skip: the ids of jobs to leave alone. Those that stay in the table after their run are added.
+        session: the one that has just committed. Handlers may get it from a scoped_session.
+    """
+
+    def __init__(self, queue: Queue, database: TargetDatabase, skip: set[int], session: Session | None) -> None:
+        super().__init__(queue, database)
+        self.host.ignores_limits = True
+        self._skip = skip
+        self._session = session
+
+    def _request(self, max_jobs: int) -> ClaimRequest:
+        return replace(self.services.intake.request(1, max_jobs=max_jobs, skip=self._skip), find_limits=None)
+
+    def _settle(self, jobs: Sequence[HeldJob]) -> None:
+        # A transaction that the handler has left open would lock the settlement out on SQLite, or undo it with its savepoint.
+        if self._session is not None and self._session.in_transaction():
+            self._session.rollback()
+        super()._settle(jobs)
+        self._skip.update(job.delivery.id for job in jobs if job.outcome and job.outcome.status not in (*LEAVING, Status.RETURNED))
 
 
 class _Inline:
@@ -168,11 +199,12 @@ class _Inline:
         on: Target = outer
         if outer is not None and not (self._session is not None and outer.in_transaction()):  # it has really committed
             on = None if is_same_database(parts_of(self._queue).database.source, outer.engine) else outer.engine
-        with transactions_on(self._queue, on, "inline") as transactions:
+        with database_on(self._queue, on, "inline") as database:
             is_new = jobs.c.reserved_until.is_(None) & (jobs.c.attempts == 0) & jobs.c.id.not_in(self._left_alone)
             end_delays = sa.update(jobs).where(is_new, jobs.c.available_at > now()).values(available_at=now())
-            transactions.run(lambda connection: connection.execute(end_delays))
-            runs = InlineWorker(self._queue, transactions, self._left_alone, self._session).drain()
+            database.write(lambda connection: connection.execute(end_delays))
+            with closing(_InlineWorker(self._queue, database, self._left_alone, self._session)) as worker:
+                runs = worker.drain()
         self._runs += runs
         if runs:  # the next link of a chain may have a delay
             self._steps.append(self._drain_on(outer))

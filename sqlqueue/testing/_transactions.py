@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
@@ -15,49 +16,67 @@ from sqlalchemy.orm import Session, scoped_session
 
 from .._database import database_of
 from .._database.connections.sessions import check_async, producer_connection
-from .._database.queue_database import QueueDatabase
+from .._database.dialects.sqlite import TEST_SAVEPOINTS
+from .._database.queue_database import KeyStore, QueueDatabase
 from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._jobs.session_types import AnySession
 from .._queue import Queue, parts_of
 
-__all__ = ["Target", "Transactions", "call_async", "transactions_on"]
+__all__ = ["Target", "TargetDatabase", "call_async", "database_on"]
 
 
 T = TypeVar("T")
 Target: TypeAlias = "Engine | AnySession | None"
 
 
-class Transactions:
+class TargetDatabase(QueueDatabase):
     """
-    Runs each step of the testing kit in a transaction: of the queue's own connections, of an engine, or in a savepoint of the test's
-    own transaction.
+    A queue's database whose transactions run on its own connections, on an engine, or in savepoints of the test's transaction.
     """
 
-    def __init__(self, on: QueueDatabase | Engine | sa.Connection) -> None:
-        self._on = on
+    def __init__(self, database: QueueDatabase, on: Engine | sa.Connection | None) -> None:
+        super().__init__(database.tables, database.session_factory)
+        self._own, self._on = database, on
+        self.store = KeyStore(self.tables, self.read, self.write)
         self.joined: sa.Connection | None = on if isinstance(on, sa.Connection) else None
         """The test's own connection. Transactional handlers work on it too."""
         self._transaction = on.get_transaction() if isinstance(on, sa.Connection) else None
 
-    def run(self, operation: Callable[[sa.Connection], T], /) -> T:
-        if isinstance(self._on, QueueDatabase):
-            # Another task may hold a lock that this waits for.
-            return await_only(asyncio.to_thread(self._on.write, operation)) if can_await() else self._on.write(operation)
+    @property
+    def engine(self) -> Engine:
+        return self._own.engine if self._on is None else self._on.engine
+
+    def read(self, operation: Callable[[sa.Connection], T], /) -> T:
+        if self._on is None:
+            return _off_the_loop(partial(self._own.read, operation))
+        return self.write(operation) if self.joined is None else operation(self._checked(self.joined))
+
+    def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
+        if self._on is None:
+            return _off_the_loop(partial(self._own.write, operation, **options))
         if isinstance(self._on, Engine):
             with self._on.begin() as connection:
                 database_of(connection.dialect).check_transactional(connection)
                 return operation(connection)
-        if self._on.get_transaction() is not self._transaction:
+        with self._checked(self._on).begin_nested() as savepoint:
+            TEST_SAVEPOINTS.add(savepoint)
+            return operation(self._on)
+
+    def _checked(self, connection: sa.Connection) -> sa.Connection:
+        if connection.get_transaction() is not self._transaction:
             raise RuntimeError(
                 "a handler has ended the transaction of the test: its sessions on this connection need "
                 'join_transaction_mode="create_savepoint", and it must not commit or roll back a Connection that it gets'
             )
-        with self._on.begin_nested():
-            return operation(self._on)
+        return connection
+
+
+def _off_the_loop(call: Callable[[], T]) -> T:
+    return await_only(asyncio.to_thread(call)) if can_await() else call()  # another task may hold a lock that this waits for
 
 
 @contextmanager
-def transactions_on(queue: Queue, on: Target, method: str) -> Iterator[Transactions]:
+def database_on(queue: Queue, on: Target, method: str) -> Iterator[TargetDatabase]:
     """
     Choose where to work: on the engine, session or connection of a test, or in the queue's own database.
 
@@ -65,26 +84,23 @@ def transactions_on(queue: Queue, on: Target, method: str) -> Iterator[Transacti
         TypeError: not an engine, session or connection.
         NotTransactional: the connection is in autocommit.
     """
+    database = parts_of(queue).database
     if on is None:
-        yield Transactions(_own(parts_of(queue).database))
+        engine = database.in_memory_engine
+        yield TargetDatabase(database, engine if engine is not None and (can_await() or not engine.dialect.is_async) else None)
     elif isinstance(on, Engine):
-        yield Transactions(on)
+        yield TargetDatabase(database, on)
     else:
         session = on() if isinstance(on, scoped_session) else on
         if isinstance(session, Session):
             session.flush()  # as a commit would
-        connection = producer_connection(session, parts_of(queue).database.tables, method)
+        connection = producer_connection(session, database.tables, method)
         database_of(connection.dialect).begin(connection)
-        yield Transactions(connection)
+        yield TargetDatabase(database, connection)
         if isinstance(session, Session):
             session.flush()
             if session.expire_on_commit:
                 session.expire_all()
-
-
-def _own(database: QueueDatabase) -> QueueDatabase | Engine:
-    engine = database.in_memory_engine
-    return engine if engine is not None and (can_await() or not engine.dialect.is_async) else database
 
 
 async def call_async(on: Any, method: str, function: Callable[[Any], T]) -> T:

@@ -6,32 +6,27 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from .._arguments.serialization import from_json
-from .._consumer.consumer import host_name
+from .._consumer.settlements import Results
 from .._database.connections.sessions import producer_connection
-from .._database.queue_database import QueueDatabase
-from .._execution.handler_sessions import SessionType, open_session
-from .._execution.runner import run_delivery
-from .._execution.transactional import Complete, Work
 from .._jobs.delivery import Delivery
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.outcomes import Status
 from .._jobs.own_headers import take_own_headers
 from .._jobs.workflows import Workflow
 from .._queue import Queue, parts_of
-from .._runs.handler_run import HandlerRun, Host
 from .._runs.held_job import HeldJob
-from .._telemetry.event_bus import Listeners
 from ..errors import NotConfigured
-from ..events import JobProcessing
 from ._commits import Commits
 from ._fake import IDS, follow_unwritten
-from ._records import JobRun, arguments_of, result_of
+from ._records import JobRun
+from ._stepped_worker import SteppedWorker
+from ._transactions import TargetDatabase
 
 __all__ = ["WithoutTables"]
 
@@ -90,35 +85,26 @@ class WithoutTables:
         key = None if job.options.unique_for else job.key  # otherwise it stays taken until the block ends
         if job.options.unique_until == "started":
             self._free(key, id)
-        delivery, listeners, worker = _delivery(id, job), parts_of(self._queue).listeners, host_name()
-        began, raised = time.monotonic(), list[BaseException]()
-        run = HandlerRun(HeldJob(delivery, began, started=began), _Host(listeners, worker))
-        listeners.emit(JobProcessing, delivery, worker=worker)
-        outcome = run_delivery(parts_of(self._queue), run, caught=raised.append, in_session=_run_and_commit)
-        listeners.emit_attempted(delivery, worker, outcome, time.monotonic() - began)
-        error = raised[-1] if raised and outcome.status in (Status.FAILED, Status.RETRYING) else None
-        arguments = arguments_of(parts_of(self._queue).registry, job.name, from_json(job.payload))
-        result = result_of(parts_of(self._queue).registry, delivery, outcome.status)
-        self._record(JobRun(id, job.name, delivery.queue, 1, arguments, str(outcome.status), outcome.note, error, result=result))
-        listeners.emit_outcome(delivery, worker, outcome, lost=False)
+        with closing(_RowlessWorker(self._queue)) as worker:
+            [run] = worker.work([delivery := _delivery(id, job)])
+        self._record(run)
         self._free(key, id)
-        if outcome.status is Status.FAILED and (target := parts_of(self._queue).registry.code(job.name).on_failure) is not None:
+        if run.status == Status.FAILED and (target := parts_of(self._queue).registry.code(job.name).on_failure) is not None:
             self._waiting[following := next(IDS)] = target.bind_failure(id, job.payload, delivery.headers)
             self._run(following)
 
 
-class _Host(Host):
-    ignores_limits = True
+class _RowlessWorker(SteppedWorker):
+    """
+    Runs jobs that have no row: there is nothing to renew or to settle.
+    """
 
-    def __init__(self, listeners: Listeners, worker: str) -> None:
-        self._listeners = listeners
-        self._worker = worker
+    def __init__(self, queue: Queue) -> None:
+        super().__init__(queue, TargetDatabase(parts_of(queue).database, None))
+        self.host.store, self.host.ignores_limits = None, True
 
-    def renew(self, held: HeldJob, /) -> bool:
-        return True
-
-    def report_progress(self, held: HeldJob, /) -> None:
-        self._listeners.emit_progress(held.delivery, self._worker, held.progress)
+    def _settle(self, jobs: Sequence[HeldJob]) -> None:
+        self.services.reporter.finish([job for job in jobs if job.lease in self.services.in_flight], Results(settled={jobs[0].delivery.id}))
 
 
 def _delivery(id: int, job: BoundJob) -> Delivery:
@@ -139,17 +125,3 @@ def _delivery(id: int, job: BoundJob) -> Delivery:
     )
     take_own_headers(delivery)
     return delivery
-
-
-def _run_and_commit(database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete) -> object:
-    with closing(open_session(database, kind)) as session:
-
-        def commit_page(operation: object) -> None:
-            session.sync.commit()
-            session.sync.begin()
-
-        session.commit_page = commit_page
-        session.sync.begin()
-        result = work(session)
-        session.sync.commit()
-    return result

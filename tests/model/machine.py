@@ -182,10 +182,9 @@ class Machine(RuleBasedStateMachine):
 
     def start(self, outcome: str | None = None) -> bool:
         """Let a worker claim one job. Without an outcome its handler keeps running."""
-        # A drain ignores pauses, so it is given the queues that a worker would serve.
         model, queues = self.model, [name for name in QUEUES if name not in self.model.paused]
         with self.step("claim"):
-            handler = self.system.start(queues)
+            handler = self.system.start(list(QUEUES))
             note(f"  #   -> {handler and handler.label}")
             self._seen = self.system.snapshot()
             before = set(model.jobs)

@@ -10,6 +10,7 @@ import math
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any
 
@@ -65,7 +66,6 @@ from sqlqueue._execution.blocking_calls import MAX_THREADS, BlockingCalls
 from sqlqueue._execution.checkpoints import save_checkpoint
 from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.limit_keys import find_limits
-from sqlqueue._execution.runner import run_delivery
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
 from sqlqueue._jobs import parsing
@@ -326,7 +326,9 @@ class PlainHost(Host):
 
 def run_one(queue: Queue, delivery: Delivery, **of_host: Any) -> Outcome:
     """Run a delivery as a slot of a worker does. Parts of its host can be given, as `renew` or `store`."""
-    return run_delivery(parts_of(queue), HandlerRun(held(delivery), PlainHost(**{"store": queue._database.store} | of_host)))
+    run = HandlerRun(held(delivery), PlainHost(**{"store": queue._database.store} | of_host))
+    with closing(WorkerHost(settings_of(Worker(queue)), parts_of(queue), run.host.renew)) as host:
+        return host.call(run)
 
 
 def held(delivery: Delivery, **known: Any) -> HeldJob:

@@ -175,6 +175,19 @@ def test_the_errors_of_earlier_attempts_age(queue, clock):
     assert [(datetime.now(UTC) + HOUR - error.failed_at).days for error in queue.lookup(id).errors] == [2, 1]
 
 
+def test_the_start_of_a_running_job_ages(queue, clock, seen):
+    @queue.job(name="long")
+    def long(context: JobContext) -> None:
+        context.renew()
+        started = queue.lookup(context.id).started_at
+        clock.advance(30)
+        seen.append(started - queue.lookup(context.id).started_at)
+
+    push(queue, long.bind())
+    queue.drain().assert_all_done()
+    assert seen == [timedelta(seconds=30)]
+
+
 def test_a_rate_limit_gives_one_permit_for_each_interval(queue, clock):
     job = queue.job(name="call", middleware=[RateLimited(1, per=86_400)])(lambda: None)
     push(queue, *[job.bind()] * 5)

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import traceback
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -28,7 +29,7 @@ from sqlqueue import (
     Reason,
     Release,
 )
-from sqlqueue.events import JobFailed
+from sqlqueue.events import JobFailed, WorkerEvent
 from tests.producer.test_push_async import ASYNC_DRIVERS
 from tests.support.internals import tables_of
 from tests.support.producers import ORDERS, Order, job_ids, make_orders, order_ids, use_begin_recipe
@@ -230,6 +231,34 @@ def test_jobs_that_push_jobs_are_worked_until_nothing_is_due(queue: Queue, engin
     assert seen == [3, 2, 1, 0]
 
 
+def test_what_a_job_does_applies_to_the_very_next_claim(queue, note, seen):
+    @queue.job(name="steer", priority=5)
+    def steer() -> None:
+        queue.pause("second")
+        queue.resume("first")
+        queue.restart_workers()
+        push(queue, note.options(priority=1).bind("urgent"))
+
+    push(queue, *(note.options(queue=name).bind(name) for name in ("first", "second")), steer.bind())
+    queue.pause("first")
+    queue.drain().assert_all_done()
+    assert seen == ["urgent", "first"]
+
+
+def test_it_is_no_worker_to_listeners_operators_and_declared_schedules(queue, note, seen):
+    queue.on(WorkerEvent)(seen.append)
+    queue.schedule("declared", note.bind("scheduled"), every=1)
+    push(queue, queue.job(name="look")(lambda: seen.append(queue.workers())).bind())
+    queue.drain().assert_all_done()
+    assert (seen, queue.schedules.list()) == ([[]], [])
+
+
+def test_the_error_of_a_run_keeps_its_variables_for_the_debugger(queue, end):
+    push(queue, end.bind("raise"))
+    [run] = queue.drain()
+    assert [frame.f_locals["how"] for frame, _ in traceback.walk_tb(run.error.__traceback__) if frame.f_code.co_name == "end"] == ["raise"]
+
+
 def test_a_limit_ends_it(queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     push(queue, *(note.bind(number) for number in range(3)))
     assert queue.drain(limit=2).counts == {"done": 2}
@@ -240,7 +269,7 @@ def test_a_limit_ends_it(queue: Queue, note: Job[..., None], seen: list[Any]) ->
 
 
 def test_without_a_limit_it_does_not_go_on_for_ever(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sqlqueue.testing._drain.ENDLESS", 5)
+    monkeypatch.setattr("sqlqueue.testing._stepped_worker.ENDLESS", 5)
 
     @queue.job(name="again")
     def again() -> None:

@@ -256,9 +256,10 @@ def test_a_scoped_session_leads_everybody_to_the_handler_s_and_is_the_test_s_aga
     scoped.add(Order(id=1))
     for number in (2, 3):
         write.push(scoped, number)
-    assert queue.drain(scoped).counts == {"done": 2}
+    assert queue.drain(scoped).counts == {"done": 1, "retrying": 1}  # removing it has undone the work
     assert scoped() is own
     assert orders_in(scoped) == [1, 2]
+    scoped.rollback()
     scoped.remove()
     write.push(connection := shop.connect(), 4)
     queue.drain(connection).assert_all_done()

@@ -508,3 +508,28 @@ def test_a_handler_may_leave_the_scoped_session_in_a_transaction(savepoints, que
                 session.commit()
                 session.remove()
         assert (seen, connection.scalar(count)) == ([1, 1], 0)
+
+
+def test_a_paused_queue_holds_nothing_back(queue, note, seen):
+    queue.pause("default")
+    with queue.inline(), queue.begin() as session:
+        note.push(session, 1)
+    assert seen == [1]
+
+
+@pytest.mark.parametrize("has_tables", [True, False])
+def test_a_handler_that_closes_its_session_fails_as_under_a_worker(tmp_path, caplog, has_tables):
+    engine = create_engine(f"sqlite:///{tmp_path}/shop.db")
+    make_orders(engine)
+    with Queue(engine) as queue:
+        if has_tables:
+            queue.metadata.create_all(engine)
+
+        @queue.job(name="write", max_attempts=1)
+        def write(session: Session) -> None:
+            with session:
+                session.add(Order(id=1))
+
+        with pytest.raises(RuntimeError, match="has closed its session"), queue.inline(), queue.begin() as session:
+            write.push(session)
+    assert [record.levelname for record in caplog.records] == ["ERROR"]

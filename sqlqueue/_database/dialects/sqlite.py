@@ -11,6 +11,7 @@ import sqlite3
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
+from weakref import WeakSet
 
 import sqlalchemy as sa
 from sqlalchemy import event
@@ -23,7 +24,7 @@ from ..schema import Query, Tables, built_for
 from .base import LOCK_WAIT, Database, Listener, driver_connection, find_lanes_by_recursion, table_name, text
 from .claim_filter import CLAIMED, ClaimFilter
 
-__all__ = ["READS", "SQLite"]
+__all__ = ["READS", "TEST_SAVEPOINTS", "SQLite"]
 
 READS = "sqlqueue_reads"
 """The execution option of a connection whose transaction only reads."""
@@ -34,6 +35,8 @@ RECIPE = (
 )
 LOOK, SELDOM = 0.008, 0.04  # seconds between two looks at a file, and after a minute of silence
 REPEATS = (0.002, 0.008, 0.032, 0.25)  # seconds after which a change is reported again
+TEST_SAVEPOINTS: WeakSet[sa.NestedTransaction] = WeakSet()
+"""Those that stand for a worker's transactions in `drain(connection)`, which has sent a BEGIN first. A push in them is safe."""
 
 
 class SQLite(Database):
@@ -74,7 +77,7 @@ class SQLite(Database):
                 "this SQLite connection is in autocommit: the job would exist at once, even if your work is rolled back; "
                 f"use the driver's own transactions or SQLAlchemy's BEGIN recipe ({RECIPE})"
             )
-        if connection.in_nested_transaction() and not manual and mode == -1:
+        if connection.in_nested_transaction() and not manual and mode == -1 and connection.get_nested_transaction() not in TEST_SAVEPOINTS:
             raise NotTransactional(
                 "a push inside begin_nested() with SQLite's stock driver could survive your rollback: the driver opens no "
                 f"transaction before a SAVEPOINT. Push outside of it, or use SQLAlchemy's BEGIN recipe ({RECIPE})"

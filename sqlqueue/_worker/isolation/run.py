@@ -98,7 +98,7 @@ class IsolatedRun:
         timed_out = time.monotonic() >= self._timeout_at
         stacks = handler_stacks(self._child.stacks())
         code = self._child.close()
-        if held.is_committing and held.lost_because != CANCELLED and was_committed(self._app.database, held):
+        if held.is_committing and held.lost_because != CANCELLED and was_committed(self._app.database.store, held):
             log.warning("job %d (%s) is done; then its process %s", *held.label, describe_exit(code), job=held.delivery)
             return Outcome(Status.DONE, committed=True)
         held.has_lock = lambda: False

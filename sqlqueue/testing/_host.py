@@ -1,0 +1,116 @@
+"""
+The test as the host of handlers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import Any
+
+from .._database.queue_database import QueueDatabase
+from .._execution.blocking_calls import BlockingCalls
+from .._execution.greenlets import await_only, can_await, greenlet_spawn
+from .._execution.handler_sessions import HandlerSession, SessionType, open_within_share
+from .._execution.lifespan import Lifespan
+from .._execution.runner import run_delivery, run_delivery_async
+from .._execution.transactional import Complete, Work, run_in_session
+from .._jobs.outcomes import RETURNED, Outcome
+from .._queue import Queue, QueueParts, parts_of
+from .._runs.handler_run import HandlerRun, Host
+from .._runs.held_job import HeldJob
+from .._worker.host import WorkerHost
+from .._worker.settings import Settings
+from ._deaths import WorkerDied, dies_now
+from ._joined_sessions import open_joined
+
+__all__ = ["KitHost"]
+
+
+class KitHost(WorkerHost):
+    """
+    Calls handlers in the test's thread, and keeps their errors. Without a `store` their jobs have no rows.
+    """
+
+    def __init__(self, queue: Queue, settings: Settings, parts: QueueParts, renew: Callable[[HeldJob], bool]) -> None:
+        super().__init__(settings, parts, renew)
+        self.errors: dict[HeldJob, BaseException] = {}
+        self.stops_at_checkpoints = False
+        self._queue = queue
+        self._has_died = False
+        self._lifespan = Lifespan(parts.registry.lifespan)
+        """On the test's event loop."""
+
+    def call(self, run: HandlerRun) -> Outcome:
+        """
+        Raises:
+            WorkerDied: before the commit of a transactional handler.
+        """
+
+        def caught(error: BaseException) -> None:
+            self.errors.update(dict.fromkeys(run.members or [run.held], error))
+
+        app, self.is_stopping = parts_of(self._queue), self.stops_at_checkpoints
+        options: dict[str, Any] = {"caught": caught, "timeouts": self._timeouts, "in_session": self._run_in_session}
+        if run.delivery.name in self._registry.async_names:
+            outcome = self._wait_for(partial(run_delivery_async, app, run, **options))
+        else:
+            outcome = run_delivery(app, run, loop=self._loop, **options)
+        if self._has_died:  # middleware may have swallowed it
+            raise WorkerDied
+        return outcome
+
+    def renew(self, held: HeldJob, /) -> bool:
+        return self.store is None or super().renew(held)
+
+    def save_checkpoint(self, run: HandlerRun, cursor: str, /) -> None:
+        if self.store is None:
+            Host.save_checkpoint(self, run, cursor)
+        else:
+            super().save_checkpoint(run, cursor)
+
+    def close(self) -> None:
+        if can_await():
+            await_only(self._lifespan.close())
+        self._timeouts.close()
+        self._loop.close()
+
+    def _wait_for(self, work: Callable[..., Coroutine[Any, Any, None]]) -> Outcome:
+        """
+        Run an async job on the test's event loop, or on one in another thread. Its blocking calls are made in this thread either way: the
+        connection may be the test's.
+        """
+        outcomes: list[Outcome] = []
+        if can_await():
+            await_only(_in_task(work(ended=outcomes.append, lifespan=self._lifespan, in_thread=greenlet_spawn)))
+        else:
+            calls = BlockingCalls(0)
+            self._loop.start(
+                partial(work, ended=outcomes.append, lifespan=self._loop.lifespan, in_thread=calls.run), lambda _: calls.close()
+            )
+            calls.serve()
+        return outcomes[0] if outcomes else RETURNED
+
+    def _run_in_session(self, database: QueueDatabase, run: HandlerRun, kind: SessionType, work: Work, complete: Complete) -> object:
+        """
+        The commit of a transactional handler settles its job, so a worker that dies before that dies in here.
+        """
+
+        def work_or_die(session: HandlerSession) -> object:
+            result = work(session)
+            if self.store is not None and dies_now(self._queue, "before_settle", run.delivery):
+                self._has_died = True
+                raise WorkerDied
+            return result
+
+        opening = open_within_share if self.test_connection is None else partial(open_joined, self.test_connection)
+        return run_in_session(database, run, kind, work_or_die, complete if self.store else lambda _: None, open_session=opening)
+
+
+async def _in_task(work: Coroutine[Any, Any, None]) -> None:
+    """
+    So that a job's context variables and cancellations do not reach the test.
+    """
+    async with asyncio.TaskGroup() as group:
+        group.create_task(work)

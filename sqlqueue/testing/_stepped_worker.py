@@ -1,0 +1,130 @@
+"""
+The services of a real worker, stepped in the test's thread.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+import sys
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import UTC, timedelta
+from functools import partial
+from typing import cast
+
+from .._consumer.leases import ClaimedRow
+from .._consumer.requests import ClaimRequest
+from .._jobs.delivery import Delivery
+from .._jobs.failure import Failure
+from .._jobs.outcomes import Status
+from .._queue import Queue, parts_of
+from .._runs.held_job import HeldJob
+from .._schedules.declared import DeclaredSchedules
+from .._worker.services import Services
+from .._worker.settings import Environment
+from .._worker.worker import Worker, settings_of
+from ..errors import LockTimeout
+from ._deaths import WorkerDied, dies_now
+from ._host import KitHost
+from ._records import Arguments, JobRun, arguments_of, result_of
+from ._transactions import TargetDatabase
+
+__all__ = ["SteppedWorker"]
+
+DIED = "died"
+ENDLESS = 10_000
+
+
+class SteppedWorker:
+    """
+    Claims, runs and settles one job or chunk at a time. It takes the place of the claimer's policy only, which depends on timing.
+    """
+
+    def __init__(
+        self, queue: Queue, database: TargetDatabase, queues: str | Sequence[str] | None = None, lease: float | timedelta | None = None
+    ) -> None:
+        parts = parts_of(queue)
+        parts = replace(parts, database=database, schedules=DeclaredSchedules(parts.pusher, UTC))
+        self._queue, self._registry = queue, parts.registry
+        # With max_jobs a settlement leases no successors, which could overtake other jobs.
+        settings = settings_of(Worker(queue, queues, lease=lease, concurrency=1, async_concurrency=1, max_jobs=1))
+        self.services = Services(settings, parts, Environment(), make_host=partial(KitHost, queue), restart=lambda: None)
+        self.services.consumer.lanes.held_queues = set  # or a relay's pause of a few milliseconds would end the drain
+        self.host = cast(KitHost, self.services.host)
+        self.host.test_connection = database.joined
+
+    def close(self) -> None:
+        self.host.close()
+
+    def drain(self, limit: int | None = None) -> list[JobRun]:
+        runs, started = list[JobRun](), 0
+        for claim in itertools.count(1):
+            deliveries, failed = self._claim(sys.maxsize if limit is None else limit - started)
+            runs += failed + (self.work(deliveries) if deliveries else [])
+            started += len(deliveries)
+            if not (deliveries or failed) or started == limit or runs[-1].status == DIED:
+                break
+            if claim > ENDLESS + (limit or 0):
+                raise RuntimeError(f"after {ENDLESS:,} deliveries there is still a job due: do they push or release themselves?")
+        return runs
+
+    def _claim(self, max_jobs: int) -> tuple[list[Delivery], list[JobRun]]:
+        """
+        Claim the first due job or chunk. Returns it, and the jobs that must not run and have failed instead.
+        """
+        consumer, failed = self.services.consumer, list[JobRun]()
+
+        def note(rejected: Sequence[tuple[str, ClaimedRow, Failure]]) -> None:
+            self.services.in_flight.count_failed(rejected)
+            for queue, row, why in rejected:
+                failed.append(JobRun(row.id, row.name, queue, row.attempts, Arguments({}), Status.FAILED, why.message, None, why.reason))
+
+        request = replace(self._request(max_jobs), count_failed=note)
+        while True:
+            consumer.lanes.invalidate()  # the last job may have pushed a more urgent one
+            if (deliveries := consumer.source.claim(request)) or failed or not consumer.repairs.repair():
+                return deliveries, failed
+
+    def _request(self, max_jobs: int) -> ClaimRequest:
+        self.services.controls.run()
+        return self.services.intake.request(1, max_jobs=max_jobs)
+
+    def work(self, deliveries: Sequence[Delivery]) -> list[JobRun]:
+        """
+        Run a job or a chunk and settle it. Returns how each job ended.
+        """
+        self.services.intake.start(deliveries)
+        waiting = self.services.slots.take()
+        assert waiting is not None
+        jobs, has_rows = waiting[0], self.host.store is not None
+        if has_rows and dies_now(self._queue, "before_run", deliveries[0]):
+            return [self._record(job, "before its handler was called") for job in jobs]
+        try:
+            self.host.is_stopping = False
+            self.services.slots.run((jobs, math.inf))
+        except WorkerDied:
+            return [self._record(job, "before its transaction was committed") for job in jobs]
+        if has_rows and dies_now(self._queue, "before_settle", deliveries[0]):
+            return [self._record(job, f"before it was settled as {job.outcome and job.outcome.status}") for job in jobs]
+        self._settle(jobs)
+        return [self._record(job) for job in jobs]
+
+    def _settle(self, jobs: Sequence[HeldJob]) -> None:
+        settler = self.services.settler
+        settler.close()
+        while not settler.is_closed:
+            if settler.step(now := time.monotonic()) > now:
+                id = min(job.delivery.id for job in self.services.in_flight.all())
+                raise LockTimeout(f"job {id} cannot be settled: another transaction holds its row or its unique key")
+
+    def _record(self, job: HeldJob, death: str | None = None) -> JobRun:
+        delivery, outcome, error = job.delivery, job.outcome, self.host.errors.pop(job, None)
+        if death is not None or outcome is None:
+            status, note = DIED, death or ""
+        else:
+            status, note = (Status.LOST, f"its lease had ended: {outcome.status}") if job.is_unwritten else (outcome.status, outcome.note)
+        error = error if outcome is not None and outcome.status in (Status.FAILED, Status.RETRYING) else None
+        arguments, result = arguments_of(self._registry, delivery.name, delivery.payload), result_of(self._registry, delivery, status)
+        return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error, result=result)
