@@ -5,11 +5,11 @@ The slots: where claimed jobs wait for their turn, start and end.
 from __future__ import annotations
 
 import math
+import queue as stdlib_queue  # gevent replaces its classes, maybe after this import
 import threading
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from queue import SimpleQueue
 from typing import TypeAlias
 
 from .._consumer.settlements import Results
@@ -56,7 +56,7 @@ class Slots:
     def __post_init__(self) -> None:
         self._guard = threading.Lock()
         self._waiting: deque[Waiting] = deque()
-        self._tickets: SimpleQueue[bool] = SimpleQueue()
+        self._tickets: stdlib_queue.SimpleQueue[bool] = stdlib_queue.SimpleQueue()
         """A semaphore that is written in C: True for each entry that was put in `_waiting`, and False to end a slot."""
         self._busy: deque[None] = deque()
         """A counter that needs no lock."""

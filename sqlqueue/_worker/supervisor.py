@@ -8,13 +8,13 @@ import asyncio
 import contextlib
 import math
 import os
+import queue as stdlib_queue  # gevent replaces its classes, maybe after this import
 import signal
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
-from queue import Empty, SimpleQueue
 
 from sqlalchemy import Engine
 
@@ -65,7 +65,7 @@ class Supervisor:
         self.process = os.getpid()
         self.thread: int | None = None
         """The thread of `run`."""
-        self.signals: SimpleQueue[int | None] = SimpleQueue()
+        self.signals: stdlib_queue.SimpleQueue[int | None] = stdlib_queue.SimpleQueue()
         """Numbers of signals, for the thread of `run`. None only wakes it."""
         self.checked: Future[None] = Future()
         """Done when the configuration has been checked, which needs no database."""
@@ -219,7 +219,7 @@ class Supervisor:
         try:
             while isinstance(action := self._decide(), shutdown.Wait):
                 self._watchdog.reset()
-                with contextlib.suppress(Empty):
+                with contextlib.suppress(stdlib_queue.Empty):
                     if (number := self.signals.get(timeout=action.seconds)) is not None:
                         self.stop(signal.Signals(number).name)
                         if has_signal:

@@ -114,6 +114,7 @@ def test_a_worker_under_gevent_works_and_hears_signals(queue: Queue, database: D
         assert process.wait(timeout=PATIENCE) == 0
     finally:
         process.kill()
+        process.wait()
 
 
 def test_four_workers_that_are_stopped_together_leave_nothing_leased(site: Site) -> None:
