@@ -30,7 +30,6 @@ from tests.support.internals import (
     failing,
     own_database,
     renew_leases,
-    supervisor_for,
     tables_of,
 )
 from tests.support.producers import wait_at_most
@@ -50,6 +49,8 @@ from tests.support.rows import (
     put,
     put_key,
 )
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import push
 
 T = TypeVar("T")
 
@@ -318,11 +319,16 @@ def test_two_leases_of_one_job_in_a_group_complete_it_once(queue: Queue, observe
     assert jobs_in(observer, queue) == {}
 
 
-def test_those_whom_a_stranger_has_locked_do_not_slow_the_others(queue: Queue) -> None:
-    settler = supervisor_for(queue)._settler
-    again: list[Any] = [object() for _ in range(GROUP + 100)]
-    ended: Any = object()
-    for _ in range(GROUP + 100):
-        settler.put(ended)
-    assert settler._collect(again)
-    assert len(again) == GROUP + 100 + GROUP
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_those_whom_a_stranger_has_locked_do_not_slow_the_others(queue: Queue, engine: Engine) -> None:
+    """More of them than fit in one group."""
+    queue.job(name="note")(lambda: None)
+    locked, jobs = push(queue, "note", GROUP + 10), tables_of(queue).jobs
+    with SteppedWorker(queue, concurrency=GROUP + 10) as worker:
+        worker.step("claimer")
+        with holding(engine, lock_of(jobs, jobs.c.id.in_(locked))):
+            worker.advance(0.05)
+            push(queue, "note", 3)
+            worker.advance(0.05)
+            assert worker.counts == {"done": 3}
+    assert worker.counts == {"done": GROUP + 13}

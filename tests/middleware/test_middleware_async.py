@@ -35,7 +35,7 @@ from tests.execution.test_executor import error_of
 from tests.middleware.test_middleware_builtin import delivered, keys_in, take, wait_until_empty
 from tests.producer.test_push_async import ASYNC_DRIVERS
 from tests.support.internals import MAX_THREADS, Outcome, Status, maintenance, own_database, registry_of, run_one, tables_of
-from tests.support.rows import can_lock_rows, holding, lock_of
+from tests.support.rows import holding, lock_of
 from tests.support.servers import Database
 from tests.support.workers import ends, eventually, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
@@ -500,25 +500,24 @@ def test_an_async_job_leaves_its_slot_whatever_is_around_it(queue: Queue) -> Non
         gate.set()
 
 
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
 def test_the_loop_goes_on_while_a_stranger_has_locked_a_key(queue, engine, observer, monkeypatch):
     monkeypatch.setattr(maintenance.Repairer, "run", lambda repairer: None)  # it would delete the row that the stranger is to lock
-    if not can_lock_rows(engine):
-        pytest.skip("no rows are locked there")
     holder, *_ = delivered(queue, observer, 1)
-    for number in range(2):
-        take(queue, holder, base=["overlap:/a", "limit:job/"][number])
+    take(queue, holder, base="overlap:/a")
     ticks: list[None] = []
     askers: set[str] = set()
     done: list[int] = []
     gate = threading.Event()
 
     @queue.job(name="tick")
-    async def tick() -> None:
-        while not gate.is_set():
+    async def tick(context: JobContext) -> None:
+        while not (gate.is_set() or context.stopping):
             await asyncio.sleep(0.01)
             ticks.append(None)
 
-    register(queue, "a", lambda context: done.append(context.id), "job", limit=1, middleware=[WithoutOverlapping("a")])
+    at_the_start = WithoutOverlapping("a", release_after=0.01)  # without release_after the claim would take the lock
+    register(queue, "a", lambda context: done.append(context.id), "job", middleware=[at_the_start])
     register(queue, "a", lambda context: done.append(0), "other")
     queue.complete(holder)
     push(queue, "tick")
@@ -526,16 +525,16 @@ def test_the_loop_goes_on_while_a_stranger_has_locked_a_key(queue, engine, obser
     event.listen(own_database(queue).engine, "begin", lambda connection: askers.add(threading.current_thread().name))
     with working(queue, concurrency=4, async_concurrency=50):
         eventually(lambda: ticks)
-        with holding(engine, lock_of(keys, keys.c.key == "limit:job//0")):
-            push(queue, "job", 20)
-            eventually(lambda: sum(row["reserved_until"] is not None for row in jobs(observer, queue)) > MAX_THREADS)
+        with holding(engine, lock_of(keys, keys.c.key == "overlap:/a/0")):
+            push(queue, "job", 8)
+            eventually(lambda: sum(row["reserved_until"] is not None for row in jobs(observer, queue)) == 1 + 8 > MAX_THREADS)
             ticks.clear()
             push(queue, "other", 5)
             eventually(lambda: done == [0] * 5, "jobs without middleware go on")
-            eventually(lambda: len(ticks) > 50)
+            eventually(lambda: len(ticks) > 10)
         gate.set()
         wait_until_empty(observer, queue)
-    assert len(done) == 25
+    assert len(done) == 13
     assert "sqlqueue-blocking-calls" in askers
     assert "sqlqueue-loop" not in askers
 

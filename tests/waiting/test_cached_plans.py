@@ -8,7 +8,7 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.support.internals import DONE, ClaimRequest, Settlement, consumer_of, find_limits, registry_of
+from tests.support.internals import DONE, ClaimRequest, Settlement, consumer_of, find_limits, own_database, registry_of
 
 ROWS_READ = "SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables"
 
@@ -19,16 +19,17 @@ ROWS_READ = "SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tab
 def test_a_handover_reads_a_few_rows(fresh_database, options, counted):
     with Queue(fresh_database.url) as queue:
         consumer, job = consumer_of(queue), queue.job(name="job", **options)(lambda: None)
-        queue.metadata.create_all(consumer.engine)
+        engine = own_database(queue).engine
+        queue.metadata.create_all(engine)
         request = ClaimRequest((), 999, 600, "worker", find_limits=lambda jobs: find_limits(registry_of(queue), jobs))
 
         def push_and_park(count):
             with queue.begin() as session:
                 queue.push_many(session, [job.bind()] * count)
-            return consumer.claim(request)
+            return consumer.source.claim(request)
 
         def hand_over(running):
-            (successor,) = consumer.settle([Settlement(running, DONE)], worker="worker", handover=request).successors
+            (successor,) = consumer.writer.settle([Settlement(running, DONE)], worker="worker", handover=request).successors
             return successor
 
         claimed = push_and_park(counted)
@@ -41,7 +42,7 @@ def test_a_handover_reads_a_few_rows(fresh_database, options, counted):
         read = []
         for name in ("before_cursor_execute", "after_cursor_execute"):
             sa.event.listen(
-                consumer.engine, name, lambda _, cursor, sql, *rest: read.append((sql, *cursor.connection.execute(ROWS_READ).fetchone()))
+                engine, name, lambda _, cursor, sql, *rest: read.append((sql, *cursor.connection.execute(ROWS_READ).fetchone()))
             )
         hand_over(running)
         assert read
