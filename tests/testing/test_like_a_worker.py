@@ -84,7 +84,8 @@ class Shop:
 
 
 def without_numbers(text):
-    """Ids, durations, times and the names of workers differ from run to run."""
+    """Ids, durations, times and the names of workers differ from run to run, and so does the SQL of drivers."""
+    text = re.sub(r"\[SQL: .*?\]", "", text)
     ids = r"(?<=job )\d+|(?<=[a-z] )\d+(?= [a-z_]+[,:\s])|[0-9a-f-]{36}"
     return re.sub(ids + r"|\d+\.\d+(?= ?s)|\d{4}-\d\d-\d\d[ T][\d:.+]+|\S+:\d+:[0-9a-f]{6}", "N", text)
 
