@@ -99,7 +99,7 @@ class KitHost(WorkerHost):
 
         def work_or_die(session: HandlerSession) -> object:
             result = work(session)
-            if self.store is not None and dies_now(self._queue, "before_settle", run.delivery):
+            if dies_now(self._queue, "before_settle", run.delivery):
                 self._has_died = True
                 raise WorkerDied
             return result

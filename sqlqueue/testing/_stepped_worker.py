@@ -98,15 +98,15 @@ class SteppedWorker:
         self.services.intake.start(deliveries)
         waiting = self.services.slots.take()
         assert waiting is not None
-        jobs, has_rows = waiting[0], self.host.store is not None
-        if has_rows and dies_now(self._queue, "before_run", deliveries[0]):
+        jobs = waiting[0]
+        if dies_now(self._queue, "before_run", deliveries[0]):
             return [self._record(job, "before its handler was called") for job in jobs]
         try:
             self.host.is_stopping = False
             self.services.slots.run((jobs, math.inf))
         except WorkerDied:
             return [self._record(job, "before its transaction was committed") for job in jobs]
-        if has_rows and dies_now(self._queue, "before_settle", deliveries[0]):
+        if dies_now(self._queue, "before_settle", deliveries[0]):
             return [self._record(job, f"before it was settled as {job.outcome and job.outcome.status}") for job in jobs]
         self._settle(jobs)
         return [self._record(job) for job in jobs]

@@ -128,6 +128,8 @@ def check_nothing_is_left(model: Model, system: System) -> None:
 
 
 def is_retained(model: Model, system: System, table: str, row: dict[str, object]) -> bool:
+    if table in ("history", "job_stats"):
+        return True
     if table == "finished_jobs":
         return any(job.id == row["id"] for job, _, _ in model.finished)
     if table == "controls":

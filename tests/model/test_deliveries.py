@@ -19,7 +19,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, Pushed, Queue, Release, StaleDelivery
-from tests.support.internals import LaneCache, after, consumer_of, now, tables_of
+from tests.support.internals import after, consumer_of, now, tables_of
 
 HOUR = 3600
 QUEUES = ("high", "low")
@@ -206,7 +206,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     @rule(queues=st.permutations(QUEUES) | st.sampled_from([[name] for name in QUEUES]), limit=st.integers(1, 4))
     def claim(self, queues: list[str], limit: int) -> None:
-        consumer_of(self.queue).lanes = LaneCache()  # lanes may be remembered for a second, in which a new one is not seen
+        consumer_of(self.queue).lanes.invalidate()  # lanes may be remembered for a second, in which a new one is not seen
         order = self._order(queues)
         claimed = self.queue.claim(queues, limit=limit, lease=HOUR)
         self._check_claim(claimed, order, limit)
