@@ -42,11 +42,11 @@ class ConcurrencyLimit(SharedState):
         return Limit(key_of(self.kind, self._key, context, of_job=self.of_job, spare=SUFFIX_LENGTH), self._limit, self.expire_after)
 
     @contextmanager
-    def guard(self, context: JobContext, run: HandlerRun, store: Store) -> Iterator[None]:
+    def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[None]:
         """
         Mostly the claim has taken the slot already. The settlement frees it.
         """
-        delivery = run.delivery
+        delivery = job.delivery
         held = {limit.key for limit in delivery.limits if limit.key.startswith(f"{self.kind}:")}
         if not (held and self.of_job) and (limit := self.limit_of(context)).key not in held:
             self.is_known_at_claim &= not held  # the claim has computed another key
@@ -56,7 +56,7 @@ class ConcurrencyLimit(SharedState):
                 delivery.blocked_by = limit
                 raise Release(jittered(self.release_after or 0))
             delivery.limits += (limit,)
-        run.held.has_place = True
+        job.held.has_place = True
         yield
 
 

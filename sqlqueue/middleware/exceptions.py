@@ -63,7 +63,7 @@ class ThrottlesExceptions(SharedState):
         self._on = _check_exceptions("on", on if isinstance(on, tuple) else (on,))
 
     @contextmanager
-    def guard(self, context: JobContext, run: HandlerRun, store: Store) -> Iterator[None]:
+    def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[None]:
         key = key_of("exceptions", self._key, context)
         with released_in_trouble("its exceptions cannot be counted", context):
             closed = store.read(lambda connection, tables: closed_for(connection, tables, key))

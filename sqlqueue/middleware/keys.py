@@ -45,7 +45,7 @@ class SharedState(Around):
         return self.guard(context, run, run.host.store)
 
     @abstractmethod
-    def guard(self, context: JobContext, run: HandlerRun, store: Store) -> AbstractContextManager[float | None]:
+    def guard(self, context: JobContext, job: HandlerRun, store: Store) -> AbstractContextManager[float | None]:
         """
         Return a context manager to run the handler in.
         """

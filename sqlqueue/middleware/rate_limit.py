@@ -70,7 +70,7 @@ class RateLimited(SharedState):
         """The threads that want a permit."""
 
     @contextmanager
-    def guard(self, context: JobContext, run: HandlerRun, store: Store) -> Iterator[float]:
+    def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[float]:
         yield self._seconds_to_permit(context, store, key_of("rate", self._key, context))
 
     def _seconds_to_permit(self, context: JobContext, store: Store, key: str) -> float:
