@@ -326,7 +326,7 @@ def test_those_whom_a_stranger_has_locked_do_not_slow_the_others(queue: Queue, e
     locked, jobs = push(queue, "note", GROUP + 10), tables_of(queue).jobs
     with SteppedWorker(queue, concurrency=GROUP + 10) as worker:
         worker.step("claimer")
-        with holding(engine, lock_of(jobs, jobs.c.id.in_(locked))):
+        with holding(engine.execution_options(isolation_level="READ COMMITTED"), lock_of(jobs, jobs.c.id.in_(locked))):
             worker.advance(0.05)
             push(queue, "note", 3)
             worker.advance(0.05)

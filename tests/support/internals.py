@@ -25,8 +25,7 @@ from sqlqueue._arguments import serialization as _serialization
 from sqlqueue._arguments.json_codecs import JSON
 from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
 from sqlqueue._consumer import claims as consumer_claims
-from sqlqueue._consumer import consumer, job_source, lanes, leases, outcome_writer
-from sqlqueue._consumer import deliveries as operations
+from sqlqueue._consumer import job_source, lanes, leases, outcome_writer
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.job_source import JobSource
 from sqlqueue._consumer.judging import Quarantine, judge, quarantine_of
@@ -91,7 +90,6 @@ from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
 from sqlqueue._waiting.admission import acquire_slot
 from sqlqueue._worker import Summary, change_listener, maintenance, outages, steering, wakeups
-from sqlqueue._worker import claimer as claiming
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.ended_jobs import EndedJobs
 from sqlqueue._worker.host import WorkerHost
@@ -189,11 +187,9 @@ __all__ = [
     "change_listener",
     "claim_as_worker",
     "claim_policy",
-    "claiming",
     "clean_text",
     "closed_for",
     "complete_in_handler",
-    "consumer",
     "consumer_claims",
     "consumer_engine",
     "consumer_of",
@@ -229,7 +225,6 @@ __all__ = [
     "note_exception",
     "now",
     "one_line",
-    "operations",
     "outage_clock",
     "outages",
     "outcome_writer",

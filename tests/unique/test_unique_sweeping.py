@@ -124,7 +124,7 @@ def test_trouble_with_expired_keys_is_not_the_workers(observer: Engine, queue: Q
     write_keys(observer, queue, ["once:a"], expired_for=60)
     trouble = Trap(raising(lambda: sa.exc.TimeoutError("made up")))
     caplog.set_level("INFO", "sqlqueue")
-    with SteppedWorker(queue) as worker, at_statement(own_database(queue).engine, trouble, "DELETE FROM sqlqueue_keys"):
+    with SteppedWorker(queue) as worker, at_statement(own_database(queue).engine, trouble, "AS held"):
         worker.stalled = {"claimer", "steering", "scheduling"}
         worker.run_until(lambda: key_names(observer, queue) == [], within=140)
         assert worker.services.is_claiming
