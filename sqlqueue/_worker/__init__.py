@@ -6,7 +6,6 @@ The worker: claims for its free slots, runs jobs, renews their leases, and settl
 
 from __future__ import annotations
 
-from .outages import first_line, unusable
 from .worker import Summary, Worker
 
-__all__ = ["Summary", "Worker", "first_line", "unusable"]
+__all__ = ["Summary", "Worker"]

@@ -34,18 +34,11 @@ class AsyncJobs:
     """
 
     def __init__(
-        self,
-        settings: Settings,
-        *,
-        app: Application,
-        timeouts: Timeouts,
-        loop: HandlerLoop,
-        fail: Callable[[BaseException], None],
+        self, settings: Settings, app: Application, timeouts: Timeouts, loop: HandlerLoop, fail: Callable[[BaseException], None]
     ) -> None:
-        self._app = app
-        self._timeouts = timeouts
+        self._run_delivery = partial(run_delivery_async, app, timeouts=timeouts, lifespan=loop.lifespan, in_thread=loop.blocking_calls.run)
+        self._registry = app.registry
         self._loop = loop
-        self._in_thread = loop.blocking_calls.run
         self._fail = fail
         self._share = settings.concurrency / settings.async_concurrency
         self._last_start = 0.0
@@ -66,7 +59,7 @@ class AsyncJobs:
             end: called on the loop with the job, its outcome, and the part of a slot that it has needed.
         """
         outcomes: list[Outcome] = []
-        if self._app.registry.find(run.delivery.name).signature.session_type is not None:
+        if self._registry.find(run.held.delivery.name).signature.session_type is not None:
             run.connected = threading.Event()
         self._loop.start(partial(self._run, run, outcomes, start_by), partial(self._finish, run, outcomes, end))
         if run.connected is not None:
@@ -85,15 +78,13 @@ class AsyncJobs:
     async def _run(self, run: HandlerRun, outcomes: list[Outcome], start_by: float | None = None) -> None:
         if start_by is not None:
             # It may have waited for the loop, behind handlers that block it. The first in line runs, however slow the loop is.
-            now = run.delivery.clock()
+            now = run.held.delivery.clock()
             if not run.held.may_start or (now > start_by and self._last_start > start_by - MAX_WAIT):
                 return
             self._last_start = now
         run.held.interrupt = current_task_canceller()
         try:
-            await run_delivery_async(
-                self._app, run, ended=outcomes.append, timeouts=self._timeouts, lifespan=self._loop.lifespan, in_thread=self._in_thread
-            )
+            await self._run_delivery(run, ended=outcomes.append)
         except GeneratorExit:  # one that reaches the task is raised again in each coroutine around the handler, after the job's outcome
             return
 

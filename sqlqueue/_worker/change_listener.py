@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from .._admin.workers import set_asleep
 from .._consumer.job_source import JobSource
 from .._consumer.requests import ClaimRequest
-from .._database import CannotListen, Listener, database_of
+from .._database import CannotListen, Listener, database_of, first_line
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
 from .._telemetry.logs import log
-from .outages import OutageMonitor, first_line
+from .outages import OutageMonitor
 from .settings import Settings
 from .wakeups import SocketWakeup, Wakeup
 

@@ -11,13 +11,13 @@ from operator import attrgetter
 
 from .._consumer.consumer import Consumer
 from .._consumer.requests import ClaimRequest
-from .._database import database_of
+from .._database import DATABASE_ERRORS, database_of
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
 from .change_listener import ChangeListener
 from .intake import Intake
 from .memory import memory_in_use
-from .outages import DATABASE_ERRORS, OutageMonitor
+from .outages import OutageMonitor
 from .policy.claiming import Claim, ClaimPolicy, Found, Load, ReturnWaiting, Stop, StopListening, Wait
 from .settings import Environment, Settings
 from .settler import Settler

@@ -63,7 +63,7 @@ class WorkerHost(Host):
         self._children = (
             None if find_loader is None else ChildPool(settings, app=parts, listeners=parts.listeners, find_loader=find_loader, fail=fail)
         )
-        self._async = AsyncJobs(settings, app=parts, timeouts=self._timeouts, loop=self._loop, fail=fail)
+        self._async = AsyncJobs(settings, parts, self._timeouts, self._loop, fail)
 
     def has_isolated_jobs(self) -> bool:
         return self._children is not None and self._children.is_needed()

@@ -13,6 +13,7 @@ from typing import Any
 from .._consumer.consumer import Consumer
 from .._consumer.requests import ClaimRequest
 from .._consumer.settlements import Settlement
+from .._database import DATABASE_ERRORS
 from .._execution.limit_keys import find_limits
 from .._jobs.delivery import Delivery
 from .._jobs.outcomes import RETURNED, Outcome, Status
@@ -21,7 +22,6 @@ from .._runs.held_job import HeldJob
 from ..events import WorkerLooping
 from .ended_jobs import EndedJobs
 from .in_flight import InFlight
-from .outages import DATABASE_ERRORS
 from .policy.claiming import MAX_GATED_PREFETCH
 from .settings import Emit, Settings
 from .slots import Slots

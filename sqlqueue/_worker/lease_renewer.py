@@ -10,12 +10,12 @@ from dataclasses import dataclass
 
 from .._consumer.leases import Notes
 from .._consumer.renewals import renew_leases
-from .._database import in_groups
+from .._database import DATABASE_ERRORS, first_line, in_groups
 from .._database.queue_database import QueueDatabase
 from .._runs.held_job import HeldJob
 from .._telemetry.logs import log
 from .in_flight import InFlight
-from .outages import DATABASE_ERRORS, OutageMonitor, first_line
+from .outages import OutageMonitor
 from .policy import leases
 
 __all__ = ["LeaseRenewer"]

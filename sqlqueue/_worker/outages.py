@@ -1,5 +1,5 @@
 """
-Errors of the database: which are worth another try, and when a worker gives up.
+How long a worker goes on trying while its database fails.
 """
 
 from __future__ import annotations
@@ -8,20 +8,15 @@ import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from sqlalchemy.exc import DBAPIError
-from sqlalchemy.exc import TimeoutError as PoolTimeout
-
 from .._database import ErrorKind, first_line, kind_of
-from .._database.versions import HOW_TO_MIGRATE
+from .._database.advice import unusable
 from .._telemetry.logs import log
 from ..errors import UnusableDatabase
 
-__all__ = ["DATABASE_ERRORS", "LONGEST_OUTAGE", "REMINDER", "OutageMonitor", "error_kind", "first_line", "unusable"]
+__all__ = ["LONGEST_OUTAGE", "REMINDER", "OutageMonitor"]
 
 LONGEST_OUTAGE = 300.0  # without one successful statement
 REMINDER = 60.0  # after which trouble that goes on is logged again
-TRANSIENT = (ErrorKind.LOST, ErrorKind.UNAVAILABLE, ErrorKind.CONFLICT)
-DATABASE_ERRORS = (DBAPIError, PoolTimeout)
 
 
 class OutageMonitor:
@@ -73,19 +68,19 @@ class OutageMonitor:
         if isinstance(error, UnusableDatabase):
             kind, verdict = ErrorKind.UNSUPPORTED, UnusableDatabase(*error.args)
         else:
-            kind, verdict = error_kind(error), unusable(error, error_kind(error))
+            kind, verdict = kind_of(error), unusable(error)
         if kind is not ErrorKind.CONFLICT:
             self.trouble = str(verdict)
         # Counted from the first failure: a worker that had nothing to ask for an hour has not been without an answer.
         since = self._failing_since = now if self._failing_since is None else self._failing_since
         if self.patience < math.inf:
-            if kind not in TRANSIENT:
+            if not kind.is_transient:
                 raise verdict from error
             if now - since >= self.patience:
                 raise UnusableDatabase(f"no statement has succeeded for {self.patience:g} s: {verdict}") from error
         if now - self._logged.get(kind, -math.inf) >= REMINDER:  # the same error comes with every poll
             self._logged[kind] = now
-            log.warning("trouble with the database, trying again: %s", first_line(error) if kind in TRANSIENT else verdict)
+            log.warning("trouble with the database, trying again: %s", first_line(error) if kind.is_transient else verdict)
 
     def check(self) -> None:
         """
@@ -100,33 +95,3 @@ class OutageMonitor:
             self.trouble = f"no statement has succeeded for {LONGEST_OUTAGE:g} s: the database does not answer"
             if self.patience < math.inf:
                 raise UnusableDatabase(self.trouble)
-
-
-def error_kind(error: Exception) -> ErrorKind:
-    """
-    Classify an error of the database, or of the pool when all of its connections are in use.
-    """
-    return kind_of(error) if isinstance(error, DBAPIError) else ErrorKind.CONFLICT
-
-
-def unusable(error: Exception, trouble: ErrorKind) -> UnusableDatabase:
-    """
-    One line that says what is wrong and what to do.
-    """
-    what = first_line(error)
-    match trouble:
-        case ErrorKind.MISSING_TABLES:
-            return UnusableDatabase(f"the tables are missing or of another version: {what}; {HOW_TO_MIGRATE}")
-        case ErrorKind.REFUSED:
-            if "certificate" in what:
-                line = f"no trusted connection to the database: {what}; check the TLS settings"
-            else:
-                line = f"the database refuses us: {what}; check user, password, database name and privileges"
-            return UnusableDatabase(line)
-        case ErrorKind.UNSUPPORTED:
-            return UnusableDatabase(f"the server does not support a statement of the queue: {what}; run «sqlqueue doctor»")
-        case ErrorKind.CONFLICT:
-            return UnusableDatabase(f"the database stayed busy, somebody holds a lock: {what}; try again")
-        case ErrorKind.LOST | ErrorKind.UNAVAILABLE:
-            return UnusableDatabase(f"the database cannot be reached: {what}")
-    return UnusableDatabase(f"the database refused a statement: {what}")

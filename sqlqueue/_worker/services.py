@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import cache, partial
 
 from .._consumer.consumer import Consumer
+from .._database import DATABASE_ERRORS
 from .._jobs.outcomes import Outcome, Status
 from .._queue import QueueParts
 from .._runs.held_job import HeldJob
@@ -24,7 +25,7 @@ from .in_flight import InFlight
 from .intake import Intake
 from .lease_renewer import LeaseRenewer
 from .maintenance import Maintenance
-from .outages import DATABASE_ERRORS, LONGEST_OUTAGE, OutageMonitor
+from .outages import LONGEST_OUTAGE, OutageMonitor
 from .outcome_reporter import OutcomeReporter
 from .periodic import Periodic, Task
 from .policy.claiming import REACHED_MAX_JOBS

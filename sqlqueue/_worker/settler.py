@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from .._consumer.consumer import Consumer
 from .._consumer.settlements import Results, Settlement
-from .._database import ErrorKind
+from .._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of
 from .._jobs.outcomes import RETURNED, Status
 from .._lifecycle.transition import FollowUp
 from .._runs.held_job import HeldJob
@@ -18,7 +18,7 @@ from ..events import SettlementFailed
 from .ended_jobs import EndedJobs
 from .in_flight import InFlight
 from .intake import Intake
-from .outages import DATABASE_ERRORS, OutageMonitor, error_kind, first_line
+from .outages import OutageMonitor
 from .outcome_reporter import OutcomeReporter
 from .policy.settling import Fold, Settle, Settled, SettlePolicy, Wait, may_hand_over
 from .settings import Emit
@@ -148,7 +148,7 @@ class Settler:
                     results = self._write(settlements, is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
             self._emit(SettlementFailed, jobs=len(settlements))
-            if error_kind(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
+            if kind_of(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
                 self._outages.failed(error)
                 return group
             if len(group) > 1:  # something in it cannot be written: find it, so that it does not take the others with it

@@ -13,7 +13,7 @@ from sqlalchemy.orm import Session
 
 from .. import migrations
 from .._consumer.server_check import find_obstacle
-from .._database import database_label, kind_of
+from .._database import DATABASE_ERRORS, database_label, kind_of
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import HOW_TO_MIGRATE, table_version
@@ -23,7 +23,7 @@ from .._telemetry.logs import log
 from .._version import __version__
 from ..errors import UnusableDatabase
 from ..events import WorkerStarting
-from .outages import DATABASE_ERRORS, OutageMonitor
+from .outages import OutageMonitor
 from .settings import Emit, Settings
 
 __all__ = ["check_async_jobs", "check_sessions", "start_up"]

@@ -19,10 +19,10 @@ from typing import Any, TypeAlias
 import click
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
-from .._database import kind_of, missing_file
+from .._database import missing_file
+from .._database.advice import unusable
 from .._queue import Queue, parts_of
 from .._version import __version__
-from .._worker import unusable
 from ..errors import ArgumentError, OptionError, RegistrationError, SqlQueueError, UnknownJob
 from .output import printable
 
@@ -88,7 +88,7 @@ class Program(click.Group):
         except SqlQueueError as error:
             raise Failure(str(error)) from error
         except DBAPIError as error:
-            raise Failure(str(unusable(error, kind_of(error)))) from error
+            raise Failure(str(unusable(error))) from error
         except SQLAlchemyError as error:
             raise Failure(f"the database cannot be used: {error}") from error
         except (TypeError, ValueError) as error:

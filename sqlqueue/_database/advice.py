@@ -1,0 +1,34 @@
+"""
+What to tell an operator about an error of the database.
+"""
+
+from __future__ import annotations
+
+from ..errors import UnusableDatabase
+from .errors import ErrorKind, first_line, kind_of
+from .versions import HOW_TO_MIGRATE
+
+__all__ = ["unusable"]
+
+
+def unusable(error: Exception) -> UnusableDatabase:
+    """
+    One line that says what is wrong and what to do.
+    """
+    what = first_line(error)
+    match kind_of(error):
+        case ErrorKind.MISSING_TABLES:
+            return UnusableDatabase(f"the tables are missing or of another version: {what}; {HOW_TO_MIGRATE}")
+        case ErrorKind.REFUSED:
+            if "certificate" in what:
+                line = f"no trusted connection to the database: {what}; check the TLS settings"
+            else:
+                line = f"the database refuses us: {what}; check user, password, database name and privileges"
+            return UnusableDatabase(line)
+        case ErrorKind.UNSUPPORTED:
+            return UnusableDatabase(f"the server does not support a statement of the queue: {what}; run «sqlqueue doctor»")
+        case ErrorKind.CONFLICT:
+            return UnusableDatabase(f"the database stayed busy, somebody holds a lock: {what}; try again")
+        case ErrorKind.LOST | ErrorKind.UNAVAILABLE:
+            return UnusableDatabase(f"the database cannot be reached: {what}")
+    return UnusableDatabase(f"the database refused a statement: {what}")
