@@ -1,0 +1,142 @@
+"""
+The application that every process runs: its queue, and handlers that do what the script of each job says.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from sqlqueue import Discard, Fail, Fixed, JobContext, Key, Queue, Release, batch, chain
+from sqlqueue.events import FinalEvent
+from tests.model.simulation import starts
+from tests.model.simulation.history import BACKOFF, DAMAGED, LIMITS, RELEASE_DELAY, UNKNOWN, Act, Batch, Job, Run
+from tests.model.simulation.tables import effects
+from tests.support.internals import own_database
+
+if TYPE_CHECKING:
+    from tests.model.simulation.world import World
+
+RAISED: dict[str, Callable[[], BaseException]] = {
+    "raise": ValueError,
+    "release": lambda: Release(RELEASE_DELAY),
+    "fail": Fail,
+    "discard": Discard,
+}
+LONGEST_LOCK = 0.005
+"""Seconds that a transactional handler takes at most on SQLite, where nothing else runs meanwhile."""
+
+
+class Application:
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.engine = sa.create_engine(world.tables.url, pool_size=20)
+        self.is_sqlite = self.engine.dialect.name == "sqlite"
+        if self.is_sqlite:
+            sa.event.listen(self.engine, "connect", lambda connection, _: connection.execute("PRAGMA synchronous = OFF"))
+        self.queue = Queue(self.engine, backoff=Fixed(BACKOFF))
+        world.network.attach(self.engine)
+        world.network.attach(own_database(self.queue).engine)
+        self._handlers = self._register()
+        if world.has_listeners:
+            self.queue.on(FinalEvent)(lambda event: world.check(starts.check_event, event))
+
+    def _register(self) -> dict[str, Any]:
+        queue, jobs = self.queue, self._world.history.jobs
+
+        def plain(context: JobContext, label: str) -> None:
+            self._call([jobs[label]], context)
+
+        def transactional(context: JobContext, session: Session, label: str) -> None:
+            self._call([jobs[label]], context, session)
+
+        def chunked(labels: list[str]) -> None:
+            self._call([jobs[label] for label in labels])
+
+        def chunked_transactional(session: Session, labels: list[str]) -> None:
+            self._call([jobs[label] for label in labels], session=session)
+
+        def tick(context: JobContext) -> None:
+            self._call([self._world.history.tick(context.headers["scheduled_at"])], context)
+
+        handlers = {
+            "plain": queue.job(name="plain")(plain),
+            "once": queue.job(name="once", on_worker_lost="fail")(plain),
+            "transactional": queue.job(name="transactional")(transactional),
+            "chunked": queue.chunked(name="chunked", size=5)(chunked),
+            "chunked_transactional": queue.chunked(name="chunked_transactional", size=4)(chunked_transactional),
+            "tick": queue.job(name="tick", queue=Job.queue, max_attempts=Job.max_attempts)(tick),
+            **{name: queue.job(name=name, limit=size, limit_key=Key(name))(plain) for name, size in LIMITS.items()},
+        }
+        return handlers | {DAMAGED: handlers["plain"], UNKNOWN: handlers["plain"]}
+
+    def schedule(self, every: int) -> None:
+        self.queue.schedule("tick", self._handlers["tick"].bind(), every=every)
+
+    # --- running
+
+    def _call(self, jobs: list[Job], context: JobContext | None = None, session: Session | None = None) -> None:
+        """One call of a handler. A chunk acts as its first job does."""
+        world, act = self._world, jobs[0].next_act
+        runs: list[Run] = world.check(starts.begin, jobs, context)
+        ending = "raise"  # if its write fails
+        try:
+            has_seen_lost = self._work(act, context, holds_lock=session is not None and self.is_sqlite)
+            if session is not None:
+                session.execute(sa.insert(effects), [{"label": job.label} for job in jobs])
+            ending = "lost" if has_seen_lost else act.ending
+            if ending == "kill":
+                runs[0].lease.worker.kill()
+        finally:
+            starts.end(world, runs, ending)
+        if ending in RAISED:
+            raise RAISED[ending]()
+
+    def _work(self, act: Act, context: JobContext | None, *, holds_lock: bool) -> bool:
+        """Returns whether it has seen `context.lost`."""
+        scheduler = self._world.scheduler
+        if holds_lock:
+            scheduler.spend(min(act.seconds, LONGEST_LOCK))
+        elif act.heeds_lost and context is not None:
+            scheduler.wait(lambda: context.lost, scheduler.now + act.seconds)
+            return context.lost
+        else:
+            scheduler.sleep(act.seconds)
+        return False
+
+    # --- pushing
+
+    def push(self, works: Iterable[Job | Batch]) -> None:
+        """In one transaction."""
+        works = list(works)
+        with Session(self.engine) as session, session.begin():
+            if len(works) > 1 and not any(job.next_link for job in works):
+                self.queue.push_many(session, map(self._bind, works))
+            else:
+                for work in works:
+                    self._push_one(session, work)
+
+    def _push_one(self, session: Session, work: Job | Batch) -> None:
+        pushed = self._bind(work).push(session)
+        if isinstance(work, Job) and work.handler in (DAMAGED, UNKNOWN):
+            jobs = self.queue.metadata.tables["sqlqueue_jobs"]
+            damage = {"payload": f'["{work.label}" ]'} if work.handler == DAMAGED else {"name": UNKNOWN}
+            session.execute(jobs.update().filter_by(id=pushed.id).values(damage))
+
+    def _bind(self, work: Job | Batch) -> Any:
+        if isinstance(work, Batch):
+            callbacks = {name: self._bind(job) for name, job in work.callbacks.items()}
+            return batch(map(self._bind, work.members), name=work.label, stop_on_failure=work.stop_on_failure, **callbacks)
+        return self._bind_job(work) if work.next_link is None else chain(*map(self._bind_job, work.links()))
+
+    def _bind_job(self, job: Job) -> Any:
+        options = {name: getattr(job, name) for name in ("queue", "priority", "max_attempts", "delay", "deadline", "ordered_by")}
+        options |= {"unique": job.unique and Key(job.unique), "unique_until": job.until_started and "started"}
+        return self._handlers[job.handler].options(**{name: value for name, value in options.items() if value}).bind(job.label)
+
+    def close(self) -> None:
+        self.queue.close()
+        self.engine.dispose()

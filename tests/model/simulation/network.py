@@ -1,0 +1,168 @@
+"""
+What lies between a process and the database: the virtual clock, latency, cut-offs and lost answers.
+
+Threads switch before the first statement of a transaction and after its COMMIT. So transactions are atomic, and never wait for a lock.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from functools import cache
+from random import Random
+from typing import Any
+
+import sqlalchemy as sa
+
+from tests.model.simulation.scheduler import Process, Scheduler, Thread, Trouble
+
+EPOCH = datetime(2001, 1, 1, tzinfo=UTC)
+"""Virtual time 0. In the past, so that a statement that reads the real clock finds every lease expired."""
+CLOCKS = {
+    "postgresql": ("statement_timestamp()", "TIMESTAMPTZ '{}+00'"),
+    "mysql": ("UTC_TIMESTAMP(6)", "CAST('{}' AS DATETIME(6))"),
+    "mariadb": ("UTC_TIMESTAMP(6)", "CAST('{}' AS DATETIME(6))"),
+    "sqlite": ("'now'", "'{:.23}'"),
+}
+"""How a statement reads the clock, and the constant that replaces it. No column has the clock as its default."""
+REFUSED, SILENT, LOST_ANSWER = "refused", "silent", "lost answer"
+"""Kinds of trouble: statements fail at once, statements hang, a COMMIT gets no answer."""
+
+
+@dataclass
+class Trap:
+    """Springs at the next COMMIT of these threads that changes jobs."""
+
+    process: Process
+    threads: tuple[str, ...]
+    then: Callable[[Thread], object] = lambda thread: None
+    """Called before the answer arrives."""
+    is_answered: bool = True
+    is_applied: bool = True
+
+
+class Network:
+    """
+    Args:
+        statement_time: how long a statement takes that reads the clock.
+        committed: called after each COMMIT that may have changed jobs.
+    """
+
+    def __init__(self, scheduler: Scheduler, random: Random, statement_time: float, committed: Callable[[], object]) -> None:
+        self.traps: list[Trap] = []
+        self._scheduler = scheduler
+        self._random = random
+        self._statement_time = statement_time
+        self._committed = committed
+        self._open: dict[Any, bool] = {}
+        """The connections that are in a transaction, and whether it may have changed jobs."""
+
+    def attach(self, engine: sa.Engine) -> None:
+        dialect = engine.dialect
+        commit, rollback = dialect.do_commit, dialect.do_rollback
+
+        def do_commit(connection: Any) -> None:
+            self._commit(dialect, connection, commit)
+
+        def do_rollback(connection: Any) -> None:
+            rollback(connection)
+            self._end(connection)
+
+        dialect.do_commit, dialect.do_rollback = do_commit, do_rollback  # no event follows a COMMIT
+        sa.event.listen(engine, "before_cursor_execute", self._before_statement, retval=True)
+        sa.event.listen(engine, "after_cursor_execute", self._after_statement)
+
+    def cut_off(self, process: Process, seconds: float, kind: str) -> None:
+        process.troubles.append(Trouble(kind, self._scheduler.now, self._scheduler.now + seconds))
+
+    def _before_statement(self, connection: sa.Connection, cursor: Any, statement: str, parameters: Any, *_: Any) -> tuple[str, Any]:
+        scheduler, driver = self._scheduler, connection.connection.dbapi_connection
+        clock, constant = CLOCKS[connection.dialect.name]
+        if (thread := scheduler.current) is not None and thread.process.latency:
+            if driver not in self._open:
+                self._travel(thread)
+            if not self._gets_through(thread.process):
+                raise sa.exc.OperationalError(statement, None, _lost(connection.dialect))
+            thread.transactions += driver not in self._open
+            self._open.setdefault(driver, False)
+            thread.holds_locks |= _locks(statement)
+            scheduler.spend(self._statement_time if clock in statement else 0)
+        if clock in statement:
+            statement = statement.replace(clock, constant.format(f"{EPOCH + timedelta(seconds=scheduler.now):%Y-%m-%d %H:%M:%S.%f}"))
+        return statement, parameters
+
+    def _after_statement(self, connection: sa.Connection, cursor: Any, statement: str, parameters: Any, context: Any, many: bool) -> None:
+        driver = connection.connection.dbapi_connection
+        # SQLite counts the rows of an INSERT with RETURNING as they are fetched.
+        if driver in self._open and _writes_jobs(context.statement) and (cursor.rowcount or context.isinsert):
+            self._open[driver] = True
+        if connection.dialect.name == "postgresql" and driver.autocommit:  # a listener's
+            try:
+                self._commit(connection.dialect, driver, lambda driver: None, is_autocommit=True)
+            except connection.dialect.loaded_dbapi.Error as error:
+                raise sa.exc.OperationalError(statement, None, error) from None
+
+    def _commit(self, dialect: sa.Dialect, connection: Any, commit: Callable[[Any], None], *, is_autocommit: bool = False) -> None:
+        thread, driver = self._scheduler.current, getattr(connection, "dbapi_connection", connection)
+        if thread is None or driver not in self._open:
+            commit(connection)
+            return
+        has_changes, thread.is_in_autocommit = self._open[driver], is_autocommit
+        trap = self._take_trap(thread) if has_changes else None
+        if trap is None or trap.is_applied or is_autocommit:
+            commit(connection)
+        else:
+            connection.rollback()
+        self._end(connection)
+        if has_changes:
+            self._committed()
+        if trap is not None:
+            trap.then(thread)
+        if trap is not None and not trap.is_answered:
+            thread.process.troubles.append(Trouble(LOST_ANSWER, self._scheduler.now, self._scheduler.now, thread.name))
+        self._travel(thread)
+        if (trap is not None and not trap.is_answered) or not self._gets_through(thread.process):
+            raise _lost(dialect)
+
+    def _take_trap(self, thread: Thread) -> Trap | None:
+        for trap in self.traps:
+            if trap.process is thread.process and thread.name.startswith(trap.threads):
+                self.traps.remove(trap)
+                return trap
+        return None
+
+    def _end(self, connection: Any) -> None:
+        thread = self._scheduler.current
+        if self._open.pop(getattr(connection, "dbapi_connection", connection), None) is not None and thread is not None:
+            thread.transactions -= 1
+            thread.holds_locks = False
+
+    def _travel(self, thread: Thread) -> None:
+        self._scheduler.sleep(thread.process.latency * self._random.random() ** 2)
+
+    def _gets_through(self, process: Process) -> bool:
+        """Waits while the network is silent."""
+        scheduler = self._scheduler
+        while cuts := [one for one in process.troubles if one.kind in (REFUSED, SILENT) and one.began <= scheduler.now < one.ends]:
+            if cuts[0].kind == REFUSED:
+                return False
+            scheduler.sleep(cuts[0].ends - scheduler.now)
+        return True
+
+
+def _lost(dialect: sa.Dialect) -> Exception:
+    """The driver's error."""
+    code = (2013,) if dialect.driver == "pymysql" else ()
+    return dialect.loaded_dbapi.OperationalError(*code, "the connection is lost")
+
+
+@cache
+def _locks(statement: str) -> bool:
+    return re.search(r"\b(INSERT|UPDATE|DELETE|BEGIN IMMEDIATE)\b", statement) is not None
+
+
+@cache
+def _writes_jobs(statement: str) -> bool:
+    return re.search(r"\b(INSERT|(?<!FOR )UPDATE|DELETE)\b", statement) is not None and "jobs" in statement

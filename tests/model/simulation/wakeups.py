@@ -1,0 +1,72 @@
+"""
+How a claimer sleeps in virtual time, and how it hears of pushes.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from tests.model.simulation.scheduler import Scheduler
+from tests.support.internals import Listener, SocketWakeup
+
+
+class VirtualWakeup(SocketWakeup):
+    def __init__(self, scheduler: Scheduler) -> None:
+        super().__init__()
+        self._scheduler = scheduler
+
+    def set(self) -> None:
+        self.is_set = True
+
+    def wait(self, timeout: float) -> None:
+        self._scheduler.wait(lambda: self.is_set, self._scheduler.now + timeout)
+
+
+class Notifications:
+    """
+    Tells listeners when to look: a real one would block, or watch the times of files.
+    """
+
+    def __init__(self, scheduler: Scheduler, database: str) -> None:
+        self.are_sent = database in ("postgresql", "sqlite")
+        self.commits = 0
+        """How many have changed jobs."""
+        self.scheduler = scheduler
+        self._listeners: list[Listener] = []
+
+    def wrap(self, real: Listener) -> Listener:
+        self._listeners.append(real)
+        return _VirtualListener(self, real)
+
+    def close(self) -> None:
+        """Those of workers that were killed are still open."""
+        for listener in self._listeners:
+            with suppress(Exception):
+                listener.close()
+
+
+class _VirtualListener:
+    def __init__(self, notifications: Notifications, real: Any) -> None:
+        self.connection, self.announced, self.close = real.connection, real.announced, real.close
+        self._notifications = notifications
+        self._real = real
+        self._seen = notifications.commits
+
+    def wait(self, timeout: float) -> bool:
+        notifications, scheduler = self._notifications, self._notifications.scheduler
+        wakeup, until = scheduler.current.process.claim_wakeup, scheduler.now + timeout
+        while True:
+            scheduler.wait(lambda: wakeup.is_set or notifications.commits > self._seen, until)
+            if notifications.commits > self._seen and self._has_heard():
+                return True
+            if wakeup.is_set or scheduler.now >= until:
+                return False
+
+    def _has_heard(self) -> bool:
+        self._seen = self._notifications.commits
+        if self.connection is None:  # SQLite's file has changed
+            return True
+        # PostgreSQL sends the notifications of all earlier commits before it answers.
+        self.connection.connection.dbapi_connection.execute("SELECT 1")
+        return self._real.wait(0)

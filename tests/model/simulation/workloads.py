@@ -1,0 +1,190 @@
+"""
+What producers push. Each workload is a function that plans jobs and pushes them, and a run uses a few of them again and again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any
+
+from tests.model.simulation.history import DAMAGED, LIMITS, QUEUES, UNKNOWN, Act, Batch, Job
+
+if TYPE_CHECKING:
+    from tests.model.simulation.world import World
+
+WORKLOADS: dict[str, Callable[[World], None]] = {}
+
+
+def workload(function: Callable[[World], None]) -> Callable[[World], None]:
+    WORKLOADS[function.__name__] = function
+    return function
+
+
+def push(world: World, *works: Job | Batch) -> None:
+    """In one transaction, sometimes in the process of a worker."""
+    world.scheduler.note(f"pushes {', '.join(work.label for work in works)}")
+    worker = world.random.choice([None, None, None, *world.serving()])
+    for job in works:
+        job.pushed_in = worker
+    (worker or world).application.push(works)
+
+
+def lane(world: World) -> dict[str, Any]:
+    return {"queue": world.random.choice(QUEUES), "priority": world.random.choice((0, 0, 0, 5))}
+
+
+def quick(world: World) -> tuple[Act]:
+    return (Act(world.random.uniform(0, 0.004)),)
+
+
+def eventful(world: World) -> tuple[Act, ...]:
+    """A script with any durations and endings."""
+    random = world.random
+
+    def act(*endings: str) -> Act:
+        return Act(random.choice((0, 0.003, 0.003, 0.05, 0.4)) * random.random(), random.choice(endings))
+
+    setbacks = [act("raise", "release") for _ in range(random.choice((0, 0, 0, 1, 1, 2)))]
+    return (*setbacks, act(*["done"] * 7, "raise", "fail", "discard"))
+
+
+def some_job(world: World, **given: Any) -> Job:
+    random = world.random
+    handler = random.choice(("plain", "plain", "plain", "transactional"))
+    options = {**lane(world), "handler": handler, "max_attempts": random.choice((1, 2, 3, 3)), "script": eventful(world)}
+    return world.history.plan(**options | given)
+
+
+def some_chain(world: World, length: int, **given: Any) -> Job:
+    links = [some_job(world, **given) for _ in range(length)]
+    for first, second in pairwise(links):
+        first.next_link, second.follows = second, first
+    return links[0]
+
+
+@workload
+def burst(world: World) -> None:
+    """Quick jobs, which workers prefetch."""
+    where = lane(world)
+    push(world, *(world.history.plan(**where, script=quick(world)) for _ in range(world.random.randint(20, 80))))
+
+
+@workload
+def slow_after_quick(world: World) -> None:
+    """The estimate for prefetching is wrong."""
+    where, random = lane(world), world.random
+    scripts = [quick(world) for _ in range(random.randint(15, 40))] + [(Act(random.uniform(0.3, 3)),) for _ in range(random.randint(4, 12))]
+    push(world, *(world.history.plan(**where, script=script) for script in scripts))
+
+
+@workload
+def backlog(world: World) -> None:
+    """Keeps workers busy for seconds, with last attempts and urgent jobs in between."""
+    random, plan = world.random, world.history.plan
+    queue, seconds = random.choice(QUEUES), random.choice((0.04, 0.12))
+    jobs = [plan(queue=queue, max_attempts=1 if random.random() < 0.05 else 3, script=(Act(seconds),)) for _ in range(100)]
+    push(world, *jobs)
+    for _ in range(3):
+        world.scheduler.sleep(random.uniform(0, 0.5))
+        push(world, plan(queue=queue, priority=random.randint(1, 9), max_attempts=random.choice((1, 3))))
+
+
+@workload
+def trickle(world: World) -> None:
+    """Single pushes to workers that may be idle."""
+    for _ in range(world.random.randint(2, 8)):
+        push(world, some_job(world))
+        world.scheduler.sleep(world.random.choice((0.001, 0.03, 0.6)))
+
+
+@workload
+def long_jobs(world: World) -> None:
+    """They outlast a short lease."""
+    random = world.random
+    for _ in range(random.randint(1, 3)):
+        script = (Act(random.uniform(2, 9), heeds_lost=random.random() < 0.4), *eventful(world))
+        push(world, some_job(world, script=script, handler=random.choice(("plain", "plain", "once", "transactional", *LIMITS))))
+
+
+@workload
+def retries(world: World) -> None:
+    push(world, *(some_job(world) for _ in range(world.random.randint(5, 25))))
+
+
+@workload
+def delays_and_deadlines(world: World) -> None:
+    random, where, jobs = world.random, lane(world), []
+    for _ in range(random.randint(5, 30)):
+        delay = random.choice((0, 0, random.uniform(0, 3)))
+        jobs.append(some_job(world, **where, delay=delay, deadline=delay + random.choice((0.05, 0.3, 0.6, 2)) * random.uniform(0.5, 1)))
+    push(world, *jobs)
+
+
+@workload
+def ordered(world: World) -> None:
+    """Mostly quick jobs of one lane, which a settlement hands over."""
+    random, where = world.random, lane(world)
+    keys = random.choices("xyz"[: random.randint(1, 3)], k=random.randint(10, 40))
+    usual = {**where, "handler": "plain", "max_attempts": 3, "script": quick(world)}
+    push(world, *(some_job(world, ordered_by=key, **usual if random.random() < 0.8 else {}) for key in keys))
+
+
+@workload
+def limited(world: World) -> None:
+    random, where = world.random, lane(world)
+    handler, keys = random.choice(list(LIMITS)), random.choices((None, None, None, None, "x"), k=random.randint(10, 30))
+    usual = {**where, "max_attempts": 3, "script": quick(world)}
+    push(world, *(some_job(world, handler=handler, ordered_by=key, **usual if random.random() < 0.8 else {}) for key in keys))
+
+
+@workload
+def unique(world: World) -> None:
+    random = world.random
+    for _ in range(random.randint(3, 12)):
+        push(world, some_job(world, unique=random.choice("ab"), until_started=random.random() < 0.4))
+        world.scheduler.sleep(random.choice((0.001, 0.02, 0.2)))
+
+
+@workload
+def chains(world: World) -> None:
+    push(world, *(some_chain(world, world.random.randint(2, 5)) for _ in range(world.random.randint(1, 5))))
+
+
+@workload
+def batches(world: World) -> None:
+    random = world.random
+    usual = random.choice(({}, {"script": quick(world)}, {"script": (Act(0.3),), **lane(world)}))
+    members = [some_chain(world, random.choice((1, 1, 1, 2)), **usual) for _ in range(random.randint(1, 25))]
+    callbacks = {name: some_job(world) for name in ("on_success", "on_failure", "on_finish")}
+    batch = Batch(f"batch{len(world.history.batches) + 1}", members, callbacks, stop_on_failure=random.random() < 0.25)
+    for job in (link for member in members for link in member.links()):
+        job.batch = batch
+    for job in callbacks.values():
+        job.callback_of = batch
+    world.history.batches.append(batch)
+    push(world, batch)
+
+
+@workload
+def chunks(world: World) -> None:
+    random = world.random
+    options = {**lane(world), "handler": random.choice(("chunked", "chunked_transactional"))}
+    keys = random.choices(random.choice(((None,), (None, "x", "y"))), k=random.randint(5, 50))
+    seconds = random.choice((0.002, 0.002, 0.3))
+    push(world, *(world.history.plan(**options, ordered_by=key, script=(Act(seconds),)) for key in keys))
+
+
+@workload
+def broken_rows(world: World) -> None:
+    push(world, some_job(world, handler=world.random.choice((DAMAGED, UNKNOWN))))
+
+
+@workload
+def killer(world: World) -> None:
+    """One job kills each worker that runs it. Once in a run, as each death costs a lease."""
+    if world.lease > 10 or any(job.next_act.ending == "kill" for job in world.history.jobs.values()):
+        return
+    plan, where = world.history.plan, lane(world)
+    scripts = [(Act(0.05),)] * 3 + [(Act(0.01, "kill"),)] + [(Act(0.05),)] * 12
+    push(world, *(plan(**where, max_attempts=2, script=script) for script in scripts))

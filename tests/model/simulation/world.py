@@ -1,0 +1,211 @@
+"""
+One run: a seed chooses workers, workloads, operators and faults. They go on for some seconds, and then all jobs have to end.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Callable, Collection
+from contextlib import ExitStack
+from functools import partial
+from itertools import count
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from tests.model.simulation import audits, commits
+from tests.model.simulation.application import Application
+from tests.model.simulation.faults import FAULTS
+from tests.model.simulation.history import QUEUES, History
+from tests.model.simulation.network import Network
+from tests.model.simulation.operators import OPERATORS
+from tests.model.simulation.scheduler import Process, Scheduler, Thread
+from tests.model.simulation.tables import Tables
+from tests.model.simulation.wakeups import Notifications
+from tests.model.simulation.workers import Worker
+from tests.model.simulation.workloads import WORKLOADS
+from tests.support.internals import database_of, transactions
+
+SECONDS = 6.0
+"""For which work is pushed, and faults strike."""
+AUDIT_EVERY = 0.1
+MAX_QUEUED = 150
+"""Producers wait while there are more jobs."""
+PATIENCE = 300.0
+
+
+class World:
+    def __init__(self, tables: Tables, seed: int) -> None:
+        self.tables = tables
+        self.random = random = Random(seed)
+        self.scheduler = Scheduler(Random(random.random()))
+        self.history = History()
+        self.workers: list[Worker] = []
+
+        def some(names: Collection[str], *more: int) -> list[str]:
+            """A few, which then meet often (swarm testing). Consecutive seeds go through all, and through none."""
+            first = [*names, None][seed % (len(names) + 1)]
+            return [] if first is None else [first, *random.sample(list(names), random.choice(more))]
+
+        self.workloads = some(WORKLOADS, 1, 2, 3) or list(WORKLOADS)
+        self.operators, self.faults = some(OPERATORS, 0, 0, 1, 2), some(FAULTS, 0, 0, 1, 2)
+        # A long lease is for outages that it has to survive. After a death it would only make the run long.
+        is_long = {"cut_off", "stall"} & {*self.faults} and not {"kill", "crash"} & {*self.faults}
+        self.lease = random.choice((3, 6, 60) if is_long else (3, 3, 6))
+        self.schedule = random.choice((None, None, 1, 2))
+        self.has_listeners = random.random() < 0.5 or "lose_answer" in self.faults  # only events show how a worker has judged that
+        self.preemption = random.choice((0, 0.001))
+        """The longest that a thread loses the GIL."""
+        self._size = random.choice((2, 2, 3))
+        self._latency = random.choice((0.001, 0.004, 0.02))
+        statement_time = random.choice((0.0001, 0.0001, 0.0005, 0.0025))
+        self.slack = self._latency + 20 * statement_time + 0.002
+        """How much later than a worker the database may read its clock."""
+        self.network = Network(self.scheduler, Random(random.random()), statement_time, self._committed)
+        self.notifications = Notifications(self.scheduler, tables.dialect.name)
+        self._shop = Process("shop", self._latency)
+        self._threads: list[Thread] = []
+        self._numbers = count(1)
+        self._is_over = False
+        self.scheduler.note(f"{self.workloads} {self.operators} {self.faults} lease={self.lease} latency={self._latency}/{statement_time}")
+
+    def run(self) -> None:
+        """
+        Raises:
+            AssertionError: a promise is broken. The message begins with its label in the design.
+        """
+        self.tables.reset()
+        with ExitStack() as self._stack:
+            self._replace_real_waits(self._stack.enter_context(pytest.MonkeyPatch.context()))
+            self._stack.callback(self.notifications.close)
+            self._stack.enter_context(_LogInTrace(self.scheduler))
+            self.application = self.new_application()
+            try:
+                self.scheduler.spawn(Process("auditor"), "audit", self._audit)
+                self.scheduler.run(self.scheduler.spawn(Process("director"), "main", self._direct))
+            finally:
+                self.scheduler.close()
+
+    def _replace_real_waits(self, patch: pytest.MonkeyPatch) -> None:
+        """What a worker's `Environment` does not cover: the pause before a transaction is repeated, the jitter of delays, listening."""
+        patch.setattr(transactions, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now, sleep=self.scheduler.sleep))
+        patch.setattr("random.random", Random(self.random.random()).random)
+        if self.notifications.are_sent:
+            kind = type(database_of(self.tables.dialect))
+            listen = kind.listen
+            patch.setattr(kind, "listen", lambda *arguments: self.notifications.wrap(listen(*arguments)))
+
+    def new_application(self) -> Application:
+        self._stack.callback((application := Application(self)).close)
+        return application
+
+    def check(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        """Call a check from inside a worker, which would contain its error."""
+        try:
+            return function(self, *arguments)
+        except Exception as error:
+            self.scheduler.abort(error)
+
+    def start(self, name: str, function: Callable[[], object]) -> None:
+        """Let a producer or an operator act."""
+        self._threads.append(self.scheduler.spawn(self._shop, name, function))
+
+    def serving(self) -> list[Worker]:
+        return [worker for worker in self.workers if worker.is_serving]
+
+    def has_been_served(self, since: float) -> bool:
+        """Whether one worker has been at work since then, without trouble."""
+        return any(worker.started_at < since and worker.is_healthy(since) for worker in self.serving())
+
+    def _committed(self) -> None:
+        self.notifications.commits += 1
+        self.check(commits.check_commit)
+
+    def _audit(self) -> None:
+        for number in count(1):
+            self.scheduler.sleep(AUDIT_EVERY)
+            audits.audit(self)
+            if number % 10 == 0 and self.scheduler.now < 2 * SECONDS:
+                audits.check_batches(self)
+
+    def _direct(self) -> None:
+        scheduler, random = self.scheduler, self.random
+        for place in range(self._size):
+            self.scheduler.spawn(Process("systemd"), f"unit{place}", partial(self._keep_running, place))
+        self.start("producer", partial(self._repeat, 1.0, self._produce))
+        if self.operators:
+            self.start("operator", partial(self._repeat, 1.2, lambda: self._act(OPERATORS, self.operators)))
+        if self.faults:
+            self.start("chaos", partial(self._repeat, 1.2, self._strike))
+        scheduler.sleep(SECONDS)
+        scheduler.wait(lambda: all(thread.dead for thread in self._threads))
+        self.network.traps.clear()
+        self._await("all jobs end", self._is_quiet)
+        self._is_over = True
+        for worker in self.workers:
+            scheduler.sleep(random.uniform(0, 0.1))
+            worker.stop()
+        self._await("all workers exit", lambda: not any(worker.is_alive for worker in self.workers))
+        audits.check_end(self)
+
+    def _await(self, what: str, condition: Callable[[], bool]) -> None:
+        while not condition():
+            assert self.scheduler.now < PATIENCE, f"I1 I4 it takes too long until {what}: {list(self.history.queued.values())}"
+            self.scheduler.sleep(AUDIT_EVERY)
+
+    def _is_quiet(self) -> bool:
+        history, now = self.history, self.scheduler.now
+        is_over = all(job.handler == "tick" for job in history.queued.values()) and all(thread.dead for thread in self._threads)
+        is_over = is_over and all(worker.is_healthy(now) for worker in self.workers if worker.is_alive) and not history.running
+        return is_over and not any(self.tables.all_of(table) for table in ("batch_changes", "turns", "keys", "jobs"))
+
+    def _keep_running(self, place: int) -> None:
+        """The first worker serves all queues."""
+        random, scheduler = self.random, self.scheduler
+        queues = random.choice(((), QUEUES) if place == 0 else ((), (), QUEUES, QUEUES[:1], QUEUES[1:]))
+        concurrency, notify = random.choice((1, 2, 2, 3, 4)), random.random() < 0.85
+        scheduler.sleep(random.choice((0, 0, 0, random.uniform(0, SECONDS / 2))) if place else 0)
+        while not self._is_over:
+            worker = Worker(self, f"w{next(self._numbers)}", self._latency, queues=queues, concurrency=concurrency, notify=notify)
+            self.workers.append(worker)
+            scheduler.wait(lambda worker=worker: not worker.is_alive)
+            scheduler.sleep(random.uniform(0.1, 2))
+
+    def _repeat(self, mean: float, action: Callable[[], object]) -> None:
+        while self.scheduler.now < SECONDS:
+            action()
+            self.scheduler.sleep(min(self.random.expovariate(1 / mean), 3 * mean))
+
+    def _produce(self) -> None:
+        if len(self.history.queued) < MAX_QUEUED:
+            self._act(WORKLOADS, self.workloads)
+
+    def _act(self, known: dict[str, Callable[..., None]], names: list[str], *arguments: object) -> None:
+        name = self.random.choice(names)
+        self.start(name, partial(known[name], self, *arguments))
+
+    def _strike(self) -> None:
+        if workers := [worker for worker in self.workers if worker.is_alive and worker.started_at < math.inf]:
+            self._act(FAULTS, self.faults, self.random.choice(workers))
+
+
+class _LogInTrace(logging.Handler):
+    def __init__(self, scheduler: Scheduler) -> None:
+        super().__init__(logging.WARNING)
+        self._scheduler = scheduler
+        self._logger = logging.getLogger("sqlqueue")
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.name == "sqlqueue" or "job_id" not in vars(record):
+            self._scheduler.note(f"logs: {record.getMessage()}")
+
+    def __enter__(self) -> None:
+        self._logger.addHandler(self)
+        self._propagates, self._logger.propagate = self._logger.propagate, False
+
+    def __exit__(self, *_: object) -> None:
+        self._logger.removeHandler(self)
+        self._logger.propagate = self._propagates

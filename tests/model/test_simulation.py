@@ -1,0 +1,83 @@
+"""
+Workers keep the guarantees, however their threads interleave and whatever happens to them. See README.md in this folder.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.model.simulation.tables import Tables
+from tests.model.simulation.world import World
+from tests.support.servers import Database
+
+SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
+"""About a minute's worth for each database."""
+NIGHTLY_PARTS = 5
+TAIL = 100
+SITUATIONS = (
+    *("prefetched", "returned", "handed over", "renewed", "parked", "chunk", "transactional", "callback", "schedule"),
+    *("retrying", "released", "skipped", "retried", "reclaimed", "expired lease"),
+    *("failed as exception", "failed as cancelled", "failed as deadline_exceeded"),
+    *("stop with jobs", "handed back", "death", "crash", "stall", "cut-off", "slow claim"),
+    *("lost answer in claim", "lost answer in settle", "lost answer, applied", "lost answer, not applied"),
+)
+
+
+@pytest.fixture
+def simulate(fresh_database: Database, tmp_path: Path) -> Iterator[Callable[[int], World]]:
+    def simulate(seed: int) -> World:
+        world = World(tables, seed)
+        try:
+            world.run()
+        except Exception as error:
+            (file := tmp_path / "trace.txt").write_text("\n".join(trace := world.scheduler.trace), encoding="utf-8")
+            replay = f"SQLQUEUE_TEST_SEED={seed} SQLQUEUE_TEST_DATABASES={fresh_database.name} pytest {Path(__file__)} -m nightly"
+            error.add_note("\n".join(["", trace[0], "…", *trace[-TAIL:], "", f"The whole trace: {file}", f"Replay seed {seed}: {replay}"]))
+            raise
+        return world
+
+    with closing(Tables(fresh_database.url)) as tables:
+        yield simulate
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("seed", [1000, 1001])
+def test_a_short_simulation_keeps_the_guarantees(simulate, seed):
+    assert simulate(seed).history.reached["done"]
+
+
+@pytest.mark.slow
+def test_workers_keep_the_guarantees_in_all_situations_that_the_simulation_is_for(simulate, server):
+    reached = sum((simulate(seed).history.reached for seed in SEEDS[server.name]), Counter())
+    expected = (*SITUATIONS, "announced") if server.name == "postgresql" else SITUATIONS
+    assert [situation for situation in expected if not reached[situation]] == []
+
+
+@pytest.mark.slow
+def test_a_seed_replays_exactly(simulate):
+    def trace(seed):
+        return [line for line in simulate(seed).scheduler.trace if " logs: " not in line]  # some warnings are about real time
+
+    first, other, second = map(trace, (22, 29, 22))
+    assert first == second
+    assert first != other
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("part", range(NIGHTLY_PARTS))  # each stays below the time after which a test counts as hung
+def test_workers_keep_the_guarantees_with_new_seeds(simulate, server, part):
+    if given := os.environ.get("SQLQUEUE_TEST_SEED"):
+        if part:
+            pytest.skip("the first part replays the seed")
+        simulate(int(given, 10 if given.isdigit() else 16))  # the seeds of the other model tests are hexadecimal
+        return
+    first = secrets.randbits(32)
+    for seed in range(first, first + len(SEEDS[server.name])):
+        simulate(seed)
