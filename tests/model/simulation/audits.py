@@ -52,7 +52,7 @@ def _check_renewals(world: World, worker: Worker) -> None:
     now = world.scheduler.now
     for run in worker.runs():
         if (lease := run.lease) is run.job.lease and worker.is_healthy(lease.confirmed_at) and not worker.has_handed_back:
-            assert now - lease.confirmed_at < worker.lease / 3 + AT_ONCE, f"W1 more than a third is over of {lease}"
+            assert now - max(lease.confirmed_at, run.started) < worker.lease / 3 + AT_ONCE, f"W1 more than a third is over of {lease}"
 
 
 def _check_stop(world: World, worker: Worker) -> None:
