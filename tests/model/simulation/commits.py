@@ -309,7 +309,9 @@ class Commit:
         worker = lease.worker
         if lease.is_announced and not lease.runs and not worker.is_healthy(lease.claimed_at):
             return  # without the answer the worker does not know which jobs it has
-        troubled = worker.troubled_for(lease.confirmed_at, lease.until, ("renew",) if lease.runs else None)
+        # Until a job starts, any thread may have it in hand: renewal does not know of it before the answer to its claim.
+        started = min(max(lease.runs[0].started, lease.confirmed_at), lease.until) if lease.runs else lease.until
+        troubled = worker.troubled_for(lease.confirmed_at, started) + worker.troubled_for(started, lease.until, ("renew",))
         if worker.ended_at > lease.until and troubled < (lease.until - lease.confirmed_at) / 2:
             assert lease.runs, f"C3 C9 {worker} has neither started nor returned {lease.job}, which loses an attempt: {lease}"
             raise AssertionError(f"W1 {worker} has not renewed {lease}")

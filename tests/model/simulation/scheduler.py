@@ -5,6 +5,7 @@ Virtual time, and greenlets in place of threads. The seed decides which one runs
 from __future__ import annotations
 
 import math
+import traceback
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
@@ -105,7 +106,7 @@ class Scheduler:
 
     def spend(self, seconds: float) -> None:
         """Let time pass without a switch, as a thread has to that holds locks."""
-        self.now = round(self.now + seconds, 6)
+        self.now = max(round(self.now + seconds, 6), self.now)  # rounding must not turn the clock back
 
     def sleep(self, seconds: float) -> None:
         self._switch(self.now + seconds, None)
@@ -122,7 +123,7 @@ class Scheduler:
         thread = self.current
         assert thread is not None
         if thread.holds_locks:
-            self.abort(AssertionError("C10 a thread waits while its transaction holds locks"))
+            self.abort(AssertionError(f"C10 {thread} waits while its transaction holds locks:\n{''.join(traceback.format_stack())}"))
         thread.wake_at, thread.condition = until, condition
         self._main.switch()
         thread.resumed_at = self.now
