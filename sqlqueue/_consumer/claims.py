@@ -63,6 +63,10 @@ class Claim:
         return bool(self.screening.rejected or self.screening.skipped or self._parked)
 
     @property
+    def has_surplus(self) -> bool:
+        return bool(self._surplus)
+
+    @property
     def next_lookahead(self) -> int:
         """
         Doubles while claims find mostly blocked jobs, so that a long run of them is parked in bulk.

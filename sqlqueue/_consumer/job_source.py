@@ -122,6 +122,8 @@ class JobSource:
         self.lookahead = claim.next_lookahead
         for passed, key, mark in claim.passed:
             passed.low_water_marks[key] = mark
+        if claim.has_surplus and self._lanes.get(request.queues) is not known:
+            self._lanes.invalidate()  # its search has taken the rows for leased that it then put back
         claim.report(self._listeners)
         self._repairs.follow_up(work)
         return claim

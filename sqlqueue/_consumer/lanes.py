@@ -38,6 +38,7 @@ class KnownLanes:
     clock: Callable[[], float]
     searched_at: float
     took: float
+    """The shorter of this search and the one before: a single slow one may only have waited for the network."""
     lanes: list[Lane]
     moment: datetime | None = None
     """When it searched, by the database's clock, as far as that is known."""
@@ -136,6 +137,7 @@ class LaneCache:
         self._clock = clock
         self._paused: frozenset[str] = frozenset()
         self._known: dict[tuple[str, ...], KnownLanes] = {}
+        self._last_took = 0.0
 
     def __len__(self) -> int:
         return len(self._known)
@@ -181,7 +183,8 @@ class LaneCache:
         """
         began = self._clock()
         lanes = find_lanes(connection, self._tables, queues)
-        found = KnownLanes(self._clock, began, self._clock() - began, lanes, lanes[0].searched if lanes else None)
+        took_before, self._last_took = self._last_took, self._clock() - began
+        found = KnownLanes(self._clock, began, min(took_before, self._last_took), lanes, lanes[0].searched if lanes else None)
         if before := self.get(queues):
             found.no_prefetch = {lane: until for lane, until in before.no_prefetch.items() if until > began}
             names = {(lane.queue, lane.priority) for lane in lanes}

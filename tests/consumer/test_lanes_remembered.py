@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, create_engine
 
 from sqlqueue import Delivery, Queue
-from tests.support.clocks import ManualClock
+from tests.support.clocks import ManualClock, slow_statements
 from tests.support.internals import RETURNED, Quarantine, Settlement, claim_as_worker, consumer_of, leases, own_database, tables_of
 from tests.support.internals import lanes as looks
 from tests.support.rows import (
@@ -269,8 +269,8 @@ def test_a_claim_behind_many_dead_rows_reads_few(queue: Queue, observer: Engine,
 
 
 @pytest.fixture
-def slow_searches(clock: ManualClock, monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """Each search for lanes takes 50 ms; when they were."""
+def slow_searches(queue: Queue, clock: ManualClock, monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Each search for lanes takes 50 ms, as one has before; when the later ones were."""
     searches: list[float] = []
     find = leases.find_lanes
 
@@ -280,7 +280,30 @@ def slow_searches(clock: ManualClock, monkeypatch: pytest.MonkeyPatch) -> list[f
         return find(*arguments)
 
     monkeypatch.setattr(looks, "find_lanes", find_slowly)
+    claim(queue, 1)
+    searches.clear()
     return searches
+
+
+@pytest.mark.parametrize("searches_before", [0, 1])
+def test_one_search_that_has_waited_for_the_network_does_not_put_off_the_next(queue, observer, clock, searches_before):
+    for _ in range(searches_before):
+        claim(queue, 1, best_effort=True)
+    with slow_statements(queue, clock, 20):
+        assert claim(queue, 1, best_effort=True) == []
+    job = put(observer, queue, priority=9)
+    assert claim(queue, 1, best_effort=True) == job
+
+
+def test_a_search_beside_lookahead_rows_does_not_hide_them(queue, observer, clock):
+    """The search runs in the claim's transaction, where the rows that it is about to put back are leased."""
+    first, *surplus = backlog(queue, observer, 3)
+    consumer_of(queue).source.due_in(QUEUES)
+    consumer_of(queue).source.lookahead = 10
+    assert claim(queue, 1, best_effort=True) == [first]
+    clock.now += 0.1
+    assert consumer_of(queue).lanes.get(QUEUES).is_outdated
+    assert claim(queue, 1, best_effort=True) == surplus[:1]
 
 
 def test_slow_searches_take_a_tenth_of_the_time_and_claims_go_on(

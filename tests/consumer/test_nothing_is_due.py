@@ -41,7 +41,7 @@ def run(queue, request):
 def test_a_claim_after_a_slow_search_for_lanes(queue):
     queue.job(name="noop")(lambda: None)
     with slow_statements(queue, ManualClock(queue), 0.1):
-        assert claim_one(queue) == 0
+        assert [claim_one(queue), claim_one(queue)] == [0, 0]
         for priority in (0, 5):
             push(queue, "noop", priority=priority)
             assert claim_one(queue) == 1
@@ -49,12 +49,13 @@ def test_a_claim_after_a_slow_search_for_lanes(queue):
 
 def test_a_worker_after_a_slow_search_for_lanes(queue):
     queue.job(name="first")(lambda: push(queue, "second", priority=5))
-    queue.job(name="second")(lambda: None)
+    queue.job(name="second")(lambda: push(queue, "third", priority=7))
+    queue.job(name="third")(lambda: None)
     push(queue, "first")
     worker = SteppedWorker(queue, stop_when_empty=True)
     worker.stalled = {"maintenance", "steering", "scheduling"}
     with slow_statements(queue, worker, 0.1):
-        assert worker.run() == {"done": 2}
+        assert worker.run() == {"done": 3}
 
 
 @pytest.fixture
