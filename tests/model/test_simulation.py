@@ -17,8 +17,8 @@ from tests.model.simulation.tables import Tables
 from tests.model.simulation.world import World
 from tests.support.servers import Database
 
-SEEDS = {"sqlite": (*range(36), 320), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
-"""About a minute's worth for each database. In 320 a worker with a long lease is cut off while it runs prefetched jobs."""
+SEEDS = {"sqlite": (*range(36), 320), "postgresql": (*range(100, 120), 123), "mysql": range(200, 218), "mariadb": range(300, 318)}
+"""About a minute's worth for each database. In 320 a worker is cut off while it runs prefetched jobs, in 123 a batch is cancelled."""
 NIGHTLY_PARTS = 5
 TAIL = 100
 SITUATIONS = (
