@@ -72,13 +72,16 @@ def runs(queue: Queue) -> Runs:
 
 
 @contextmanager
-def asleep(queue: Queue, queues: str | None = "default", *, first_search: float = 0.0, **options: Any) -> Iterator[SteppedWorker]:
+def asleep(queue: Queue, queues: str | None = "default", *, searches_take: float = 0.0, **options: Any) -> Iterator[SteppedWorker]:
     """A worker that has found nothing, and listens."""
     url = own_database(queue).engine.url
     with SteppedWorker(queue, queues, listens=True, **options) as worker:
         if url.get_backend_name() == "sqlite":  # only a poll finds a write within the same tick of the file system's clock as the last
             os.utime(str(url.database), (0, 0))
-        with taking(worker, first_search):
+        if searches_take:  # only the second slow search in a row postpones the next
+            with taking(worker, searches_take):
+                worker.services.consumer.source.due_in(worker.worker.queues)
+        with taking(worker, searches_take):
             worker.step("claimer")
         worker.advance(0)
         yield worker
@@ -174,7 +177,7 @@ def test_a_stream_of_announced_jobs_does_not_hold_back_a_job_with_a_key(runs, en
 
 @pytest.mark.databases("postgresql")
 def test_an_announced_job_is_claimed_when_the_ordinary_claim_is_due_and_may_not_search(runs, engine):
-    with asleep(runs.queue, None, first_search=1.0) as worker:
+    with asleep(runs.queue, None, searches_take=1.0) as worker:
         worker.stalled.add("claimer")
         for count, name in enumerate(("new", "newer"), 1):
             from_elsewhere(engine, runs.queue, name)
@@ -203,7 +206,7 @@ def test_a_postponed_search_happens_although_its_time_has_passed_during_the_clai
         worker.now += 0.1
         return found
 
-    with asleep(runs.queue, None, first_search=0.005) as worker:
+    with asleep(runs.queue, None, searches_take=0.005) as worker:
         from_elsewhere(engine, runs.queue, "new", unique="one")  # a notification alone claims no job with a key
         with monkeypatch.context() as patch:
             patch.setattr(JobSource, "claim", claim_slowly)
