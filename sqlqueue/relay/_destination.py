@@ -7,7 +7,10 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import timedelta
 from typing import Any, Protocol
+
+from .._jobs.backoff import seconds
 
 __all__ = ["Destination", "Message", "Publisher", "Receipts", "overtaken"]
 
@@ -43,6 +46,7 @@ class Receipts:
         self.confirmed: set[Message] = set()
         self.refused: dict[Message, str] = {}
         self.postponed: dict[Message, str] = {}
+        self.fail_after: dict[Message, float] = {}
 
     def __contains__(self, message: Message) -> bool:
         return message in self.confirmed or message in self.refused or message in self.postponed
@@ -59,12 +63,18 @@ class Receipts:
         """
         self.refused[message] = reason
 
-    def postpone(self, message: Message, reason: str) -> None:
+    def postpone(self, message: Message, reason: str, *, fail_after: float | timedelta | None = None) -> None:
         """
         The broker works, but does not take this message now, for example because its queue is full. It is sent again later.
 
         If a later message of its key has been confirmed, it could only arrive out of order, and moves to the failed table instead.
+
+        Args:
+            fail_after: for an answer that may be final, such as an unknown topic. The message moves to the failed table when it gets
+                such an answer after it has waited this long for them.
         """
+        if fail_after is not None:
+            self.fail_after[message] = seconds(fail_after, "fail_after")
         self.postponed[message] = reason
 
 

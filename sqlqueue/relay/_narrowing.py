@@ -1,0 +1,54 @@
+"""
+Finds the messages at fault when a broker refuses several as one.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from typing import TypeAlias
+
+from .._jobs.faults import Fault, fault_of
+from ._destination import Message, Receipts
+
+__all__ = ["Attempt", "send_narrowing"]
+
+Attempt: TypeAlias = Callable[[Sequence[Message]], Mapping[Message, str]]
+"""
+Sends messages once, and records the answers that concern a single one. Returns those that were refused together, with the reason. No
+message may overtake one of these. The others that have no answer were not tried.
+"""
+
+
+def send_narrowing(messages: Sequence[Message], receipts: Receipts, attempt: Attempt, *, max_size: int = sys.maxsize) -> None:
+    """
+    Send the messages, and refuse only those that the broker refuses alone.
+
+    After a refusal it goes on with one message, and doubles the number after each success. That takes few sends for rare bad messages,
+    and about one a message for many.
+
+    Args:
+        max_size: the most messages in a send after a refusal. 1 for a broker that may have stored a part of what it refused.
+    """
+    pending, size = _sendable(messages, receipts), len(messages)
+    while part := pending[:size]:
+        suspects = attempt(part)
+        if not suspects and not any(message in receipts for message in part):
+            return  # no answer at all, so the relay backs off
+        if suspects and fault_of(len(part)) is Fault.OWN:
+            receipts.refuse(part[0], suspects[part[0]])
+        size = 1 if suspects else min(2 * size, max_size)
+        pending = _sendable(pending, receipts)
+
+
+def _sendable(messages: Sequence[Message], receipts: Receipts) -> list[Message]:
+    """
+    Those without an answer that do not stand behind a postponed message of their key.
+    """
+    found, waiting = [], set[str | None]()
+    for message in messages:
+        if message in receipts.postponed and message.key is not None:
+            waiting.add(message.key)
+        elif message not in receipts and message.key not in waiting:
+            found.append(message)
+    return found
