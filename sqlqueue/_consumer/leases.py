@@ -159,6 +159,8 @@ class ClaimedRow(NamedTuple):
     reserved_token: str | None
     now: Any
     """When it was claimed."""
+    created: Any = None
+    """When it was pushed, unless that equals `due`."""
 
 
 def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: ClaimFilter) -> list[ClaimedRow]:

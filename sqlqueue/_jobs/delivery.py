@@ -94,6 +94,8 @@ class Delivery:
     failure_of: int | None = field(default=None, repr=False, compare=False)
     timeout: float | None = field(default=None, repr=False, compare=False)
     """That of its push."""
+    created: datetime | str | None = field(default=None, repr=False, compare=False)
+    """When it was pushed, as the driver reads a timestamp."""
     clock: Callable[[], float] = field(default=time.monotonic, repr=False, compare=False)
     """The monotonic clock of whoever has claimed it. All times above that are numbers are by this one."""
 

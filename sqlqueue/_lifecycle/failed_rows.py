@@ -113,6 +113,8 @@ def _from_failed(tables: Tables, changed: tuple[str, ...], without: tuple[str, .
     jobs, due = tables.jobs.c, sa.bindparam("due", type_=tables.jobs.c.due_at.type)
     listed = json_rows({name: jobs[name].type for name in changed})
     values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in (*tables.failed.c, *listed.c) if one.name in jobs}
-    values |= {"attempts": sa.literal(0), "due_at": due, "available_at": due, "created_at": due}
+    # The time of the push stays, unless it has to tell the next retry how far away the deadline was.
+    created_at = sa.case((tables.failed.c.deadline.is_(None), tables.failed.c.created_at), else_=due)
+    values |= {"attempts": sa.literal(0), "due_at": due, "available_at": due, "created_at": created_at}
     values = {name: value.label(name) for name, value in values.items() if name not in without}
     return sa.insert(tables.jobs).from_select(list(values), joined_by_id(sa.select(*values.values()), listed, tables.failed))

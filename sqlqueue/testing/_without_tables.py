@@ -120,6 +120,7 @@ def _delivery(id: int, job: BoundJob) -> Delivery:
         lease_until=now + timedelta(minutes=1),
         claimed_at=time.monotonic(),
         lease_seconds=math.inf,
+        created=now,
         headers=dict(options.stored_headers or {}),
         deadline=now + timedelta(seconds=options.deadline) if isinstance(options.deadline, int | float) else options.deadline,
     )

@@ -281,8 +281,9 @@ def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, lim
             reserved_until = statement_timestamp() + :lease, available_at = statement_timestamp() + :reach,
             reserved_by = :worker, reserved_token = :token
         FROM due WHERE job.id = due.id AND job.ctid = due.place AND {still_due}
-        RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now"""
-    return text(statement, *CLAIMED, "now")
+        RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now,
+            CASE WHEN job.created_at <> due.{due_column} THEN {_readable("job.created_at")} END AS created"""
+    return text(statement, *CLAIMED, "now", "created")
 
 
 def _id_array(ids: Iterable[int]) -> str:
