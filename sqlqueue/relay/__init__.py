@@ -5,10 +5,11 @@ Only workers import a broker's client library, so a program that just pushes nee
 """
 
 from ._destination import Destination, Message, Publisher, Receipts
+from ._envelopes import TOMBSTONE
 from ._kafka import Kafka
 from ._rabbitmq import RabbitMQ
 from ._redis import RedisStreams
 from ._relay import Relay
 from ._sqs import SQS
 
-__all__ = ["SQS", "Destination", "Kafka", "Message", "Publisher", "RabbitMQ", "Receipts", "RedisStreams", "Relay"]
+__all__ = ["SQS", "TOMBSTONE", "Destination", "Kafka", "Message", "Publisher", "RabbitMQ", "Receipts", "RedisStreams", "Relay"]

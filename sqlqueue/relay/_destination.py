@@ -7,7 +7,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Protocol
 
 from .._jobs.backoff import seconds
@@ -29,6 +29,10 @@ class Message:
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """Those of the push and of `queue.headers.fill`, such as the trace context."""
     content_type: str = "application/json"
+    pushed_at: datetime | None = None
+    """When it was pushed, in UTC by the database's clock. A relay always sets it."""
+    is_tombstone: bool = False
+    """Whether it deletes its key. Its body is empty then."""
 
     def json(self) -> Any:
         """
@@ -99,6 +103,8 @@ class Publisher(Protocol):
 class Destination(Protocol):
     """
     The address and settings of a broker. Creating one must not connect: producers create it too.
+
+    It gets tombstones only if it has the attribute `supports_tombstones = True`.
     """
 
     def connect(self) -> Publisher:

@@ -6,13 +6,12 @@ from __future__ import annotations
 
 import base64
 import dataclasses
-from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum
 from functools import lru_cache
-from typing import Any
+from typing import Any, Final
 
 from .._arguments.annotations import UnsupportedAnnotation, is_event_class, is_row
 from .._arguments.class_codecs import BUILTIN_CODECS
@@ -30,16 +29,27 @@ from .._arguments.json_codecs import (
     type_name,
 )
 from .._arguments.serialization import to_json
+from .._database.schema import in_utc
 from .._jobs.chunked import ITEM
+from .._jobs.delivery import Delivery
 from .._jobs.messages import NO_ID
 from .._jobs.options import SURROGATE
 from ..errors import ArgumentError
 from ._destination import Message
 
-__all__ = ["Envelope", "payload_of"]
+__all__ = ["TOMBSTONE", "Envelope", "payload_of"]
 
 MAX_TOPIC_BYTES = 255
 MAX_KEY_BYTES = 1024
+
+
+class _Tombstone:
+    def __repr__(self) -> str:
+        return "TOMBSTONE"
+
+
+TOMBSTONE: Final = _Tombstone()
+"""The body of a message that deletes its key from a compacted Kafka topic: a record without a value."""
 
 
 @dataclass(slots=True)
@@ -53,19 +63,22 @@ class Envelope:
     body: Any
     key: str | None = None
     base64: bool = False
+    tombstone: bool = False
+    """Stored only if true. Release 0.3 sends no item with a field that it does not know."""
 
     def __post_init__(self) -> None:
         # push_named skips the checks of a push, and a client library's error about them would pass for an endless outage.
         _check_string(self.id, "id", len(NO_ID))
         _check_string(self.topic, "topic", MAX_TOPIC_BYTES)
-        if self.key is not None:
+        if self.key is not None or self.tombstone:
             _check_string(self.key, "key", MAX_KEY_BYTES)
         if self.base64:
             self.body = base64.b64decode(self.body, validate=True)
 
-    def to_message(self, headers: Mapping[str, str]) -> Message:
+    def to_message(self, delivery: Delivery) -> Message:
         body, content_type = (self.body, "application/octet-stream") if self.base64 else (to_json(self.body).encode(), "application/json")
-        return Message(self.id, self.topic, body, self.key, headers, headers.get("content-type") or content_type)
+        content_type = delivery.headers.get("content-type") or content_type
+        return Message(self.id, self.topic, body, self.key, delivery.headers, content_type, in_utc(delivery.created), self.tombstone)
 
 
 def payload_of(topic: object, body: object, key: object) -> str:
@@ -76,6 +89,10 @@ def payload_of(topic: object, body: object, key: object) -> str:
     item: dict[str, Any] = {"id": NO_ID, "topic": _check_string(topic, "topic", MAX_TOPIC_BYTES)}
     if key is not None:
         item["key"] = _check_string(key, "key", MAX_KEY_BYTES)
+    if isinstance(body, _Tombstone):
+        if key is None:
+            raise ArgumentError("key: a tombstone needs a key")
+        return to_json({ITEM: item | {"body": "", "base64": True, "tombstone": True}})
     if isinstance(body, bytes | bytearray | memoryview):
         return to_json({ITEM: item | {"body": base64.b64encode(bytes(body)).decode(), "base64": True}})
     try:

@@ -38,6 +38,8 @@ class Kafka:
         timeout: how long to wait for a silent cluster.
     """
 
+    supports_tombstones = True
+
     def __init__(self, servers: str, *, config: Mapping[str, Any] | None = None, timeout: float | timedelta = 10) -> None:
         if "@" in check_text(servers, "servers", "a string such as host:9092,other:9092"):
             raise OptionError("servers must hold no credentials: put them into config")
@@ -131,10 +133,14 @@ class _Publisher:
     def _enqueue(self, message: Message, on_delivery: object) -> None:
         headers = {**message.headers, "id": message.id, "content-type": message.content_type}
         try:
-            self._producer.produce(message.topic, message.body, message.key, headers=headers, on_delivery=on_delivery)
+            self._producer.produce(
+                message.topic, None if message.is_tombstone else message.body, message.key, headers=headers, on_delivery=on_delivery
+            )
         except BufferError:
             self._flush()
-            self._producer.produce(message.topic, message.body, message.key, headers=headers, on_delivery=on_delivery)
+            self._producer.produce(
+                message.topic, None if message.is_tombstone else message.body, message.key, headers=headers, on_delivery=on_delivery
+            )
 
     def _flush(self) -> None:
         fewest, heard_at = len(self._producer), time.monotonic()

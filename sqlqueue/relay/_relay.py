@@ -17,9 +17,9 @@ from .._jobs.job import BoundJob, Pushed, PushTarget
 from .._jobs.messages import BoundMessage
 from .._jobs.options import HandlerOptions, PushOptions, check_integer
 from .._jobs.registry import Registry
-from ..errors import OptionError, RegistrationError
+from ..errors import ArgumentError, OptionError, RegistrationError
 from ._destination import Destination, Message
-from ._envelopes import Envelope, payload_of
+from ._envelopes import TOMBSTONE, Envelope, payload_of
 from ._sender import Sender
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ class Relay(ChunkedJob):
                 raise TypeError("a relay cannot be called: use push(session, topic, body)")
             for job in run.members:
                 job.delivery.wait_reason = "broker outage"  # recorded only if it is released
-            return sender.send([envelope.to_message(job.delivery.headers) for envelope, job in zip(envelopes, run.members, strict=True)])
+            return sender.send([envelope.to_message(job.delivery) for envelope, job in zip(envelopes, run.members, strict=True)])
 
         super().__init__(pusher, publish, name, row, code, size=size, uses_middleware=False)
         self._sender = sender
@@ -58,6 +58,8 @@ class Relay(ChunkedJob):
         A message for `Queue.push_many`, a schedule or a workflow. It takes the arguments of `push`, and gets a new id at each push.
         """
         payload, options = payload_of(topic, body, key), self._push_options()
+        if body is TOMBSTONE and not self._sender.supports_tombstones:
+            raise ArgumentError(f"body: the destination of {self.name} has no tombstones")
         if options.ordered_by is not None:
             raise OptionError("ordered_by: messages are ordered by their key, as in push(session, topic, body, key=…)")
         if headers is not None:
@@ -77,7 +79,8 @@ class Relay(ChunkedJob):
 
         Args:
             topic: RabbitMQ's routing key, Kafka's topic, or the name of the Redis stream or SQS queue.
-            body: bytes are sent as they are. JSON values, dataclasses and pydantic models are sent as JSON.
+            body: bytes are sent as they are. JSON values, dataclasses and pydantic models are sent as JSON. `TOMBSTONE` deletes the
+                key from a compacted Kafka topic.
             key: messages of one key first arrive in the order of their pushes.
             headers: strings by name, except `id` and `key`. `content-type` replaces the default content type.
 

@@ -28,6 +28,7 @@ class Sender:
     def __init__(self, name: str, destination: Destination, *, size: int, connections: int, backoff: Callable[[int], float]) -> None:
         self.captured: list[Message] | None = None
         """Takes the messages in place of the broker."""
+        self.supports_tombstones = getattr(destination, "supports_tombstones", False) is True
         self._size = size
         self._pool = PublisherPool(destination)
         self._throttle = Throttle(name, connections, backoff)
@@ -71,6 +72,11 @@ class Sender:
         """
         Returns the error if the broker is unavailable.
         """
+        for message in messages:
+            if message.is_tombstone and not self.supports_tombstones:  # its producer has another destination
+                receipts.refuse(message, "the destination has no tombstones")
+        if receipts.refused and not (messages := [message for message in messages if message not in receipts]):
+            return None
         try:
             with self._pool.borrow() as publisher:
                 # A frozen broker may store every try once it wakes up. Probing with one message keeps those duplicates few.

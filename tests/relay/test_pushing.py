@@ -7,7 +7,7 @@ import subprocess
 import sys
 import uuid
 from dataclasses import dataclass
-from datetime import date
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 
@@ -17,10 +17,11 @@ from opentelemetry.sdk.trace import TracerProvider
 
 from sqlqueue import ArgumentError, OptionError, Queue, RegistrationError, chain
 from sqlqueue.opentelemetry import instrument
-from sqlqueue.relay import SQS, Kafka, RabbitMQ, RedisStreams
+from sqlqueue.relay import SQS, TOMBSTONE, Kafka, RabbitMQ, RedisStreams
+from sqlqueue.testing import Clock
 from tests.relay.support import Scripted, closed_port
 from tests.support.brokers import AWS_ENVIRONMENT
-from tests.support.workers import jobs, work_off
+from tests.support.workers import eventually, failures, jobs, work_off, working
 
 pytestmark = pytest.mark.databases("sqlite")
 
@@ -180,6 +181,77 @@ def test_the_testing_kit_needs_no_broker(queue, events, broker):
             events.push(session, "orders", 2)
         queue.drain()
     assert ([one.json() for one in sent], broker.opened) == ([1, 2], [])
+
+
+@pytest.mark.databases("sqlite", "postgresql", "mysql", "mariadb")
+def test_a_message_has_the_time_of_its_push_however_late_it_is_sent(queue, events, broker, observer):
+    with queue.begin() as session:
+        events.push(session, "refused", 0)
+    broker.answer = lambda one, receipts: receipts.refuse(one, "not yet")
+    queue.drain()
+    with queue.begin() as session:
+        events.options(delay=60).push(session, "delayed", 1)
+        events.push(session, "first", 2, key="a")
+    with queue.begin() as session:
+        events.push(session, "second", 3, key="a")
+        events.options(available_at=datetime(2020, 1, 1, tzinfo=UTC)).push(session, "backdated", 4)
+    broker.answer = broker.be_away
+    queue.drain()
+    Clock(queue).advance(hours=1)
+    with queue.begin() as session:
+        events.push(session, "fresh", 5)
+    pushed = [row["created_at"] for row in (*failures(observer, queue), *jobs(observer, queue))]
+    queue.failed.retry(name="events")
+    broker.answer = broker.accept
+    with working(queue, None):
+        eventually(lambda: not jobs(observer, queue))
+    assert [one.pushed_at for one in sorted(broker.arrived, key=lambda one: one.body)] == pushed
+    assert {one.pushed_at.tzinfo for one in broker.arrived} == {UTC}
+
+
+def test_a_scheduled_or_chained_message_is_pushed_when_its_turn_comes(queue, events, broker):
+    queue.schedule("tick", events.bind("ticks", 0), every=3600)
+    with queue.begin() as session:
+        chain(events.options(delay=60).bind("first", 1), events.bind("second", 2)).push(session)
+    Clock(queue).advance(days=1)
+    queue.schedules.run("tick")
+    queue.drain()
+    with events.capture() as sent, queue.inline(), queue.begin() as session:
+        events.push(session, "inline", 3)
+    ages = {one.topic: round((datetime.now(UTC) - one.pushed_at) / timedelta(days=1)) for one in broker.arrived + sent}
+    assert ages == {"first": 1, "second": 0, "ticks": 0, "inline": 0}
+
+
+def test_a_tombstone_is_no_null_and_needs_a_key(queue, observer):
+    with closed_port() as port:
+        events = queue.relay("events", Kafka(f"127.0.0.1:{port}"))
+        with events.capture() as sent:
+            with queue.begin() as session:
+                with pytest.raises(ArgumentError, match="a tombstone needs a key"):
+                    events.push(session, "users", TOMBSTONE)
+                with pytest.raises(ArgumentError, match=r"body\[0\]"):
+                    events.push(session, "users", [TOMBSTONE], key="a")
+                events.push(session, "users", None, key="a")
+                events.push(session, "users", TOMBSTONE, key="a")
+            queue.drain()
+    assert [(one.body, one.is_tombstone) for one in sent] == [(b"null", False), (b"", True)]
+
+
+def test_only_a_destination_that_supports_tombstones_gets_one(queue, engine, observer, events, broker):
+    with pytest.raises(ArgumentError, match="the destination of events has no tombstones"):
+        events.bind("users", TOMBSTONE, key="a")
+    compacting, producer = Scripted(), Queue(engine)
+    compacting.supports_tombstones = True
+    elsewhere = producer.relay("events", compacting)
+    with producer.begin() as session:
+        elsewhere.push(session, "users", TOMBSTONE, key="a")
+        elsewhere.push(session, "users", 1, key="a")
+    queue.drain()
+    [failed] = failures(observer, queue)
+    assert ([one.json() for one in broker.arrived], failed["error_message"]) == ([1], "the destination has no tombstones")
+    queue.failed.retry(name="events")
+    producer.drain()
+    assert [one.is_tombstone for one in compacting.arrived] == [True]
 
 
 WITHOUT_CLIENTS = """
