@@ -559,7 +559,7 @@ def _stored_schedule_columns() -> list[sa.Column[Any]]:
         sa.Column("overlap", sa.Boolean(), nullable=False),
         sa.Column("paused", sa.Boolean(), nullable=False),
         sa.Column("next_at", _instant(), nullable=False),
-        sa.Column("available_at", _instant(), nullable=False),  # when workers look at it: next_at, or later after an error
+        sa.Column("available_at", _instant(), nullable=False),  # when workers look at it: next_at, or later after an error or a lock
         sa.Column("last_at", _instant()),
         sa.Column("last_job_id", sa.BigInteger()),
         sa.Column("last_is_batch", sa.Boolean()),

@@ -135,11 +135,13 @@ def fire_declared(
     return firing
 
 
-def set_seen(connection: sa.Connection, tables: Tables, schedules: Sequence[Schedule], moment: datetime) -> None:
+def set_seen(connection: sa.Connection, tables: Tables, schedules: Sequence[Schedule], moment: datetime, *, wait: bool) -> None:
     """
-    Say when these rules were last in the code of a running worker.
+    Say when these rules were last in the code of a running worker. Without `wait` it passes over locked rows.
     """
     table = tables.schedules
+    if not (schedules := [one for one in schedules if wait or lock_row(connection, table, one.name)]):
+        return
     statement = sa.update(table).where(table.c.name == sa.bindparam("schedule"), table.c.rule == sa.bindparam("text"))
     rows = [{"schedule": one.name, "text": one.rule.text} for one in sorted(schedules, key=lambda one: one.name)]
     connection.execute(statement.values(seen_at=moment), rows)

@@ -23,7 +23,7 @@ from .._producer.pusher import Pusher
 from .._telemetry.logs import log
 from .planning import PAUSED, Plan, Skip
 
-__all__ = ["RETRY_AFTER", "Firing", "LastRun", "fire", "log_error", "log_skips"]
+__all__ = ["RETRY_AFTER", "Firing", "LastRun", "fire", "log_error", "log_skips", "log_wait"]
 
 RETRY_AFTER = timedelta(seconds=30)
 UNFINISHED, KEY_TAKEN = "its last run had not finished", "an earlier job held the unique key"
@@ -149,6 +149,13 @@ def log_skips(name: str, skips: Iterable[Skip]) -> None:
     for first, last, reason in skips:
         times = first.isoformat() if first == last else f"{first.isoformat()} to {last.isoformat()}"
         log.log(logging.INFO if reason == PAUSED else logging.WARNING, "schedule %s skipped %s: %s", name, times, reason)
+
+
+def log_wait(name: str) -> None:
+    """
+    Say that a schedule has begun to wait for a lock.
+    """
+    log.warning("schedule %s waits for another transaction, such as one that is pushing its unique job", name)
 
 
 def log_error(name: str, error: str) -> None:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from ..errors import OptionError
 from .rules import Rule, read_rule
 
-__all__ = ["PAUSED", "Plan", "Skip", "hand_over", "plan"]
+__all__ = ["PAUSED", "Plan", "Skip", "hand_over", "is_waiting", "plan"]
 
 MAX_LATENESS = timedelta(minutes=5)
 MAX_BACKLOG = timedelta(minutes=1)
@@ -60,6 +60,13 @@ def plan(rule: Rule, due: datetime, moment: datetime, started: datetime, *, paus
         times.append(rule.next_after(times[-1]))
     skips = (Skip(due, rule.last_between(due, times[0] - timedelta.resolution), MISSED),) if due < times[0] else ()
     return Plan(tuple(times), skips, next_at)
+
+
+def is_waiting(retry_at: datetime | None, moment: datetime) -> bool:
+    """
+    Whether a worker has lately found a lock in the way of a schedule. Then it catches up, however long the lock was held.
+    """
+    return retry_at is not None and moment - retry_at <= MAX_LATENESS
 
 
 def hand_over(old_rule: str, shift: timedelta, due: datetime, first: datetime, moment: datetime) -> tuple[datetime, tuple[Skip, ...]]:

@@ -9,22 +9,25 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import cache, partial
-from typing import Any
+from typing import Any, TypeVar
 
 import sqlalchemy as sa
 
-from .._database import first_line, kind_of
+from .._database import ErrorKind, database_of, first_line, kind_of
 from .._database.queue_database import QueueDatabase
 from .._producer.pusher import Pusher
 from .._telemetry.logs import log
+from ..errors import LockTimeout
 from .declared import DeclaredSchedules
 from .declared_rows import LIVE, announce, declare, find_conflicts, fire_declared, lock_row, read_clock, set_seen, write_notes
-from .firing import RETRY_AFTER, log_error, log_skips
-from .planning import Skip, plan
-from .stored_rows import GROUP_SIZE, clock_and_first_due, due_names, fire_due, record_error
+from .firing import RETRY_AFTER, log_error, log_skips, log_wait
+from .planning import Skip, is_waiting, plan
+from .stored_rows import GROUP_SIZE, clock_and_first_due, due_names, fire_due, record_error, record_wait
 from .values import Schedule
 
 __all__ = ["Scheduler"]
+
+T = TypeVar("T")
 
 CONFIRM_EVERY = timedelta(seconds=30)
 HANDOVER = timedelta(seconds=5)
@@ -54,6 +57,8 @@ class Scheduler:
         """For each schedule that this worker has declared, when it last did."""
         self._not_before: dict[str, datetime] = {}
         """When to try again to push, after an error."""
+        self._locked_at: dict[str, datetime] = {}
+        """When a lock was last in the way of a declared schedule that still waits."""
         self._announced: datetime | None = None
         self._conflicts: Mapping[str, str] = {}
         self._clock_offset = 0.0
@@ -104,7 +109,7 @@ class Scheduler:
         """
         if schedules := list(self._declared.by_name.values()):
             seen_at = (moment or self._database.now()) - LIVE + HANDOVER
-            self._database.write(lambda connection: set_seen(connection, self._tables, schedules, seen_at))
+            self._database.write(lambda connection: set_seen(connection, self._tables, schedules, seen_at, wait=True))
 
     def _run_declared(self, schedules: Sequence[Schedule], moment: datetime | None) -> None:
         def look(connection: sa.Connection) -> tuple[datetime, dict[str, sa.Row[Any]]]:
@@ -113,7 +118,7 @@ class Scheduler:
         present, rows = self._database.read(look)
         ours = [one for one in schedules if one.name in rows and rows[one.name].rule == one.rule.text]
         if stale := [one for one in ours if present - rows[one.name].seen_at > CONFIRM_EVERY]:
-            self._database.write(lambda connection: set_seen(connection, self._tables, stale, present))
+            self._database.write(lambda connection: set_seen(connection, self._tables, stale, present, wait=False))
         jobs = cache(self._declared.jobs)
         for schedule in schedules:
             name, row, resumes = schedule.name, rows.get(schedule.name), schedule.name in self._in_force_since
@@ -133,13 +138,14 @@ class Scheduler:
 
     def _fire_declared(self, schedule: Schedule, moment: datetime) -> None:
         name, tables = schedule.name, self._tables
+        has_waited = is_waiting(self._locked_at.pop(name, None), moment)
 
         def push(connection: sa.Connection) -> Sequence[Skip]:
             row = lock_row(connection, tables.schedules, name)
             if row is None or row.next_at > moment or row.rule != schedule.rule.text:
                 return ()  # another worker was faster
-            started = self._in_force_since[name]
-            plan_by = partial(plan, due=row.next_at, moment=moment, started=started, paused=row.paused, catch_up=schedule.catch_up)
+            started, catch_up = self._in_force_since[name], schedule.catch_up or has_waited
+            plan_by = partial(plan, due=row.next_at, moment=moment, started=started, paused=row.paused, catch_up=catch_up)
             return fire_declared(connection, tables, self._pusher, schedule, row=row, plan_by=plan_by, moment=moment).skips
 
         def note(connection: sa.Connection, error: str) -> None:
@@ -149,32 +155,62 @@ class Scheduler:
         if moment < self._not_before.get(name, moment):
             return
         try:
-            log_skips(name, self._database.write(push))
+            log_skips(name, self._push(push))
+        except LockTimeout:
+            self._locked_at[name] = moment
+            if not has_waited:
+                log_wait(name)
         except Exception as error:
+            if _is_conflict(error):  # the whole database is locked
+                raise
             self._database.write(partial(note, error=first_line(error)))  # raises in an outage, which is not this schedule's fault
             self._not_before[name] = moment + RETRY_AFTER
             log_error(name, first_line(error))
 
-    def _fire_stored(self, moment: datetime, only: str | None = None) -> int:
+    def _fire_stored(self, moment: datetime, only: Sequence[str] | None = None) -> int:
         """
-        Returns how many schedules were dealt with. If a group fails, its schedules are tried one by one to find the cause.
+        Returns how many schedules were dealt with. A group that fails is halved until the cause stands alone.
         """
         database, tables = self._database, self._tables
         try:
-            firings, errors = database.write(
-                lambda connection: fire_due(connection, tables, self._pusher, moment, self._started, only=only)
-            )
+            firings, errors = self._push(lambda connection: fire_due(connection, tables, self._pusher, moment, self._started, only=only))
         except Exception as error:
-            if only is None:
-                names = database.read(lambda connection: due_names(connection, tables, moment))
-                return sum(self._fire_stored(moment, name) for name in names)
-            firings, errors = [], {only: first_line(error)}
-            database.write(lambda connection: record_error(connection, tables, only, errors[only], moment))
+            if _is_conflict(error):  # the whole database is locked
+                raise
+            if only is None or len(only) > 1:
+                names = only or database.read(lambda connection: due_names(connection, tables, moment))
+                return sum(self._fire_stored(moment, half) for half in (names[: len(names) // 2], names[len(names) // 2 :]) if half)
+            (alone,) = only
+            if isinstance(error, LockTimeout):
+                if database.write(lambda connection: record_wait(connection, tables, alone, moment)):
+                    log_wait(alone)
+                return 1
+            firings, errors = [], {alone: first_line(error)}
+            database.write(lambda connection: record_error(connection, tables, alone, errors[alone], moment))
         for firing in firings:
             log_skips(firing.name, firing.skips)
         for name, text in errors.items():
             log_error(name, text)
         return len(firings) + len(errors)
+
+    def _push(self, operation: Callable[[sa.Connection], T]) -> T:
+        """
+        Write without waiting for locks: one thread fires all schedules, and the application may hold a unique key for any time.
+
+        Raises:
+            LockTimeout: another transaction is in the way.
+        """
+
+        def write(connection: sa.Connection) -> T:
+            try:
+                with database_of(connection.dialect).without_waiting(connection):
+                    return operation(connection)
+            except Exception as error:
+                if _is_conflict(error):
+                    raise LockTimeout(first_line(error)) from error  # which is not tried again at once
+                raise
+
+        return self._database.write(write)
 
     def _announce(self, jobs: Mapping[str, str], moment: datetime) -> None:
         self._database.write(lambda connection: announce(connection, self._tables, jobs, moment))
@@ -182,3 +218,7 @@ class Scheduler:
         for name in sorted((conflicts.keys() & jobs.keys()) - self._conflicts.keys()):
             log.warning("%s. Unless a deploy is replacing one by the other, give them different names", conflicts[name])
         self._announced, self._conflicts = moment, conflicts
+
+
+def _is_conflict(error: Exception) -> bool:
+    return isinstance(error, sa.exc.DBAPIError) and kind_of(error) is ErrorKind.CONFLICT

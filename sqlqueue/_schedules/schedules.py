@@ -31,7 +31,7 @@ from .declared import DeclaredSchedules
 from .declared_rows import LIVE, fire_declared, forget_declared, list_declared, lock_row, read_clock, shift_of_declared, write_notes
 from .planning import PAUSED, Plan
 from .rules import read_rule
-from .stored_rows import encode, list_stored, run_stored, shift_of_stored, store
+from .stored_rows import encode, list_stored, remove, run_stored, shift_of_stored, store
 from .values import ScheduleInfo, ScheduleRecorder, make_schedule
 
 if TYPE_CHECKING:
@@ -245,8 +245,7 @@ class Schedules:
         return self._database.read(lambda connection: (list_declared(connection, tables), list_stored(connection, tables, narrow)))
 
     def _delete_stored(self, connection: sa.Connection, name: str) -> bool:
-        table = self._tables.stored_schedules
-        return has_v2(connection, self._tables) and connection.execute(sa.delete(table).where(table.c.name == name)).rowcount > 0
+        return has_v2(connection, self._tables) and remove(connection, self._tables, name)
 
     def _set_paused(self, name: str, *, paused: bool) -> bool:
         tables = self._tables

@@ -17,7 +17,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import database_of, first_line, now
-from .._database.schema import Query, Tables, built_once
+from .._database.schema import FAR, Query, Tables, built_once
 from .._database.versions import has_v2
 from .._jobs.job import BoundJob
 from .._jobs.messages import BoundMessage
@@ -25,9 +25,9 @@ from .._jobs.options import Key, check_job_name
 from .._jobs.workflows import Workflow, jobs_in, pack, replace_jobs, unpack
 from .._producer.pusher import Pusher
 from ..errors import ArgumentError, OptionError
-from .declared_rows import read_clock
+from .declared_rows import lock_row, read_clock
 from .firing import RETRY_AFTER, Firing, LastRun, fire
-from .planning import Plan, hand_over, plan
+from .planning import Plan, hand_over, is_waiting, plan
 from .rules import in_words, read_rule
 from .values import Schedule, ScheduleInfo, describe_work
 
@@ -39,6 +39,8 @@ __all__ = [
     "fire_due",
     "list_stored",
     "record_error",
+    "record_wait",
+    "remove",
     "run_stored",
     "scheduled_jobs",
     "shift_of_stored",
@@ -47,6 +49,7 @@ __all__ = [
 ]
 
 GROUP_SIZE = 500
+RETRY_AFTER_LOCK = timedelta(seconds=0.5)  # at the workers' next look
 MAX_BYTES = 256 * 1024
 TRACE_HEADERS = ("traceparent", "tracestate", "sentry-trace")
 """Not stored: every future run would join the trace of the request that made the schedule."""
@@ -146,6 +149,25 @@ def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definit
         return
 
 
+def remove(connection: sa.Connection, tables: Tables, name: str) -> bool:
+    """
+    Delete a schedule. Returns False if there is none.
+    """
+    table, database = tables.stored_schedules, database_of(connection.dialect)
+    deleting = sa.delete(table).where(table.c.name == name)
+    if not database.has_old_snapshots:
+        return connection.execute(deleting).rowcount > 0
+    # For a missing row InnoDB locks the gap in which others store their schedules, and a plain SELECT may not see the row. So make sure
+    # that there is one.
+    texts, flags = dict.fromkeys(("rule", "job", "payload"), ""), dict.fromkeys(("catch_up", "overlap", "paused"), False)
+    database.insert_or_lock(
+        connection, table, {"name": name, **texts, **flags, **dict.fromkeys(("next_at", "available_at", "set_at"), FAR)}
+    )
+    was_there = connection.scalar(database.lock(sa.select(table.c.set_at != FAR).where(table.c.name == name), wait=True))
+    connection.execute(deleting)
+    return bool(was_there)
+
+
 def list_stored(connection: sa.Connection, tables: Tables, narrow: Callable[[Query], Query]) -> list[ScheduleInfo]:
     """
     The stored schedules that a query finds. None on version 1.
@@ -196,13 +218,14 @@ def due_names(connection: sa.Connection, tables: Tables, moment: datetime) -> Se
 
 
 def fire_due(
-    connection: sa.Connection, tables: Tables, pusher: Pusher, moment: datetime, started: datetime | None, *, only: str | None = None
+    connection: sa.Connection, tables: Tables, pusher: Pusher, moment: datetime, started: datetime | None, *, only: Sequence[str] | None
 ) -> tuple[list[Firing], dict[str, str]]:
     """
     Fire a group of due schedules that nobody has locked. Returns them, and the errors of those that cannot be read.
 
     Args:
         started: when this worker started. None pushes each schedule once, however late it is.
+        only: their names, if not all that are due.
     """
 
     @cache
@@ -210,17 +233,19 @@ def fire_due(
         rule = read_rule(text).shifted(shift)
         return plan(rule, min(due, moment), moment, started or moment, paused=paused, catch_up=catch_up or started is None)
 
-    columns = tables.stored_schedules.c
-    needed = columns[
-        "name", "payload", "unique_options", "overlap", "last_job_id", "last_is_batch", "rule", "next_at", "paused", "catch_up"
-    ]
-    query = sa.select(*needed).where(columns.available_at <= moment)
-    query = query.order_by(columns.available_at).limit(GROUP_SIZE) if only is None else query.where(columns.name == only)
+    table, database = tables.stored_schedules, database_of(connection.dialect)
+    columns = table.c
+    pushing = columns["name", "payload", "unique_options", "overlap", "last_job_id", "last_is_batch"]
+    timing = columns["rule", "next_at", "paused", "catch_up", "available_at", "error"]
+    query = sa.select(*pushing, *timing).where(columns.available_at <= moment)
+    query = database.lock_by_key(query, table) if only else database.lock(query.order_by(columns.available_at).limit(GROUP_SIZE))
     firings, errors = [], {}
-    for name, payload, unique, overlap, last_id, is_batch, *timing in connection.execute(database_of(connection.dialect).lock(query)).all():
+    for row in connection.execute(query, {"ids": list(only)} if only else {}).all():
+        name, payload, unique, overlap, last_id, is_batch, rule, due, paused, catch_up, *_ = row
         try:
             work, shift = _decode(payload, unique, pusher), shift_of_stored(payload)
-            firings.append(Firing(name, work, overlap, plan_for(shift, *timing), LastRun(last_id, bool(is_batch)), shift))
+            planned = plan_for(shift, rule, due, paused, catch_up or _is_waiting(row, moment))
+            firings.append(Firing(name, work, overlap, planned, LastRun(last_id, bool(is_batch)), shift))
         except Exception as error:
             errors[name] = first_line(error)
             record_error(connection, tables, name, errors[name], moment)
@@ -245,9 +270,32 @@ def record_error(connection: sa.Connection, tables: Tables, name: str, error: st
     """
     Move a schedule out of the others' way for a while. It keeps its due time.
     """
+    _postpone(connection, tables, name, moment, RETRY_AFTER, error=database_of(connection.dialect).storable(connection, error))
+
+
+def record_wait(connection: sa.Connection, tables: Tables, name: str, moment: datetime) -> bool:
+    """
+    `record_error` for a lock, which is not the schedule's fault. Returns whether it has just begun to wait.
+    """
+    before = _postpone(connection, tables, name, moment, RETRY_AFTER_LOCK, error=None)
+    return before is not None and not _is_waiting(before, moment)
+
+
+def _postpone(
+    connection: sa.Connection, tables: Tables, name: str, moment: datetime, by: timedelta, *, error: str | None
+) -> sa.Row[Any] | None:
+    """
+    Returns the row as it was, or None if somebody else is dealing with it.
+    """
     table = tables.stored_schedules
-    values = {"error": database_of(connection.dialect).storable(connection, error), "available_at": moment + RETRY_AFTER}
-    connection.execute(sa.update(table).where(table.c.name == name, table.c.available_at <= moment).values(values))
+    if (row := lock_row(connection, table, name)) is None or row.available_at > moment:
+        return None
+    connection.execute(sa.update(table).where(table.c.name == name).values(error=error, available_at=moment + by))
+    return row
+
+
+def _is_waiting(row: sa.Row[Any], moment: datetime) -> bool:
+    return row.available_at > row.next_at and row.error is None and is_waiting(row.available_at, moment)
 
 
 def _move_on(connection: sa.Connection, tables: Tables, firings: Sequence[Firing], moment: datetime) -> None:

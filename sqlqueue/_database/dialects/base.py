@@ -237,6 +237,12 @@ class Database(ABC):
         if not self.locks_rows:
             connection.execute(sa.delete(tables.keys).where(sa.false()))
 
+    def without_waiting(self, connection: sa.Connection) -> AbstractContextManager[None]:
+        """
+        Inside the block, a statement that meets a locked row fails as soon as the server allows. The caller has to roll back then.
+        """
+        return nullcontext()
+
     def holds_write_lock(self, connection: sa.Connection) -> bool:
         """
         Whether every other writer certainly has to wait for this connection's transaction.

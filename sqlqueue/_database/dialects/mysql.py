@@ -38,7 +38,7 @@ __all__ = ["MySQL", "by_ordered_index", "by_primary_key", "by_ready_index", "joi
 UNDOING = (1213, 1020, 1206, 3101)
 LOCK_TIMEOUT = 1205
 HOPS = 50
-GUARDED = "sqlqueue_guarded"
+GUARDED, NOWAIT = "sqlqueue_guarded", "sqlqueue_nowait"
 
 
 class MySQL(Database):
@@ -96,6 +96,21 @@ class MySQL(Database):
         super().guard(connection)
         listen_once(connection.dialect, "handle_error", _leave_if_undone)
         connection.info[GUARDED] = weakref.ref(connection)  # this Connection, not the next one that gets the driver's from the pool
+
+    @contextmanager
+    def without_waiting(self, connection: sa.Connection) -> Iterator[None]:
+        """
+        MySQL waits for at least a second, and has no INSERT … NOWAIT. So inserts of keys try the lock first.
+        """
+        theirs = int(connection.exec_driver_sql("SELECT @@innodb_lock_wait_timeout").scalar_one())
+        connection.exec_driver_sql("SET SESSION innodb_lock_wait_timeout = 1")
+        (info := connection.info)[NOWAIT] = True
+        try:
+            yield
+        finally:
+            info.pop(NOWAIT, None)
+            if not connection.invalidated:
+                connection.exec_driver_sql(f"SET SESSION innodb_lock_wait_timeout = {theirs}")
 
     def version_problem(self, dialect: sa.Dialect) -> str | None:
         return json_table_problem(dialect)
@@ -212,6 +227,7 @@ class MySQL(Database):
         A plain INSERT and its error 1062: the error undoes only its own statement, and locks only the row in question. INSERT IGNORE would
         swallow other errors, and ON DUPLICATE KEY UPDATE reports one row either way.
         """
+        _try_lock(connection, table, values, shared=True)
         try:
             connection.execute(sa.insert(table).values(dict(values)))
         except IntegrityError as error:
@@ -248,8 +264,16 @@ class MySQL(Database):
         The error 1062 leaves a shared lock. Two transactions that have one, and both want to change the row, are a deadlock.
         """
         (key,) = table.primary_key.columns
+        _try_lock(connection, table, values, shared=False)
         connection.execute(mysql.insert(table).values(dict(values)).on_duplicate_key_update({key.name: key}))
         return False
+
+
+def _try_lock(connection: sa.Connection, table: sa.Table, values: Mapping[str, Any], *, shared: bool) -> None:
+    if NOWAIT in connection.info:
+        (key,) = table.primary_key.columns
+        query = sa.select(key).where(key == values[key.name]).with_for_update(read=shared, nowait=True)
+        connection.execute(by_primary_key(query, table)).all()
 
 
 def by_primary_key(query: Query, table: sa.Table) -> Query:

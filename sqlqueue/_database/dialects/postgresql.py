@@ -109,16 +109,19 @@ class PostgreSQL(Database):
         """
         The planner scans a short queue. At SERIALIZABLE that counts as reading every job, so all handlers would conflict.
         """
-        return self._costly_scans(connection) if self._isolation_level(connection) == "serializable" else nullcontext()
+        # Not enable_seqscan, whose penalty starts the JIT compiler where a scan is needed.
+        return self._with(connection, "seq_page_cost", "100") if self._isolation_level(connection) == "serializable" else nullcontext()
+
+    def without_waiting(self, connection: sa.Connection) -> AbstractContextManager[None]:
+        return self._with(connection, "lock_timeout", "20ms")  # 0 would turn it off
 
     @contextmanager
-    def _costly_scans(self, connection: sa.Connection) -> Iterator[None]:
-        # SHOW and SET take no snapshot. Not enable_seqscan, whose penalty starts the JIT compiler where a scan is needed.
-        with self.writing(connection):
-            theirs = float(connection.exec_driver_sql("SHOW seq_page_cost").scalar_one())
-            connection.exec_driver_sql("SET LOCAL seq_page_cost = 100")
+    def _with(self, connection: sa.Connection, setting: str, value: str) -> Iterator[None]:
+        with self.writing(connection):  # SHOW and SET take no snapshot
+            theirs = connection.exec_driver_sql(f"SHOW {setting}").scalar_one()
+            connection.exec_driver_sql(f"SET LOCAL {setting} = '{value}'")
             yield  # after an error the rollback restores it
-            connection.exec_driver_sql(f"SET LOCAL seq_page_cost = {theirs}")
+            connection.exec_driver_sql(f"SET LOCAL {setting} = '{theirs}'")
 
     def _isolation_level(self, connection: sa.Connection) -> str:
         """
