@@ -124,8 +124,12 @@ class JobSource:
             passed.low_water_marks[key] = mark
         if claim.has_surplus and self._lanes.get(request.queues) is not known:
             self._lanes.invalidate()  # its search has taken the rows for leased that it then put back
-        claim.report(self._listeners)
-        self._repairs.follow_up(work)
+        try:
+            claim.report(self._listeners)
+            self._repairs.follow_up(work)
+        except BaseException:
+            self._writer.note_lost(claim)
+            raise
         return claim
 
     def _claim_one_by_one(self, request: ClaimRequest, until: float) -> list[Delivery]:

@@ -33,6 +33,7 @@ from .._jobs.signature import Signature
 from .._lifecycle.in_handler import complete_in_handler
 from .._producer.run_sessions import sessions_of
 from .._runs.handler_run import CommitPage, HandlerRun
+from .._runs.held_job import HeldJob
 from .._telemetry import tracing
 from .._telemetry.logs import log
 from ..errors import JobTimeout
@@ -160,6 +161,8 @@ class _Call:
         self._is_sensitive = self._has_raised = False
         self._is_committed = False
         """The transaction of a transactional handler has completed the job."""
+        self._is_refused = False
+        """The handler was not allowed to start."""
 
     def prepare(self, in_session: InSession, loop: HandlerLoop | None = None) -> CallNext:
         """
@@ -193,9 +196,27 @@ class _Call:
         call = self._caller(
             signature, in_session, signature.bind(job.function, arguments, *((context,) if signature.takes_context else ()))
         )
+        call = partial(self._after_middleware, call) if layers else call
         return wrap(
             call, [adapted(layer, is_async=signature.is_async, loop=loop) for layer in layers], context, is_async=signature.is_async
         )
+
+    def _after_middleware(self, call: CallNext) -> Any:
+        """
+        Middleware may have waited for any time.
+        """
+        self._refuse_unless(all(held.may_start for held in self._run.members or (self._run.held,)))
+        return call()
+
+    def _begin(self) -> None:
+        run = self._run
+        self._refuse_unless(all(map(HeldJob.begin, run.members)) if run.members else run.held.begin())
+        run.host.report_state()
+
+    def _refuse_unless(self, may_start: bool) -> None:
+        if not may_start:
+            self._is_refused = True
+            raise Release  # which middleware does not take for a failure
 
     def _caller(self, signature: Signature, in_session: InSession, handler: Callable[..., Any]) -> CallNext:
         if signature.session_type is None:
@@ -225,7 +246,7 @@ class _Call:
 
     def _call(self, handler: Callable[..., Any]) -> Any:
         run = self._run
-        run.host.report_state()
+        self._begin()
         try:
             if self._timeout is None:
                 return self._checked(handler())
@@ -238,7 +259,7 @@ class _Call:
             raise
 
     async def _call_async(self, handler: Callable[..., Any]) -> Any:
-        self._run.host.report_state()
+        self._begin()
         try:
             if self._timeout is None:
                 return self._checked(await handler())
@@ -320,6 +341,8 @@ class _Call:
         self._run.arguments = dict  # they may be large, and the job is held until it is settled
         if self._run.sessions is not None:
             error = self._run.sessions.checked_ending(error)
+        if self._is_refused:  # whatever middleware has made of that
+            return RETURNED if self._trace is None else self._trace.end(RETURNED)
         if error is not None and self._is_committed:
             log.warning(
                 "job %d (%s) is done; then its middleware raised %s", *self._run.held.label, type(error).__name__, job=self._delivery
@@ -355,6 +378,6 @@ class _Call:
         """
         if self._is_committed or self._timed_out:
             return self.judge(error)
-        if self._options.on_worker_lost == "fail":
+        if self._options.on_worker_lost == "fail" and self._run.held.has_begun:
             return self.judge(Fail("the program has cancelled its handler, and it must not be repeated"))
         return self.judge(Release())

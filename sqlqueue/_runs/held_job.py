@@ -64,8 +64,11 @@ class HeldJob:
     written_progress: Progress | None = None
     """The last persisted progress."""
     is_start_written: bool = False
+    is_recalled: bool = False
 
     # Written by the handler's run.
+    has_begun: bool = False
+    """Its handler has been called. A job that has `started` may still wait for middleware, the event loop or a connection."""
     progress: Progress | None = None
     has_place: bool = False
     """It holds a slot of a concurrency limit, as long as its lease has never ended."""
@@ -102,6 +105,20 @@ class HeldJob:
         A job past its deadline is only returned. The next claim fails it, by the database's clock.
         """
         return not (self.lost or self.is_withdrawn or self.lease_left < 0 or self.delivery.expires_within(0))
+
+    def begin(self) -> bool:
+        """
+        Note that its handler is called. Returns False if it must not be.
+        """
+        self.has_begun = True
+        return not self.is_recalled
+
+    def recall(self) -> bool:
+        """
+        Make `begin` fail. Returns False if it is too late. Both write before they read, so at most one succeeds.
+        """
+        self.is_recalled = True
+        return not self.has_begun
 
     def confirm(self, asked: float) -> None:
         """

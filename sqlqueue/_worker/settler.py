@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 
 from .._consumer.consumer import Consumer
@@ -107,16 +108,27 @@ class Settler:
 
     def settle_rest(self) -> None:
         """
-        The last try, when no step follows and the slots start nothing more. Covers all jobs that are not running.
+        The last try, when no step follows and the slots start nothing more. Covers all jobs whose handlers are not running.
 
         It also reads `InFlight`: any thread may have had a job in hand when the worker stopped, or have died with it.
         """
         for held in self._in_flight.running():
-            if held.started is None:
+            if held.recall():
                 held.outcome = RETURNED
         ended = [held for held in self._in_flight.all() if held.outcome is not None and not held.outcome.committed]
-        if rest := list(dict.fromkeys(self._again + self._ended.first(len(self._ended)) + ended)):
-            self._settle(rest, is_last_try=True)
+        rest = list(dict.fromkeys(self._again + self._ended.first(len(self._ended)) + ended))
+        try:
+            if rest:
+                self._settle(rest, is_last_try=True)
+        except BaseException:  # one kind of outcome may be what has stopped the worker, and must not take the others with it
+            for status in Status:
+                if alike := [held for held in rest if held.outcome and held.outcome.status is status and held.lease in self._in_flight]:
+                    with suppress(Exception):
+                        self._settle(alike, is_last_try=True)
+            raise
+        finally:
+            with suppress(*DATABASE_ERRORS):
+                self._consumer.writer.give_back()
 
     def _settle_next(self, count: int) -> None:
         group = self._again + self._ended.first(count)

@@ -98,6 +98,16 @@ queue.job(name="mail_in_slot", middleware=[WithoutOverlapping("slot", release_af
 queue.job(name="mail_in_thread", isolated=False)(mail.function)
 
 
+def wait_until_lost(context: JobContext) -> Iterator[None]:
+    note("waiting")
+    while not context.lost:
+        time.sleep(0.01)
+    yield
+
+
+queue.job(name="mail_when_lost", middleware=[wait_until_lost])(mail.function)
+
+
 @queue.chunked(name="chunk")
 def chunk(numbers: list[int]) -> None:
     note("chunk")

@@ -52,6 +52,15 @@ def test_a_runaway_regex_is_one_failed_job_and_harms_nothing_else(host: Host) ->
 
 
 @on_sqlite
+def test_a_job_that_is_lost_while_its_middleware_waits_does_not_start(host: Host, shop: Queue, observer: Engine) -> None:
+    host.push("mail_when_lost")
+    with working(shop, isolated=True, concurrency=1, lease=3):
+        host.notes("waiting")
+        change(observer, shop, {"reserved_token": "another"})
+    assert host.notes("mail", at_least=0) == []
+
+
+@on_sqlite
 def test_context_progress_results_middleware_and_logs_work_as_in_a_thread(
     host: Host, shop: Queue, observer: Engine, caplog: pytest.LogCaptureFixture
 ) -> None:

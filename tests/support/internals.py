@@ -33,6 +33,7 @@ from sqlqueue._consumer.lanes import LaneCache
 from sqlqueue._consumer.leases import ClaimedRow, Lane, Lease
 from sqlqueue._consumer.outcome_writer import OutcomeWriter
 from sqlqueue._consumer.renewals import renew_leases
+from sqlqueue._consumer.repairs import Repairs
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._consumer.settlements import Results, Settlement
 from sqlqueue._database import MAX_IDS_PER_STATEMENT as GROUP
@@ -91,9 +92,11 @@ from sqlqueue._unique.taking import UNTIL_STARTED
 from sqlqueue._waiting.admission import acquire_slot
 from sqlqueue._worker import Summary, change_listener, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
+from sqlqueue._worker.claimer import Claimer
 from sqlqueue._worker.ended_jobs import EndedJobs
 from sqlqueue._worker.host import WorkerHost
 from sqlqueue._worker.isolation.loading import QueueLoader
+from sqlqueue._worker.lease_renewer import LeaseRenewer
 from sqlqueue._worker.memory import memory_in_use
 from sqlqueue._worker.outages import LONGEST_OUTAGE
 from sqlqueue._worker.periodic import Periodic, Task
@@ -103,6 +106,7 @@ from sqlqueue._worker.policy import settling as settle_policy
 from sqlqueue._worker.policy import shutdown as shutdown_policy
 from sqlqueue._worker.services import Services
 from sqlqueue._worker.settings import Environment
+from sqlqueue._worker.settler import Settler
 from sqlqueue._worker.slots import Slots
 from sqlqueue._worker.supervisor import Supervisor
 from sqlqueue._worker.wakeups import SocketWakeup, Wakeup
@@ -133,6 +137,7 @@ __all__ = [
     "BlockingCalls",
     "ClaimRequest",
     "ClaimedRow",
+    "Claimer",
     "Consumer",
     "EndedJobs",
     "Environment",
@@ -148,6 +153,7 @@ __all__ = [
     "Lane",
     "LaneCache",
     "Lease",
+    "LeaseRenewer",
     "Limit",
     "Listener",
     "Listeners",
@@ -159,10 +165,12 @@ __all__ = [
     "Quarantine",
     "Rate",
     "Registry",
+    "Repairs",
     "Results",
     "ServerKind",
     "Services",
     "Settlement",
+    "Settler",
     "Signature",
     "Slots",
     "SocketWakeup",

@@ -96,7 +96,7 @@ class ChildPool:
         if child is None:
             return RETURNED
         run = IsolatedRun(self._app, child, held, host)
-        outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds) if held.may_start else RETURNED
+        outcome = run.run(wants_all_progress=JobProgressed in self._listeners.kinds) if held.may_start and held.begin() else RETURNED
         if child.is_killed:
             self._end_transaction(held)
         with self._guard:
