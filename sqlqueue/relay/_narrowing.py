@@ -37,7 +37,7 @@ def send_narrowing(messages: Sequence[Message], receipts: Receipts, attempt: Att
             return  # no answer at all, so the relay backs off
         if suspects and fault_of(len(part)) is Fault.OWN:
             receipts.refuse(part[0], suspects[part[0]])
-        size = 1 if suspects else min(2 * size, max_size)
+        size = 1 if suspects else max(size, min(2 * size, max_size))
         pending = _sendable(pending, receipts)
 
 
