@@ -34,6 +34,11 @@ SMOKE = [
     f"tests/{name}.py"
     for name in ("producer/test_push", "producer/test_push_async", "consumer/test_claim", "worker/test_worker", "migrations/test_install")
 ]
+RELAY_SMOKE = (
+    "tests/relay",
+    "-k",
+    "arrive_unchanged or around_a_refused or tls_checks or user_without or two_streams or close_the_channel or queue_url or line_break",
+)
 IN_PARALLEL = ("-n", "auto", "--dist", "worksteal")
 REGULAR = "not chaos and not nightly and not compatibility"
 
@@ -138,7 +143,8 @@ def docs(session: nox.Session) -> None:
 def lowest_versions() -> list[str]:
     """Every direct dependency of pyproject.toml, pinned to the floor that stands there."""
     extras = PYPROJECT["project"]["optional-dependencies"]
-    wanted = PYPROJECT["project"]["dependencies"] + extras["postgresql"] + extras["mysql"]
+    clients = [client for name in ("postgresql", "mysql", "rabbitmq", "kafka", "redis", "sqs") for client in extras[name]]
+    wanted = PYPROJECT["project"]["dependencies"] + clients
     return [re.sub(r"^([\w.-]+(?:\[[\w,-]+\])?)>=([\w.]+)$", r"\1==\2", requirement) for requirement in wanted]
 
 
@@ -151,8 +157,12 @@ def lowest(session: nox.Session) -> None:
     # The Flask that goes with the lowest click does not go with a newer Werkzeug, which it does not say.
     session.install("-e", ".[all]", *pins, "werkzeug<3", *nox.project.dependency_groups(PYPROJECT, "test"))
     # Old releases may use what a newer Python deprecates; that is not ours to fix.
-    options = ("-W", "ignore::DeprecationWarning", "-m", "not slow and not nightly and not chaos")
-    session.run("pytest", *options, *(session.posargs or SMOKE), env={"SQLQUEUE_TEST_DATABASES": "sqlite"})
+    pytest, only = ("pytest", "-W", "ignore::DeprecationWarning"), {"SQLQUEUE_TEST_DATABASES": "sqlite"}
+    if session.posargs:
+        session.run(*pytest, *session.posargs, env=only)
+    else:
+        session.run(*pytest, "-m", f"not slow and {REGULAR}", *SMOKE, env=only)
+        session.run(*pytest, *RELAY_SMOKE, env=only)
 
 
 @nox.session
