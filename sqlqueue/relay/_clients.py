@@ -15,7 +15,7 @@ from .._jobs.backoff import seconds
 from ..errors import OptionError
 from ._destination import Message, Receipts
 
-__all__ = ["TOPIC_WAIT", "check_timeout", "check_topic_wait", "import_client", "one_per_key", "split_url"]
+__all__ = ["TOPIC_WAIT", "check_timeout", "check_topic_wait", "import_client", "one_per_key", "split_url", "unanswered"]
 
 TOPIC_WAIT = 60
 
@@ -64,3 +64,10 @@ def one_per_key(messages: Sequence[Message], receipts: Receipts) -> Iterator[lis
         if ready := [message for message in candidates if message.key not in waiting]:
             yield ready
             waiting.update(message.key for message in ready if message not in receipts.confirmed and message not in receipts.refused)
+
+
+def unanswered(messages: Sequence[Message], topic: str, receipts: Receipts) -> list[Message]:
+    """
+    The messages that share an answer about their whole topic, so they need not be sent.
+    """
+    return [message for message in messages if message.topic == topic and message not in receipts]

@@ -11,7 +11,13 @@ from contextlib import contextmanager, suppress
 
 from ._destination import Destination, Publisher
 
-__all__ = ["PublisherPool"]
+__all__ = ["Blocked", "PublisherPool"]
+
+
+class Blocked(TimeoutError):
+    """
+    The broker takes nothing, and would not notice that the connection is closed. So the pool keeps this one.
+    """
 
 
 class PublisherPool:
@@ -34,8 +40,11 @@ class PublisherPool:
             publisher = self._destination.connect()
         try:
             yield publisher
-        except BaseException:
+        except BaseException as error:
             self.close()  # the others lead to the same broker
+            if isinstance(error, Blocked):
+                with self._lock:
+                    idle = self._idle.setdefault(os.getpid(), [])
             raise
         finally:
             with self._lock:

@@ -18,18 +18,22 @@ from typing import Any
 from urllib.parse import unquote
 
 from ..errors import OptionError
-from ._clients import check_timeout, import_client, one_per_key, split_url
+from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url, unanswered
 from ._destination import Message, Publisher, Receipts
+from ._narrowing import send_narrowing
+from ._pool import Blocked
+from ._topics import Topics
 
 __all__ = ["RabbitMQ"]
 
 MAX_NAME_BYTES = 255
+HEARTBEAT_SECONDS = 60  # without heartbeats, RabbitMQ never notices that a blocked connection is gone
 MAX_IDLE_SECONDS = 30.0  # nothing sends heartbeats between chunks, and load balancers drop silent connections
 CAUTIOUS_SECONDS = 300.0
 CLOSE_TIMEOUT = 0.25
 WRITE_BYTES = 256 * 1024
-METHOD_FRAME, PERSISTENT = 1, 2
-ACCESS_REFUSED, PRECONDITION_FAILED = 403, 406
+HEADER_OVERHEAD, PROPERTIES_OVERHEAD = 6, 29  # bytes for lengths, types and flags in a content header frame
+METHOD_FRAME, HEARTBEAT_FRAME, PERSISTENT = 1, 8, 2
 
 
 class RabbitMQ:
@@ -39,7 +43,8 @@ class RabbitMQ:
     Args:
         url: `amqp://user:password@host:port/vhost`, or `amqps://…` for TLS with a verified certificate and host name.
         exchange: an existing exchange. The default exchange routes to the queue that is named like the topic.
-        mandatory: False lets RabbitMQ drop a message that no queue is bound for. By default it moves to the failed table.
+        mandatory: False lets RabbitMQ drop a message that no queue is bound for. By default it waits for one.
+        topic_wait: how long messages wait for a missing queue or a forbidden topic before they move to the failed table.
         timeout: how long to wait for a silent broker.
         ssl: py-amqp's TLS options, such as `ca_certs`, `certfile` and `keyfile`.
     """
@@ -50,6 +55,7 @@ class RabbitMQ:
         *,
         exchange: str = "",
         mandatory: bool = True,
+        topic_wait: float | timedelta = TOPIC_WAIT,
         timeout: float | timedelta = 10,
         ssl: Mapping[str, Any] | None = None,
     ) -> None:
@@ -61,7 +67,7 @@ class RabbitMQ:
             raise OptionError("ssl must be a dict, and needs a URL that begins with amqps://")
         if not isinstance(exchange, str) or len(exchange.encode()) > MAX_NAME_BYTES:
             raise OptionError(f"exchange must be a string of at most {MAX_NAME_BYTES} bytes")
-        self._route = _Route(exchange, bool(mandatory))
+        self._route = _Route(exchange, bool(mandatory), Topics(topic_wait))
         self._timeout = check_timeout(timeout)
         self._options = {
             "host": f"{f'[{host}]' if ':' in host else host}:{parts.port or (5671 if uses_tls else 5672)}",
@@ -69,7 +75,7 @@ class RabbitMQ:
             "password": "guest" if parts.password is None else unquote(parts.password),
             "login_method": None if parts.password is None else "PLAIN",  # py-amqp would prefer the client certificate
             "virtual_host": unquote(parts.path[1:]) or "/",
-            "ssl": uses_tls and {"server_hostname": host, **(ssl or {})},  # without the name, py-amqp accepts any host's certificate
+            "ssl": uses_tls and _tls_options(host, ssl or {}),
         }
 
     def __repr__(self) -> str:
@@ -77,6 +83,18 @@ class RabbitMQ:
 
     def connect(self) -> Publisher:
         return _Publisher(self._options, self._route, self._timeout)
+
+
+def _tls_options(host: str, ssl: Mapping[str, Any]) -> dict[str, Any]:
+    """
+    By default py-amqp accepts any host's certificate, and with a `context` its handshake has no timeout.
+    """
+    options = {"server_hostname": host, "do_handshake_on_connect": False, **ssl}
+    if context := ssl.get("context"):
+        if not isinstance(context, Mapping):
+            raise OptionError("ssl: context must be a dict of arguments for ssl.create_default_context")
+        options["context"] = {"check_hostname": True, **context}
+    return options
 
 
 @dataclass(slots=True)
@@ -87,6 +105,7 @@ class _Route:
 
     exchange: str
     mandatory: bool
+    topics: Topics
     nacked_at: float = -math.inf
 
 
@@ -102,12 +121,14 @@ class _Publisher:
         self._connection = self._amqp.Connection(
             **self._options,
             connect_timeout=self._timeout,
+            heartbeat=HEARTBEAT_SECONDS,
+            frame_handler=self._frame_handler,
             socket_settings=tcp,
             client_properties={"connection_name": "sqlqueue relay"},
             on_blocked=self._on_blocked,
             on_unblocked=self._on_blocked,
         )
-        self._last_tag, self._used_at, self._is_blocked = 0, time.monotonic(), False
+        self._last_tag, self._active_at, self._is_blocked = 0, time.monotonic(), False
         try:
             self._connection.connect()
             self._connection.sock.settimeout(self._timeout)
@@ -116,6 +137,20 @@ class _Publisher:
         except BaseException:
             self._connection.collect()
             raise
+
+    def _frame_handler(self, connection: Any, callback: object) -> Callable[[Any], Any]:
+        handle = self._amqp.method_framing.frame_handler(connection, callback)
+
+        def on_frame(frame: Any) -> Any:
+            if frame[0] != HEARTBEAT_FRAME:
+                self._active_at = time.monotonic()
+            elif time.monotonic() - self._active_at > self._timeout:  # heartbeats keep the socket's timeout from ending a wait
+                raise TimeoutError
+            else:
+                connection.send_heartbeat()
+            return handle(frame)
+
+        return on_frame
 
     def _on_blocked(self, reason: str | None = None) -> None:
         self._is_blocked = reason is not None
@@ -127,49 +162,83 @@ class _Publisher:
                 self._connection.close()
         self._connection.collect()
 
+    def _reopen(self) -> None:
+        self.close()
+        self._open()
+
     def send(self, messages: Sequence[Message], receipts: Receipts, /) -> None:
-        if time.monotonic() - self._used_at > MAX_IDLE_SECONDS:
-            self.close()
-            self._open()
-        for message in messages:
-            if any(len(name.encode()) > MAX_NAME_BYTES for name in (message.topic, message.content_type, *message.headers)):
-                receipts.refuse(message, f"RabbitMQ limits topics, content types and header names to {MAX_NAME_BYTES} bytes")
-        messages = [message for message in messages if message not in receipts.refused]
-        # A queue at its length limit rejects one message and accepts the next.
-        is_cautious = time.monotonic() - self._route.nacked_at < CAUTIOUS_SECONDS
+        crashes: dict[Message, str] = {}
         try:
-            for part in one_per_key(messages, receipts) if is_cautious else [messages]:
-                if self._try(part, receipts) is not None:
-                    self._send_singly(part, receipts)
+            self._prepare()
+            for message in messages:
+                if reason := _excess(message, self._connection.frame_max):
+                    receipts.refuse(message, reason)
+            # One at a time after a refusal: RabbitMQ stores the messages before the bad one, but may not confirm them.
+            send_narrowing(messages, receipts, partial(self._attempt, messages, receipts, crashes), max_size=1)
         except TimeoutError:
-            why = "blocks publishers because of a memory or disk alarm" if self._is_blocked else f"was silent for {self._timeout:g} s"
-            raise TimeoutError(f"RabbitMQ {why}") from None
-        self._used_at = time.monotonic()
+            if self._is_blocked and self._connection.connected:
+                raise Blocked("RabbitMQ blocks publishers because of a memory or disk alarm") from None
+            raise TimeoutError(f"RabbitMQ was silent for {self._timeout:g} s") from None
+        for message, reason in crashes.items():
+            if any(later.topic == message.topic and later in receipts.confirmed for later in messages[messages.index(message) :]):
+                del receipts.postponed[message], receipts.fail_after[message]
+                receipts.refuse(message, reason)
 
-    def _send_singly(self, messages: Sequence[Message], receipts: Receipts) -> None:
-        """
-        RabbitMQ has closed the channel without naming the bad message, and has dropped those behind it.
-        """
-        for part in one_per_key(messages, receipts):
-            for message in part:
-                if message not in receipts and (reason := self._try([message], receipts)) is not None:
-                    receipts.refuse(message, f"RabbitMQ refused the message: {reason}")
+    def _prepare(self) -> None:
+        idle, self._active_at = time.monotonic() - self._active_at, time.monotonic()
+        if self._is_blocked:
+            with suppress(self._amqp.ChannelError):
+                while self._is_blocked:
+                    self._connection.drain_events()
+            self._reopen()  # or late answers would be taken for those of the next messages
+        elif idle > min(MAX_IDLE_SECONDS, self._connection.heartbeat / 2):
+            self._reopen()
 
-    def _try(self, messages: Sequence[Message], receipts: Receipts) -> str | None:
+    def _attempt(
+        self, chunk: Sequence[Message], receipts: Receipts, crashes: dict[Message, str], messages: Sequence[Message]
+    ) -> dict[Message, str]:
         """
-        Returns the reason if one of the messages made RabbitMQ close the channel.
+        Args:
+            crashes: collects the messages that closed the connection alone. That is their own fault if their topic works afterwards.
         """
+        amqp, topics, part = self._amqp, self._route.topics, self._in_safe_order(messages)
         try:
-            self._write(messages)
-            self._await_confirms(messages, receipts)
-        except self._amqp.ChannelError as error:
-            reason = str(error.reply_text)
-            if error.reply_code != PRECONDITION_FAILED and not (error.reply_code == ACCESS_REFUSED and "access to topic" in reason):
-                raise  # a missing exchange or permission concerns every message
-            self._last_tag = 0  # py-amqp has reopened the channel
-            self._channel.confirm_select()
-            return reason
-        return None
+            self._write(part)
+            self._await_confirms(part, receipts)
+        except (amqp.PreconditionFailed, amqp.AccessRefused, amqp.IrrecoverableConnectionError) as error:  # a shutdown is none of these
+            if is_crash := isinstance(error, amqp.ConnectionError):
+                self._reopen()
+            else:
+                self._last_tag = 0  # py-amqp has reopened the channel
+                self._channel.confirm_select()
+            reason = f"RabbitMQ {'closed the connection over' if is_crash else 'refused'} the message: {error.reply_text}"
+            if len(messages) > 1 or isinstance(error, amqp.PreconditionFailed):
+                return {message: reason for message in part if message not in receipts}
+            if is_crash:
+                crashes[part[0]] = reason
+                receipts.postpone(part[0], reason, fail_after=topics.wait)
+            else:
+                for message in unanswered(chunk, part[0].topic, receipts):
+                    topics.denied(message, reason, receipts)
+        finally:
+            topics.accepted({message.topic for message in part if message in receipts.confirmed})
+        return {}
+
+    def _in_safe_order(self, messages: Sequence[Message]) -> Sequence[Message]:
+        """
+        The messages to write at once. A key ends at one that RabbitMQ may well reject while it accepts the next.
+        """
+        route = self._route
+        doubtful = {message.topic for message in messages}
+        if time.monotonic() - route.nacked_at > CAUTIOUS_SECONDS:
+            doubtful = set(filter(route.topics.is_doubtful, doubtful)) if route.mandatory else set()
+        part, ended = [], set[str | None]()
+        for message in messages:
+            if message.key not in ended:
+                part.append(message)
+                if message.key is not None and message.topic in doubtful:
+                    ended.add(message.key)
+        return part
 
     def _write(self, messages: Sequence[Message]) -> None:
         # basic_publish makes four system calls a message, and waits for the GIL after each. So the frames go through a buffer.
@@ -178,18 +247,23 @@ class _Publisher:
         topics = {message.topic for message in messages}
         arguments = {topic: amqp.serialization.dumps("Bssbb", (0, route.exchange, topic, route.mandatory, False)) for topic in topics}
         for message in messages:
-            headers = dict(message.headers) if message.key is None else {**message.headers, "key": message.key}
             content = amqp.Message(
                 message.body,
                 message_id=message.id,
                 content_type=message.content_type,
                 delivery_mode=PERSISTENT,
-                application_headers=headers or None,
+                timestamp=message.pushed_at and int(message.pushed_at.timestamp()),
+                application_headers=_headers(message) or None,
             )
             write_frames(METHOD_FRAME, self._channel.channel_id, amqp.spec.Basic.Publish, arguments[message.topic], content)
         buffer.seek(0)
-        while piece := buffer.read(WRITE_BYTES):  # the timeout applies to each write
-            self._connection.transport.write(piece)
+        try:
+            while piece := buffer.read(WRITE_BYTES):  # the timeout applies to each write
+                self._connection.transport.write(piece)
+        except OSError:
+            self._connection.collect()  # whatever is written next would complete the broken frame
+            raise
+        self._active_at = time.monotonic()
 
     def _await_confirms(self, messages: Sequence[Message], receipts: Receipts) -> None:
         unconfirmed = dict(enumerate(messages, self._last_tag + 1))
@@ -201,7 +275,9 @@ class _Publisher:
 
         def on_ack(message: Message) -> None:
             if message.id in returned:  # an unroutable message is returned first, and then confirmed like any other
-                receipts.refuse(message, "RabbitMQ cannot route the message: no queue is bound for its topic (NO_ROUTE)")
+                self._route.topics.missing(
+                    message, "RabbitMQ cannot route the message: no queue is bound for its topic (NO_ROUTE)", receipts
+                )
             else:
                 receipts.confirm(message)
 
@@ -219,3 +295,20 @@ class _Publisher:
         while unconfirmed:
             self._connection.drain_events()
         events.clear()  # or an idle connection would keep the bodies in memory
+
+
+def _headers(message: Message) -> dict[str, str]:
+    return dict(message.headers) if message.key is None else {**message.headers, "key": message.key}
+
+
+def _excess(message: Message, frame_max: int) -> str | None:
+    """
+    The limit of the protocol that the message exceeds, if any. RabbitMQ would close the connection over it.
+    """
+    if any(len(name.encode()) > MAX_NAME_BYTES for name in (message.topic, message.content_type, *message.headers)):
+        return f"RabbitMQ limits topics, content types and header names to {MAX_NAME_BYTES} bytes"
+    if message.headers:  # the rest fits into the smallest frame
+        table = sum(len((name + value).encode()) + HEADER_OVERHEAD for name, value in _headers(message).items())
+        if (size := table + len((message.id + message.content_type).encode()) + PROPERTIES_OVERHEAD) > frame_max:
+            return f"the headers take {size} bytes, and RabbitMQ's frame_max allows {frame_max}"
+    return None

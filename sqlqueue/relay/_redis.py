@@ -7,85 +7,183 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Any
+from urllib.parse import parse_qs, urlsplit
 
 from .._jobs.options import check_integer
-from ._clients import check_timeout, import_client, split_url
+from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url
 from ._destination import Message, Publisher, Receipts
+from ._narrowing import send_narrowing
+from ._topics import Topics
 
 __all__ = ["RedisStreams"]
+
+CODES = {
+    "NoPermissionError": "NOPERM",
+    "MovedError": "MOVED",
+    "AskError": "ASK",
+    "ClusterCrossSlotError": "CROSSSLOT",
+}
+"""redis-py turns some error codes into classes, depending on its version. The others stay the first word of the reply."""
 
 
 class RedisStreams:
     """
-    Appends each message to the stream that is named like its topic. Workers need the extra `redis`. Redis Cluster is not supported.
+    Appends each message to the stream that is named like its topic. Workers need the extra `redis`.
 
-    An entry has the fields `id` and `body`, and if the message has them, `key` and `headers` (a JSON object).
+    An entry has the fields `id`, `body` and `pushed_at`, and if the message has them, `key` and `headers` (a JSON object).
 
     Args:
         url: `redis://user:password@host:port/0`, `rediss://…` or `unix://…`, with redis-py's options in the query.
+            For a cluster, any of its nodes.
         maxlen: trim each stream to about so many entries, whether or not they were read.
+        topic_wait: how long messages wait for a forbidden stream before they move to the failed table.
         timeout: how long to wait for a silent server.
     """
 
-    def __init__(self, url: str, *, maxlen: int | None = None, timeout: float | timedelta = 10) -> None:
+    def __init__(
+        self, url: str, *, maxlen: int | None = None, topic_wait: float | timedelta = TOPIC_WAIT, timeout: float | timedelta = 10
+    ) -> None:
         parts = split_url(url, "redis", "rediss", "unix")
         self._url, self._address = url.strip(), parts.netloc.rpartition("@")[2] + parts.path
         self._maxlen = None if maxlen is None else check_integer(maxlen, "maxlen")
-        self._timeout = check_timeout(timeout)
+        self._topics, self._timeout = Topics(topic_wait), check_timeout(timeout)
 
     def __repr__(self) -> str:
         return f"<RedisStreams {self._address}>"
 
     def connect(self) -> Publisher:
-        return _Publisher(self._url, self._maxlen, self._timeout)
+        return _Publisher(self._url, self._maxlen, self._topics, self._timeout)
 
 
 class _Publisher:
-    def __init__(self, url: str, maxlen: int | None, timeout: float) -> None:
-        redis = import_client("redis", "redis")
-        no_retries = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
-        tcp = {} if url.startswith("unix:") else {"socket_keepalive": True}
-        self._client = redis.Redis.from_url(url, socket_timeout=timeout, socket_connect_timeout=timeout, retry=no_retries, **tcp)
-        self._errors, self._maxlen = redis.exceptions, maxlen
+    def __init__(self, url: str, maxlen: int | None, topics: Topics, timeout: float) -> None:
+        self._redis = redis = import_client("redis", "redis")
+        self._url, self._topics, self._trim = url, topics, () if maxlen is None else ("MAXLEN", "~", maxlen)
+        no_retries, parts = redis.retry.Retry(redis.backoff.NoBackoff(), 0), urlsplit(url)
+        self._options = {"socket_timeout": timeout, "socket_connect_timeout": timeout, "retry": no_retries}
+        if parts.scheme != "unix":
+            self._options["socket_keepalive"] = True
+        if parts.scheme == "rediss":  # redis-py 5 accepts any host's certificate by default
+            self._options["ssl_check_hostname"] = parse_qs(parts.query).get("ssl_cert_reqs") != ["none"]
+        self._connections: dict[str, Any] = {}
+        """By URL."""
+        self._is_cluster = False
+        self._moved: dict[str, str] = {}
+        """The URLs of the streams that are on other nodes."""
 
     def close(self) -> None:
-        self._client.close()
+        for connection in self._connections.values():
+            connection.disconnect()
 
     def send(self, messages: Sequence[Message], receipts: Receipts, /) -> None:
         try:
-            answers = self._append(messages)
-        except self._errors.ResponseError as error:  # nothing was written
-            if not isinstance(error, self._errors.NoPermissionError) or "to access" not in _reason(error):
-                raise ConnectionError(f"Redis accepts no writes: {_reason(error)}") from None
-            if len(messages) == 1:
-                receipts.refuse(messages[0], "Redis refused the message: no permission for its stream (NOPERM)")
+            send_narrowing(messages, receipts, partial(self._attempt, receipts))
+        except self._redis.RedisError as error:
+            raise ConnectionError(f"Redis accepts no writes: {_reason(error)}") from None
+
+    def _attempt(self, receipts: Receipts, messages: Sequence[Message], redirects: int = 3) -> dict[Message, str]:
+        """
+        Redis names the entries that it rejects, so there are no suspects.
+        """
+        part = _first_stream(messages) if self._is_cluster else messages
+        rejected, answers = self._append(part)
+        for message, error in rejected.items():
+            code = _code(error)
+            if code in ("CROSSSLOT", "MOVED") and redirects:
+                if code == "MOVED":
+                    self._moved[message.topic] = _redirected(self._url, error)
+                self._is_cluster = True
+                return self._attempt(receipts, messages, redirects - 1)
+            if code == "NOPERM":
+                self._topics.denied(message, f"Redis denies XADD to the stream (NOPERM): {_reason(error)}", receipts)
+            elif code in ("ASK", "MOVED"):
+                self._is_cluster = True
+                receipts.postpone(message, f"Redis is moving the stream to another node ({code})")
             else:
-                self.send(messages[: len(messages) // 2], receipts)
-                self.send(messages[len(messages) // 2 :], receipts)
-            return
-        for message, answer in zip(messages, answers, strict=True):
+                raise error
+        for message, answer in zip(part, answers, strict=False):
             if not isinstance(answer, Exception):
                 receipts.confirm(message)
-            elif "WRONGTYPE" in _reason(answer):
+            elif _code(answer) == "WRONGTYPE":
                 receipts.refuse(message, f"Redis refused the message: {_reason(answer)}")
             else:
                 receipts.postpone(message, f"Redis answered: {_reason(answer)}")
+        self._topics.accepted({message.topic for message in part if message in receipts.confirmed})
+        return {}
 
-    def _append(self, messages: Sequence[Message]) -> Any:
-        with self._client.pipeline(transaction=True) as pipeline:
-            for message in messages:
-                fields: dict[str, str | bytes] = {"id": message.id, "body": message.body}
-                if message.key is not None:
-                    fields["key"] = message.key
-                if message.headers:
-                    fields["headers"] = json.dumps(dict(message.headers))
-                pipeline.xadd(message.topic, fields, maxlen=self._maxlen)
-            return pipeline.execute(raise_on_error=False)
+    def _append(self, messages: Sequence[Message]) -> tuple[dict[Message, Exception], list[Any]]:
+        """
+        Returns the errors that kept the transaction from running, or else the answer for each message.
+        """
+        connection = self._connection_to(self._moved.get(messages[0].topic, self._url))
+        connection.send_command("MULTI")
+        connection.read_response()  # before the entries are sent: if MULTI is denied, Redis would add them one by one
+        commands = [("XADD", message.topic, *self._trim, "*", *_fields(message)) for message in messages]
+        connection.send_packed_command(connection.pack_commands([*commands, ("EXEC",)]), check_health=False)
+        rejected: dict[Message, Exception] = {}
+        for message in messages:
+            try:
+                connection.read_response()
+            except self._redis.ResponseError as error:
+                rejected[message] = error
+        try:
+            return {}, connection.read_response()
+        except self._redis.ResponseError as error:
+            return rejected or {messages[0]: error}, []
+
+    def _connection_to(self, url: str) -> Any:
+        if (connection := self._connections.get(url)) is None:
+            connection = self._connections[url] = self._redis.ConnectionPool.from_url(url, **self._options).make_connection()
+        connection.connect()
+        try:
+            connection.can_read()
+        except self._redis.ConnectionError:  # the server has closed the idle connection, and the next command opens a new one
+            connection.disconnect()
+        return connection
+
+
+def _fields(message: Message) -> list[str | bytes]:
+    fields: list[str | bytes] = ["id", message.id, "body", message.body]
+    if message.pushed_at is not None:
+        fields += "pushed_at", message.pushed_at.isoformat(timespec="microseconds")
+    if message.key is not None:
+        fields += "key", message.key
+    if message.headers:
+        fields += "headers", json.dumps(dict(message.headers))
+    return fields
+
+
+def _first_stream(messages: Sequence[Message]) -> list[Message]:
+    """
+    A cluster allows one stream in a transaction. Leaves out the messages that stand behind one of their key for another stream.
+    """
+    part, ended = [], set[str | None]()
+    for message in messages:
+        if message.topic == messages[0].topic and message.key not in ended:
+            part.append(message)
+        elif message.key is not None:
+            ended.add(message.key)
+    return part
+
+
+def _redirected(url: str, moved: Exception) -> str:
+    """
+    The URL of the node that a MOVED reply names. It leaves out the host if that is the same.
+    """
+    parts, (host, _, port) = urlsplit(url), str(moved).split()[-1].rpartition(":")
+    host = host or parts.hostname or "localhost"
+    credentials = "".join(parts.netloc.rpartition("@")[:2])
+    return parts._replace(netloc=f"{credentials}{f'[{host}]' if ':' in host else host}:{port}").geturl()
+
+
+def _code(error: Exception) -> str:
+    return CODES.get(type(error).__name__) or str(error).partition(" ")[0]
 
 
 def _reason(error: Exception) -> str:
     """
-    The error without the command that redis-py or the server quotes in it: that holds a body or a password.
+    The error without the arguments that the server quotes in it: they hold a body or a password.
     """
-    return str(error).rpartition("of pipeline caused error: ")[2].partition(", with args beginning with")[0]
+    return str(error).partition(", with args beginning with")[0]

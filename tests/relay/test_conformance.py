@@ -5,12 +5,14 @@ What every destination promises, from the push to the reader.
 import json
 import logging
 import uuid
+from dataclasses import replace
+from datetime import UTC, datetime
 
 import pytest
 
 from sqlqueue import Fixed
 from sqlqueue.events import JobReleased
-from tests.relay.support import closed_port, first_arrivals, push_steps
+from tests.relay.support import closed_port, first_arrivals, message, push_steps, send
 from tests.support.brokers import PASSWORD
 from tests.support.workers import PATIENCE, eventually, failures, jobs, work_off, working
 
@@ -20,6 +22,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.databases("sqlite")]
 @pytest.fixture(params=["rabbitmq", "redis", "kafka", "sqs"])
 def broker(request):
     return request.getfixturevalue(request.param)
+
+
+def no_wait(broker):
+    return {} if broker.name == "kafka" else {"topic_wait": 0}
 
 
 def test_bodies_keys_headers_and_ids_arrive_unchanged(queue, observer, broker):
@@ -38,8 +44,15 @@ def test_bodies_keys_headers_and_ids_arrive_unchanged(queue, observer, broker):
     assert not jobs(observer, queue)
 
 
+@pytest.mark.parametrize("broker", ["rabbitmq", "redis", "sqs"], indirect=True)
+def test_a_message_carries_the_time_of_its_push(broker):
+    topic, pushed_at = broker.new_topic(), datetime(2024, 2, 29, 12, 30, 5, tzinfo=UTC)
+    send(broker.destination(timeout=PATIENCE), replace(message(topic), pushed_at=pushed_at))
+    assert [one.pushed_at for one in broker.read(topic)] == [pushed_at]
+
+
 def test_no_odd_message_passes_for_an_outage(queue, observer, broker):
-    events, topic = queue.relay("events", broker.destination(timeout=PATIENCE)), broker.new_topic()
+    events, topic = queue.relay("events", broker.destination(timeout=PATIENCE, **no_wait(broker))), broker.new_topic()
     oddities = [{"key": "a\0b"}, {"topic": "é\0"}, {"body": b""}, {"headers": {"": "", "a\0": "\0", "é": "é", "content-type": "é\n"}}]
     with queue.begin() as session:
         for oddity in oddities:
@@ -49,7 +62,10 @@ def test_no_odd_message_passes_for_an_outage(queue, observer, broker):
 
 
 def test_keys_keep_their_order_across_chunks_and_around_a_refused_message(queue, observer, broker):
-    events, topic = queue.relay("events", broker.destination(timeout=PATIENCE), size=8, connections=2), broker.new_topic()
+    events, topic = (
+        queue.relay("events", broker.destination(timeout=PATIENCE, **no_wait(broker)), size=8, connections=2),
+        broker.new_topic(),
+    )
     push_steps(queue, events, topic, "abc", range(5))
     push_steps(queue, events, broker.bad_topic(), "a", ["private"])
     push_steps(queue, events, topic, "abc", range(5, 10))

@@ -17,6 +17,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
@@ -35,11 +36,13 @@ class Received:
     body: bytes
     key: str | None
     headers: dict[str, str]
+    pushed_at: datetime | None
 
     @classmethod
     def from_headers(cls, body: bytes, headers: dict[str, Any]) -> Self:
         headers.pop("content-type", None)
-        return cls(headers.pop("id"), body, headers.pop("key", None), headers)
+        pushed_at = headers.pop("pushed-at", None)
+        return cls(headers.pop("id"), body, headers.pop("key", None), headers, datetime.fromisoformat(pushed_at) if pushed_at else None)
 
 
 class Broker:
@@ -121,6 +124,7 @@ class Broker:
 class RabbitMQ(Broker):
     name = "rabbitmq"
     max_message_size = 400_000
+    frame_max = 8192
 
     @classmethod
     def find(cls) -> Path | None:
@@ -141,6 +145,7 @@ class RabbitMQ(Broker):
         (self.home / "rabbitmq.config").write_text(
             f"""[{{rabbit, [
                 {{default_user, <<"shop">>}}, {{default_pass, <<"{PASSWORD}">>}}, {{max_message_size, {self.max_message_size}}},
+                {{frame_max, {self.frame_max}}},
                 {{ssl_listeners, [{{"127.0.0.1", {self.tls_port}}}]}}, {{ssl_options, [{{certfile, "{self.home}/server.pem"}}]}}
             ]}}]."""
         )
@@ -168,8 +173,9 @@ class RabbitMQ(Broker):
         self.await_port(process, self.tls_port)
         return process
 
-    def control(self, *arguments: str) -> None:
-        subprocess.run([self.program.with_name("rabbitmqctl"), *arguments], env=self.environment, check=True, capture_output=True)
+    def control(self, *arguments: str) -> str:
+        command = [self.program.with_name("rabbitmqctl"), *arguments]
+        return subprocess.run(command, env=self.environment, check=True, capture_output=True, text=True).stdout
 
     def destination(self, port: int | None = None, **options: Any) -> relay.Destination:
         return relay.RabbitMQ(self.url.replace(str(self.port), str(port or self.port)), **options)
@@ -197,11 +203,16 @@ class RabbitMQ(Broker):
             while len(found) < count:
                 channel.connection.drain_events(timeout=60)
         assert all(one.delivery_mode == 2 for one in found), "a message is not persistent"
-        return [Received.from_headers(bytes(one.body), {**(one.headers or {}), "id": one.message_id}) for one in found]
+        received = [Received.from_headers(bytes(one.body), {**(one.headers or {}), "id": one.message_id}) for one in found]
+        for one, content in zip(received, found, strict=True):
+            if "timestamp" in content.properties:
+                one.pushed_at = datetime.fromtimestamp(content.timestamp, UTC)
+        return received
 
 
 class Redis(Broker):
     name = "redis"
+    options: tuple[object, ...] = ()
 
     @classmethod
     def find(cls) -> Path | None:
@@ -214,7 +225,7 @@ class Redis(Broker):
 
     def start(self) -> subprocess.Popen[bytes]:
         options = f"--port {self.port} --bind 127.0.0.1 --requirepass {PASSWORD} --appendonly yes --appendfsync always".split()
-        return self.spawn(self.program, *options, "--dir", self.home)
+        return self.spawn(self.program, *options, *self.options, "--dir", self.home)
 
     def destination(self, port: int | None = None, **options: Any) -> relay.Destination:
         return relay.RedisStreams(self.url.replace(str(self.port), str(port or self.port)), **options)
@@ -233,12 +244,36 @@ class Redis(Broker):
         return int(self.command("XLEN", topic))
 
     def read(self, topic: str) -> list[Received]:
-        return [
-            Received(
-                entry[b"id"].decode(), entry[b"body"], entry.get(b"key", b"").decode() or None, json.loads(entry.get(b"headers", "{}"))
-            )
-            for _, entry in self.command("XRANGE", topic, "-", "+")
-        ]
+        received = []
+        for _, entry in self.command("XRANGE", topic, "-", "+"):
+            fields = {name.decode().replace("_", "-"): value.decode() for name, value in entry.items() if name != b"body"}
+            headers = json.loads(fields.pop("headers", "{}"))
+            received.append(Received.from_headers(entry[b"body"], headers | fields))
+        return received
+
+
+class RedisWithTls(Redis):
+    """Its certificate is for 127.0.0.1 only."""
+
+    def start(self) -> subprocess.Popen[bytes]:
+        import trustme
+
+        authority, self.tls_port, pem = trustme.CA(), free_port(), self.home / "server.pem"
+        authority.cert_pem.write_to_path(self.home / "ca.pem")
+        authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
+        self.options = ("--tls-port", self.tls_port, "--tls-cert-file", pem, "--tls-key-file", pem, "--tls-auth-clients", "no")
+        process = super().start()
+        self.await_port(process, self.tls_port)
+        return process
+
+
+class RedisNode(Redis):
+    """A server in cluster mode, still without slots."""
+
+    def start(self) -> subprocess.Popen[bytes]:
+        self.bus_port = free_port()
+        self.options = ("--cluster-enabled", "yes", "--cluster-port", self.bus_port)
+        return super().start()
 
 
 class Kafka(Broker):

@@ -1,0 +1,65 @@
+"""
+What a destination has learnt about its topics.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from datetime import timedelta
+
+from ._clients import check_topic_wait
+from ._destination import Message, Receipts
+
+__all__ = ["Topics"]
+
+MAX_TOPICS = 1000  # routing keys may contain ids
+
+
+class Topics:
+    """
+    Decides how long messages wait for a missing or forbidden topic. The connections of one destination share it.
+    """
+
+    def __init__(self, wait: float | timedelta) -> None:
+        self.wait = check_topic_wait(wait)
+        self._accepted: set[str] = set()
+        self._missing: dict[str, tuple[float, float]] = {}
+        """When the broker said so first and last."""
+
+    def is_doubtful(self, topic: str) -> bool:
+        return topic in self._missing or self._is_new(topic)
+
+    def _is_new(self, topic: str) -> bool:
+        return topic not in self._accepted and len(self._accepted) < MAX_TOPICS
+
+    def accepted(self, topics: Iterable[str]) -> None:
+        for topic in topics:
+            self._missing.pop(topic, None)
+            if self._is_new(topic):
+                self._accepted.add(topic)
+
+    def missing(self, message: Message, reason: str, receipts: Receipts) -> None:
+        """
+        The time runs for the topic too, or the messages of one key would wait for it one after the other.
+        """
+        now = time.monotonic()
+        first, last = self._missing.get(message.topic, (now, now))
+        if now - last > self.wait:  # it may have been there in between
+            first = now
+        if len(self._missing) >= MAX_TOPICS:
+            self._missing.clear()
+        self._missing[message.topic] = first, now
+        if now - first >= self.wait:
+            receipts.refuse(message, reason)
+        else:
+            receipts.postpone(message, reason, fail_after=self.wait)
+
+    def denied(self, message: Message, reason: str, receipts: Receipts) -> None:
+        """
+        For a broker that denies one topic with the same code as all of them, which is an outage and must fail nothing.
+        """
+        if self._accepted and self._is_new(message.topic):
+            self.missing(message, reason, receipts)
+        else:
+            receipts.postpone(message, reason)
