@@ -21,7 +21,7 @@ from .leases import Lane
 from .requests import ClaimRequest
 from .screening import Candidate
 
-__all__ = ["Chunker"]
+__all__ = ["MAX_CHUNK_BYTES", "Chunker"]
 
 MAX_CHUNK_BYTES = 4 * 2**20
 
@@ -92,7 +92,7 @@ class Chunker:
         chunk = self._open[delivery.name, delivery.queue]
         chunk.add(one)
         added = [one]
-        if delivery.ordered_by is not None and (count := min(chunk.jobs_left, room - 1)) > 0:
+        if delivery.ordered_by is not None and (count := min(chunk.jobs_left, (delivery.findings.max_call or room) - 1, room - 1)) > 0:
             for id in takewhile(lambda id: id not in decided, self._lease_followers(one, count, chunk.bytes_left)):
                 follower = self._leased.get(id)
                 # One that is locked elsewhere, or has been replaced meanwhile, ends the run.
@@ -113,18 +113,18 @@ class Chunker:
         lines: dict[str, list[int]] = {key: [] for key in leased if key is not None and not transition.admission.had_waiters(key)}
         return lines | read_lines(transition.connection, transition.tables, {key for key in lines if leased[key] > 1}, max(self._leased))
 
-    def _ends_run(self, first: Candidate, headers: str | None) -> bool:
+    def _ends_run(self, first: Candidate, headers: str | None, batch: int | None) -> bool:
         """
-        Whether a job with these headers would need a transaction of its own. The commit before it ends the turn, so it could not run.
+        Whether a job with such a context would need a transaction of its own. The commit before it ends the turn, so it could not run.
         """
         registry, name = self._transition.registry, first.delivery.name
-        if headers == first.row.headers or registry.find(name).signature.session_type is None:
+        if (headers, batch) == (first.row.headers, first.row.batch_id) or registry.find(name).signature.session_type is None:
             return False
         try:
             own, other = (significant_headers(from_json(text or "{}")) for text in (first.row.headers, headers))
         except ArgumentError:  # a damaged row
             return True
-        return own != other and registry.splits_by_headers(name, first.delivery.queue)
+        return (own, first.row.batch_id) != (other, batch) and registry.shows_context(name, first.delivery.queue)
 
     def _lease_followers(self, one: Candidate, count: int, bytes_left: int) -> list[int]:
         """
@@ -134,12 +134,13 @@ class Chunker:
         key = str(delivery.ordered_by)
         if key in self._leased_lines:
             others = [id for id in self._leased_lines[key] if id != one.id][:count]
-            return list(takewhile(lambda id: id in self._leased and not self._ends_run(one, self._leased[id].row.headers), others))
+            rows = (self._leased[id].row for id in takewhile(self._leased.__contains__, others))
+            return [row.id for row in takewhile(lambda row: not self._ends_run(one, row.headers, row.batch_id), rows)]
         kind: tuple[Any, ...] = (delivery.name, delivery.queue, delivery.priority)
         line = read_line(self._transition.connection, self._transition.tables, key, count + 1)
         for row in [row for row in line if row[0] != one.id][:count]:
             bytes_left -= row[4]
-            if row[1:4] != kind or bytes_left < 0 or self._ends_run(one, row[5]):
+            if row[1:4] != kind or bytes_left < 0 or self._ends_run(one, row[5], row[6]):
                 break
             ids.append(row[0])
         if missing := [id for id in ids if id not in self._leased]:

@@ -16,7 +16,7 @@ from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
 from .._telemetry.event_bus import Listeners
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
-from .chunking import Chunker
+from .chunking import MAX_CHUNK_BYTES, Chunker
 from .lanes import KnownLanes
 from .leases import ClaimedRow, Lane, Lease, lease_due, put_back
 from .requests import ClaimRequest
@@ -104,7 +104,12 @@ class Claim:
         fresh_only = screening.takes_no_abandoned
         began = self._clock()
         rows, lease = self._lease(
-            lane, count, after=known.mark(lane, prefetch), fresh_only=fresh_only, prefetch=prefetch, small=looks_ahead
+            lane,
+            count,
+            after=known.mark(lane, prefetch),
+            fresh_only=fresh_only,
+            prefetch=prefetch,
+            max_bytes=SMALL if looks_ahead else None,
         )
         if prefetch and len(rows) < count:
             known.note_prefetch(lane, began)
@@ -120,13 +125,17 @@ class Claim:
         Lease a chunk for each of these rows that has a chunked handler, as far as one claim may. Not for ordered ones that are likely
         to be blocked.
         """
-        sizes = self._request.chunk_sizes
-        for name, count in Counter(row.name for row in rows if row.name in sizes and not (self._has_lookahead and row.ordered_by)).items():
+        sizes, after = self._request.chunk_sizes, (rows[-1].due, rows[-1].id)
+        leading = [row for row in rows if row.name in sizes and not (self._has_lookahead and row.ordered_by)]
+        for name, count in Counter(row.name for row in leading).items():
+            # The filter admits more jobs like these. Otherwise each claim would search the whole backlog in vain.
+            largest = max(len(str(row.payload).encode()) for row in leading if row.name == name)
+            max_bytes = max(SMALL, 1 << largest.bit_length())
+            size = sizes[name] if max_bytes == SMALL else min(sizes[name], max(MAX_CHUNK_BYTES // max_bytes, 1))
             room = min(MAX_JOBS_PER_CLAIM, self._request.max_jobs) - len(self._candidates) + count
-            whole_chunks = min(count, room // sizes[name]) * sizes[name]
-            if (more := (whole_chunks or room) - count) > 0:
+            if (more := (min(count, room // size) * size or room) - count) > 0:
                 self._candidates += self.screening.screen(
-                    lane, *self._lease(lane, more, name=name, small=True, after=(rows[-1].due, rows[-1].id), **filters)
+                    lane, *self._lease(lane, more, name=name, max_bytes=max_bytes, after=after, **filters)
                 )
 
     def take_successors(self, lanes: Iterable[Lane]) -> None:

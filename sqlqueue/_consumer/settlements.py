@@ -21,6 +21,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.endings import LEAVING, Ending
 from .._jobs.outcomes import Outcome, Status
 from .._lifecycle.failed_rows import failed_tokens
+from .._lifecycle.findings import store_findings
 from .._lifecycle.transition import Transition, needs_row
 from .._waiting.admission import Admission, Keys
 from .._waiting.cancelled import end_cancelled_leases
@@ -130,6 +131,7 @@ def _put_back(connection: sa.Connection, tables: Tables, staying: Sequence[Settl
             errors[delivery.id] = delivery.attempt, worker, outcome.failure.last_error
         released.append(values)
     append_errors(connection, tables, errors)
+    store_findings(connection, tables, {one.id: one.findings for one, _ in staying if one.findings != one.stored_findings})
     if released:
         connection.execute(_releasing(tables), released)
     if returned:

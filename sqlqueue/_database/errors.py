@@ -12,7 +12,16 @@ from sqlalchemy.exc import TimeoutError as PoolTimeout
 
 from ..errors import SqlQueueError
 
-__all__ = ["DATABASE_ERRORS", "ErrorKind", "first_line", "is_failover", "is_temporary", "kind_of", "may_be_of_one_row"]
+__all__ = [
+    "DATABASE_ERRORS",
+    "ErrorKind",
+    "first_line",
+    "is_failover",
+    "is_serialization_failure",
+    "is_temporary",
+    "kind_of",
+    "may_be_of_one_row",
+]
 
 DATABASE_ERRORS = (DBAPIError, PoolTimeout)
 """What operations on the database raise. PoolTimeout: all connections of the pool were in use."""
@@ -167,6 +176,16 @@ def is_failover(error: BaseException | None) -> bool:
         return False
     number, state = _codes(error.orig)
     return state == _READ_ONLY_STATE if number is None else str(number) in _MYSQL_FAILOVER.split()
+
+
+def is_serialization_failure(error: BaseException) -> bool:
+    """
+    Whether the server has refused a transaction in favour of another one, and expects it to be repeated. A deadlock is one, a timeout not.
+    """
+    if not issubclass(type(error), DBAPIError):
+        return False
+    number, state = _codes(error.orig)  # type: ignore[attr-defined]
+    return state in ("40001", "40P01") if number is None else number in (1020, 1213, 3101)
 
 
 def _codes(origin: BaseException | None) -> tuple[int | None, str | None]:

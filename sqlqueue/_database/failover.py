@@ -6,16 +6,16 @@ Such connections stay open and answer pings, so a pool would keep them for ever.
 
 from __future__ import annotations
 
-from weakref import WeakKeyDictionary
+from weakref import WeakSet
 
 from sqlalchemy.engine import Engine, ExceptionContext, Transaction
 
-from .errors import first_line, is_failover
+from .errors import is_failover
 from .listening import listen_once
 
 __all__ = ["failover_during", "follow_failovers"]
 
-_refusals: WeakKeyDictionary[Transaction, str] = WeakKeyDictionary()
+_refusals: WeakSet[Transaction] = WeakSet()
 
 
 def follow_failovers(engine: Engine) -> None:
@@ -26,11 +26,11 @@ def follow_failovers(engine: Engine) -> None:
         listen_once(engine.dialect, "handle_error", _disconnect_after_failover)
 
 
-def failover_during(transaction: Transaction | None) -> str | None:
+def failover_during(transaction: Transaction | None) -> bool:
     """
-    The server's message if a failover has ended this transaction, even if the error was caught.
+    Whether a failover has ended this transaction, even if the error was caught.
     """
-    return None if transaction is None else _refusals.get(transaction)
+    return transaction is not None and transaction in _refusals
 
 
 def _disconnect_after_failover(context: ExceptionContext) -> None:
@@ -40,4 +40,4 @@ def _disconnect_after_failover(context: ExceptionContext) -> None:
     if (error := context.sqlalchemy_exception) is not None and is_failover(error):
         context.is_disconnect = True
         if (transaction := connection.get_transaction()) is not None:
-            _refusals[transaction] = first_line(error)
+            _refusals.add(transaction)

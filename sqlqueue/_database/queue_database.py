@@ -48,8 +48,6 @@ class QueueDatabase:
         """As it was configured. None if the queue has no database."""
         self.store: KeyStore | None = None
         """The tables for built-in middleware. None if the queue has no database."""
-        self.interrupted: dict[int, int] = {}
-        """How often a failover has undone the transaction of a job in this process, by its id."""
         self.lost_claims: list[Any] = []
         """Claims of this process whose COMMIT got no answer. They outlive their worker's run, so that the next one returns their jobs."""
         self._transactions: Transactions | None = None

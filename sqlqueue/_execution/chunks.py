@@ -1,8 +1,9 @@
 """
 From a chunk of jobs to an outcome for each.
 
-A call that fails is repeated with halves of its items, until the bad ones stand alone. Only they use an attempt. If both halves and a few
-single items fail as well, it is an outage, and the search ends.
+A call that fails is repeated with halves of its items, until the bad ones stand alone. Only a job that fails alone uses an attempt. If
+nothing works, the search stops and goes on after a backoff, with twice as many single items each time. So an outage costs few calls,
+and the search ends however many items are bad.
 """
 
 from __future__ import annotations
@@ -10,20 +11,25 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby
+from typing import Any
 
 from .._arguments.serialization import from_json
-from .._jobs.chunked import ItemOutcomes, significant_headers
+from .._jobs.chunked import significant_headers
 from .._jobs.delivery import Delivery
-from .._jobs.failure import Failure, Reason, one_line
-from .._jobs.outcomes import RETURNED, Discard, Fail, Outcome, Release, Status, fail_if_too_late
+from .._jobs.failure import Reason, one_line
+from .._jobs.faults import fault_of, retry_for_free
+from .._jobs.findings import Fault
+from .._jobs.outcomes import RETURNED, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry
 from .._runs.handler_run import HandlerRun, Host
 from .._runs.held_job import HeldJob
-from .errors import retry_or_fail
 
 __all__ = ["into_runs", "run_chunk"]
 
 BLOCKED_DELAY = 1.0
+FIRST_PROBES = 4
+MAX_FAILURES_IN_A_ROW = 64
+"""Once a call has worked, it takes this many failures to suspect an outage. Nine bad items in ten rarely cause as many."""
 
 
 def into_runs(jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:
@@ -44,26 +50,31 @@ def run_chunk(registry: Registry, jobs: Sequence[HeldJob], host: Host, call: Cal
         call: runs the handler once, for the `members` of the run that it is given.
     """
     run = _ChunkRun(registry, host, call)
-    for part in _by_headers(registry, jobs):
+    for part in _into_calls(registry, jobs):
         run.resolve(part)
     return [run.outcomes.get(job, RETURNED) for job in jobs]
 
 
-def _by_headers(registry: Registry, jobs: Sequence[HeldJob]) -> Iterator[Sequence[HeldJob]]:
+def _into_calls(registry: Registry, jobs: Sequence[HeldJob]) -> Iterator[Sequence[HeldJob]]:
     """
-    The context is that of a call's first job. If any code can read it, one tenant's items must not run under another's headers.
+    Split a chunk as far as earlier claims have narrowed it. And the context is that of a call's first job: if any code gets it, no item
+    must run under another's tenant or batch.
     """
     first = jobs[0].delivery
-    if not registry.splits_by_headers(first.name, first.queue):
+    has_context = registry.shows_context(first.name, first.queue)
+    if not (has_context or any(job.delivery.findings.max_call for job in jobs)):
         yield jobs
         return
 
-    def headers_of(job: HeldJob) -> list[tuple[str, str]]:
-        return significant_headers(job.delivery.headers)
+    def kind_of(job: HeldJob) -> tuple[Any, ...]:
+        one = job.delivery
+        context = (significant_headers(one.headers), one.batch or 0, one.callback_of or 0, one.failure_of or 0) if has_context else ()
+        return one.findings.max_call, *context
 
     is_ordered = any(job.delivery.ordered_by is not None for job in jobs)
-    for _, part in groupby(jobs if is_ordered else sorted(jobs, key=headers_of), headers_of):
-        yield list(part)
+    for (max_call, *_), group in groupby(jobs if is_ordered else sorted(jobs, key=kind_of), kind_of):
+        part, size = list(group), max_call or len(jobs)
+        yield from (part[start : start + size] for start in range(0, len(part), size))
 
 
 class _ChunkRun:
@@ -73,8 +84,8 @@ class _ChunkRun:
         self._registry = registry
         self._host = host
         self._call = call
-        self._answers = 0
-        """How many calls have shown that there is no outage."""
+        self._patience = 0
+        """How many more calls may fail before an outage is suspected."""
         self._held_up: set[str] = set()
         """Order keys whose remaining jobs must not run."""
 
@@ -91,14 +102,13 @@ class _ChunkRun:
             for half in (half for run in runs for half in (run[: len(run) // 2], run[len(run) // 2 :])):
                 self.resolve(half)
             return
-        answers = self._answers
         halves = [[job for run in part for job in run] for part in (runs[: len(runs) // 2], runs[len(runs) // 2 :])]
         failed = [(half, outcome) for half in halves if (outcome := self._try(half)) is not None]
-        for index in sorted({0, 1, len(runs) // 2, len(runs) - 1}):  # two neighbours, as bad items may come at regular intervals
-            if self._answers == answers:
-                self._try(runs[index][:1])
-        if self._answers == answers:
-            self._give_up(jobs, error)
+        for job in _probes([run[0] for run in runs]):
+            if self._patience <= 0:
+                self._try([job])
+        if self._patience <= 0:
+            self._back_off(jobs, error)
         for half, outcome in failed:
             self._narrow(half, outcome)
 
@@ -115,18 +125,21 @@ class _ChunkRun:
         outcome = self._call_with(run := HandlerRun(lead, self._host, members))
         if lead.delivery.blocked_by is not None and not outcome.delay:  # the queue's WithoutOverlapping could park only the first job
             outcome = replace(outcome, delay=BLOCKED_DELAY)
-        is_bad = outcome.failure is not None or outcome.status is Status.DISCARDED
-        if is_bad and len(members) > 1:
-            for job in members:  # the handler may have changed its items
-                job.delivery.payload = from_json(job.delivery.payload_text)
-            return outcome
-        self._answers += _is_answer(lead.delivery, outcome)
+        if outcome.failure is not None or outcome.status is Status.DISCARDED:
+            for job in members:  # middleware may release the next call, or the worker may stop
+                job.delivery.learn(max_call=(len(members) + 1) // 2 if len(members) > 1 else min(job.delivery.findings.max_call, 1))
+            if fault_of(len(members)) is Fault.UNKNOWN:
+                for job in members:  # the handler may have changed its items
+                    job.delivery.payload = from_json(job.delivery.payload_text)
+                self._patience -= 1
+                return outcome
+        self._patience = MAX_FAILURES_IN_A_ROW if _is_answer(lead.delivery, outcome) else self._patience - 1
         if outcome.status is Status.DONE:
             self.outcomes.update(dict.fromkeys(members, outcome))
             if outcome.committed:  # the jobs that had the turns are gone, so the rest of their keys has to be claimed again
                 self._held_up.update(key for job in members if (key := job.delivery.ordered_by) is not None)
-            for index, verdict in (run.item_outcomes or ItemOutcomes()).items():
-                self._end(members[index], _outcome_of(members[index].delivery, verdict))
+            for index, own in (run.item_outcomes or {}).items():
+                self._end(members[index], own)
         else:
             for job in members:
                 self._end(job, fail_if_too_late(job.delivery, outcome) if outcome.status is Status.RELEASED else outcome)
@@ -147,21 +160,17 @@ class _ChunkRun:
             job.delivery.started, job.delivery.ended = lead.delivery.started, lead.delivery.ended
         return outcome
 
-    def _give_up(self, jobs: Sequence[HeldJob], error: Outcome) -> None:
+    def _back_off(self, jobs: Sequence[HeldJob], error: Outcome) -> None:
         """
-        Nothing works. If nothing has worked before either, that is a failed attempt of all. Otherwise they start over in a new chunk.
+        Nothing works, so the failures say nothing about the items. When the outage is over, one call will do for all.
         """
-        retries: dict[int, Outcome] = {}  # one for each attempt, or jitter would scatter the chunk
-        for job, *_ in self._runs(jobs):
-            if self._answers or error.failure is None:
-                self._end(job, RETURNED)
-                continue
-            failure = replace(error.failure, reason=Reason.TIMED_OUT if error.timed_out else Reason.EXCEPTION)
-            is_final = error.timed_out and bool(self._registry.code(job.delivery.name).fail_on_timeout)
-            outcome = retry_or_fail(self._registry, job.delivery, failure, is_final=is_final, delay=error.asked_delay)
-            if outcome.status is Status.RETRYING and job.delivery.deadline is None:
-                outcome = retries.setdefault(job.delivery.attempt, outcome)
-            self._end(job, outcome)
+        for job in jobs:
+            job.delivery.learn(max_call=0)
+        if waiting := [run[0] for run in self._runs(jobs)]:
+            why = "it was discarded" if error.failure is None else one_line(error.failure.last_error)
+            outcome = retry_for_free(self._registry, [job.delivery for job in waiting], Fault.UNKNOWN, why, delay=error.asked_delay)
+            for job in waiting:
+                self._end(job, outcome)
 
     def _runs(self, jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:
         """
@@ -189,6 +198,18 @@ class _ChunkRun:
             self._held_up.add(job.delivery.ordered_by)
 
 
+def _probes(jobs: Sequence[HeldJob]) -> list[HeldJob]:
+    """
+    The jobs to try alone: twice as many after each backoff, and all if that would leave few.
+    """
+    count = FIRST_PROBES << min(max(job.delivery.findings.free_retries for job in jobs), len(jobs))
+    if len(jobs) <= 3 * count:
+        return list(jobs)
+    # Spread out, and every other one shifted: bad items may come in blocks, or at regular intervals.
+    step = (len(jobs) - 2) // (count - 1) // 2 * 2
+    return [jobs[number * step + number % 2] for number in range(count)]
+
+
 def _is_answer(delivery: Delivery, outcome: Outcome) -> bool:
     """
     Whether a call shows that there is no outage: it has worked, or has failed in a way that is not retried.
@@ -196,12 +217,3 @@ def _is_answer(delivery: Delivery, outcome: Outcome) -> bool:
     if outcome.failure is None or outcome.failure.reason is Reason.FAILED_BY_JOB:
         return True
     return outcome.status is Status.FAILED and outcome.failure.reason is Reason.EXCEPTION and not delivery.last_attempt
-
-
-def _outcome_of(delivery: Delivery, verdict: Release | Fail | Discard) -> Outcome:
-    if isinstance(verdict, Release):
-        return fail_if_too_late(delivery, Outcome(Status.RELEASED, verdict.delay, note=f"due again in {verdict.delay:g} s"))
-    if isinstance(verdict, Fail):
-        failure = Failure.from_exception(verdict, Reason.FAILED_BY_JOB)
-        return Outcome(Status.FAILED, failure=failure, note=one_line(failure.message))
-    return Outcome(Status.DISCARDED)

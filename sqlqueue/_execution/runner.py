@@ -359,7 +359,11 @@ class _Call:
         if self._caught is not None:
             self._caught(cause_of(error))
         is_handlers = self._has_raised and self._run.halted_by is None  # a failed checkpoint is not its error
-        outcome = judge_error(self._registry, self._delivery, error, is_handlers=is_handlers, is_sensitive=self._is_sensitive)
+        if self._run.has_advanced:  # a long job may meet any number of conflicts
+            self._delivery.learn(free_retries=0)
+        outcome = judge_error(
+            self._registry, self._deliveries, error, self._run.cause, is_handlers=is_handlers, is_sensitive=self._is_sensitive
+        )
         outcome, error = replace(outcome, timed_out=self._timed_out), cause_of(error)
         if self._trace is not None:
             # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.

@@ -20,11 +20,13 @@ from sqlalchemy.orm import Session
 from .._database import database_of, failover_during, is_temporary
 from .._database.connections.sessions import producer_connection
 from .._database.dialects.orphans import mark, unmark
+from .._database.errors import is_serialization_failure
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._jobs.delivery import Delivery
-from .._jobs.failure import NOT_RECORDED
-from .._jobs.outcomes import Discard, Fail, NotStarted, Release
+from .._jobs.failure import chain
+from .._jobs.findings import Fault
+from .._jobs.outcomes import NotStarted
 from .._lifecycle.in_handler import lock_deliveries, lock_delivery, needs_lock
 from .._runs.handler_run import HandlerRun, Host, Store
 from .._runs.held_job import HeldJob
@@ -43,17 +45,7 @@ InSession: TypeAlias = Callable[[QueueDatabase, HandlerRun, SessionType, Work, C
 Runs a transactional handler: `run_in_session`, or another function in its place.
 """
 
-FREE_RETRIES = 10
-"""
-How often a process repeats a job after a failover without using an attempt. Limited, because a handler can cause the same errors every
-time: with a READ ONLY transaction, or one that is too large for Group Replication.
-"""
-MAX_INTERRUPTED = 10_000
 YIELD_EVERY, YIELD_SECONDS = 0.5, 0.11  # SQLite retries a busy lock every 0.1 s
-MISSED_A_LOCK = ("Serialization", "serialize", "(1020,", "StaleDelivery", NOT_RECORDED)
-"""
-Parts of error texts: the row had changed since the handler's snapshot, or cannot be seen by the handler.
-"""
 
 
 def run_in_session(
@@ -67,7 +59,7 @@ def run_in_session(
         kind: what `work` takes: a Connection, or a session. It is of this class if the queue has no session_factory.
 
     Raises:
-        NotStarted: `work` did not run, or a failover has undone it.
+        NotStarted: `work` did not run.
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
     delivery = run.delivery
@@ -94,7 +86,7 @@ def run_in_session(
     except BaseException as error:
         opened.close()
         if not (run.held.is_committing and was_committed(run.host.store, run.held, run.in_thread)):
-            _retry_after_failover(database.interrupted, delivery, error, failover_during(transaction.on_server))
+            _note_cause(run, error, transaction.on_server)
             raise
     else:
         opened.close()
@@ -200,18 +192,16 @@ class _Transaction:
             _ended_by_handler[self._session] = False
 
 
-def _retry_after_failover(interrupted: dict[int, int], delivery: Delivery, error: BaseException, refusal: str | None) -> None:
+def _note_cause(run: HandlerRun, error: BaseException, transaction: sa.Transaction | None) -> None:
     """
-    Raises:
-        NotStarted: the server has refused the handler's transaction, and the handler has not chosen an outcome itself.
+    Record why a transaction was rolled back, if the handler is not to blame.
     """
-    if refusal is None or not isinstance(error, Exception) or isinstance(error, Release | Fail | Discard):
-        return
-    if len(interrupted) > MAX_INTERRUPTED:
-        interrupted.clear()
-    interrupted[delivery.id] = count = interrupted.get(delivery.id, 0) + 1
-    if count <= FREE_RETRIES:
-        raise NotStarted(refusal) from error
+    is_conflict = any(is_serialization_failure(link) for link in chain(error))
+    run.cause = Fault.FAILOVER if failover_during(transaction) else Fault.CONFLICT if is_conflict else None
+    # The row may have been renewed since the snapshot of a handler that has changed its isolation level, or it is in another database.
+    if is_conflict or isinstance(error, StaleDelivery):
+        for job in run.members or [run.held]:
+            job.delivery.learn(needs_lock=True)
 
 
 _ended_by_handler: WeakKeyDictionary[Session, bool] = WeakKeyDictionary()
@@ -247,8 +237,7 @@ def _begin(
     """
     Open a session or Connection in a transaction. Returns it, the connection it uses, and whether the job's row is locked.
 
-    A lock costs a statement, and keeps the job from being renewed and returned, so it is taken where it is needed. Also if the last attempt
-    may have failed for the lack of it, because its handler changed the isolation level.
+    A lock costs a statement, and keeps the job from being renewed and returned, so it is taken only where it is needed.
     """
     opened: HandlerSession | None = None
     try:
@@ -257,8 +246,8 @@ def _begin(
         database_of(connection.dialect).guard(connection)
         if host.is_child:
             mark(connection, (delivery.id, delivery.token))
-        has_missed_lock = delivery.last_error is not None and any(sign in delivery.last_error for sign in MISSED_A_LOCK)
-        is_locked = host.store is not None and (has_missed_lock or needs_lock(connection))  # without a store the job has no row
+        # Without a store the job has no row.
+        is_locked = host.store is not None and (delivery.findings.needs_lock or needs_lock(connection))
         if is_locked and not lock_delivery(connection, tables, delivery.id, delivery.token):
             raise NotTransactional(
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "

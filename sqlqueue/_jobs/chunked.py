@@ -13,7 +13,8 @@ from .._arguments.serialization import Sensitive, Serializer
 from ..errors import OptionError, RegistrationError
 from .job import JobFunction, PushTarget
 from .options import HandlerOptions, PushOptions, PushOptionValues, check_integer
-from .outcomes import Discard, Fail, Release
+from .outcomes import Outcome
+from .own_headers import FINDINGS_HEADER
 from .signature import Signature
 
 __all__ = ["ITEM", "ChunkedJob", "ItemOutcomes", "significant_headers"]
@@ -30,7 +31,7 @@ REFUSED = {
 }
 
 
-class ItemOutcomes(dict[int, Release | Fail | Discard]):
+class ItemOutcomes(dict[int, Outcome]):
     """
     What a handler without a session returns if it knows the fate of each item, by index. The others are done.
     """
@@ -107,4 +108,4 @@ def significant_headers(headers: Mapping[str, object]) -> list[tuple[str, str]]:
     """
     Those that have to be equal for items to share a call.
     """
-    return sorted((name, str(value)) for name, value in headers.items() if name not in TRACING_HEADERS)
+    return sorted((name, str(value)) for name, value in headers.items() if name not in TRACING_HEADERS and name != FINDINGS_HEADER)

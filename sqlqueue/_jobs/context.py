@@ -100,21 +100,32 @@ class JobContext:
         """
         The id of the batch that the job is a member of, for `queue.batches`. None if it is in none.
         """
-        return None if self._job is None else self._job.delivery.batch
+        return self._of_all("batch")
 
     @property
     def callback_of(self) -> int | None:
         """
         In a callback such as `on_success`, the id of its batch. Otherwise None.
         """
-        return None if self._job is None else self._job.delivery.callback_of
+        return self._of_all("callback_of")
 
     @property
     def failure_of(self) -> int | None:
         """
         In a job that `on_failure` has pushed, the id of the failed job, for `queue.failed.get`. Otherwise None.
         """
-        return None if self._job is None else self._job.delivery.failure_of
+        return self._of_all("failure_of")
+
+    def _of_all(self, name: str) -> int | None:
+        """
+        A chunked handler that has no parameter for its context may still ask `current_job()`. The error makes the worker split the call.
+        """
+        if self._job is None:
+            return None
+        ids: set[int | None] = {getattr(job.delivery, name) for job in self._job.members or [self._job.held]}
+        if len(ids) > 1:
+            raise RuntimeError(f"the items of this call differ in context.{name}: give the chunked handler a JobContext parameter")
+        return ids.pop()
 
     @property
     def arguments(self) -> Mapping[str, Any]:

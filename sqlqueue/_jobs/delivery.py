@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, NamedTuple
 
+from .findings import NO_FINDINGS, Findings
+
 __all__ = ["Delivery", "Limit"]
 
 
@@ -75,7 +77,7 @@ class Delivery:
     blocked_by: Limit | None = field(default=None, repr=False, compare=False)
     """The limit that had no slot for it when it started. Its settlement parks it."""
     wait_reason: str | None = field(default=None, repr=False, compare=False)
-    """Which middleware has released it."""
+    """What it waits for, if its run has used no attempt."""
     chunk: int | None = field(default=None, repr=False, compare=False)
     """The id of the first job of its chunk."""
     payload_text: str = field(default="", repr=False, compare=False)
@@ -98,6 +100,9 @@ class Delivery:
     """When it was pushed, as the driver reads a timestamp."""
     clock: Callable[[], float] = field(default=time.monotonic, repr=False, compare=False)
     """The monotonic clock of whoever has claimed it. All times above that are numbers are by this one."""
+    findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
+    """Its settlement stores them, if the job stays in the table."""
+    stored_findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
 
     @property
     def is_gated(self) -> bool:
@@ -127,6 +132,9 @@ class Delivery:
     @property
     def last_attempt(self) -> bool:
         return self.attempt >= self.max_attempts
+
+    def learn(self, **findings: Any) -> None:
+        self.findings = self.findings._replace(**findings)
 
     def expires_within(self, seconds: float) -> bool:
         """

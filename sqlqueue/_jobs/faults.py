@@ -1,19 +1,28 @@
 """
-Whose fault a failed run was, and what that costs the job.
+Whose fault a failed run was, and what that costs the job. Single jobs, chunks and relays all decide it here.
+
+Whoever meets an error names its cause, by a code or by where it has happened. Nothing here reads an error's text.
 """
 
 from __future__ import annotations
 
-from enum import Enum, auto
+from collections.abc import Sequence
 
-__all__ = ["Fault", "fault_of"]
+from .backoff import Exponential, delay_after
+from .delivery import Delivery
+from .failure import Failure, Reason, one_line
+from .findings import Fault
+from .outcomes import Fail, Outcome, Status, fail_if_too_late
+from .registry import Registry
 
+__all__ = ["blame", "fault_of", "refuse", "retry_for_free", "use_attempt", "wait_for_broker", "wait_or_fail"]
 
-class Fault(Enum):
-    OWN = auto()
-    """The job has had the error alone. Only this uses an attempt, or fails a job for good."""
-    UNKNOWN = auto()
-    """Several jobs have had the error together, so they run again in smaller groups."""
+MAX_FREE_RETRIES = 10
+"""A handler can cause a conflict or a failover's error every time, for example with a READ ONLY transaction."""
+DATABASE_DELAY = 1.0
+CONFLICT_BACKOFF = Exponential(base=0.1, cap=2, jitter=0.75)
+MIN_REFUSED_DELAY, MAX_REFUSED_DELAY = 0.25, 15.0
+WAIT_REASONS = {Fault.UNKNOWN: "failed call of its chunk", Fault.CONFLICT: "conflict with another transaction", Fault.FAILOVER: "failover"}
 
 
 def fault_of(jobs: int) -> Fault:
@@ -22,3 +31,80 @@ def fault_of(jobs: int) -> Fault:
         jobs: how many have shared the call or the send that failed.
     """
     return Fault.OWN if jobs == 1 else Fault.UNKNOWN
+
+
+def blame(registry: Registry, deliveries: Sequence[Delivery], cause: Fault | None) -> Fault:
+    """
+    Decide whose fault the error of one call was.
+
+    Args:
+        cause: what the queue has recorded about the error, if it knows where it came from.
+    """
+    if cause is None or (cause is not Fault.QUEUE and not all(_may_retry_for_free(registry, one, cause) for one in deliveries)):
+        return fault_of(len(deliveries))
+    return cause
+
+
+def _may_retry_for_free(registry: Registry, delivery: Delivery, cause: Fault) -> bool:
+    starts_once = delivery.max_attempts == 1 or registry.code(delivery.name).on_worker_lost == "fail"
+    # A handler may have effects outside its transaction. After a failover even these jobs run again, as the manual promises.
+    return delivery.findings.free_retries < MAX_FREE_RETRIES and not (starts_once and cause is Fault.CONFLICT)
+
+
+def use_attempt(registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool, delay: float | None = None) -> Outcome:
+    """
+    The outcome of a job's own fault.
+
+    Args:
+        delay: until the next attempt, instead of the backoff.
+    """
+    text = one_line(failure.message if failure.reason is Reason.FAILED_BY_JOB else failure.last_error)
+    if is_final or delivery.last_attempt:
+        return Outcome(Status.FAILED, failure=failure, note=text, asked_delay=delay)
+    pause = delay_after(registry.backoff(delivery.name), delivery.attempt) if delay is None else delay
+    return fail_if_too_late(delivery, Outcome(Status.RETRYING, pause, failure, f"again in {pause:.1f} s: {text}", asked_delay=delay))
+
+
+def retry_for_free(registry: Registry, deliveries: Sequence[Delivery], fault: Fault, why: str, *, delay: float | None = None) -> Outcome:
+    """
+    The outcome of jobs that are not at fault, or not known to be. It is one for all, or jitter would scatter a chunk.
+    """
+    if fault is Fault.QUEUE:
+        return Outcome(Status.RETRYING, DATABASE_DELAY, note=f"again in {DATABASE_DELAY:g} s, there was no transaction for it: {why}")
+    for one in deliveries:
+        one.learn(free_retries=one.findings.free_retries + 1)
+        one.wait_reason = WAIT_REASONS[fault]
+    if delay is None:
+        backoff = registry.backoff(deliveries[0].name) if fault is Fault.UNKNOWN else CONFLICT_BACKOFF
+        delay = DATABASE_DELAY if fault is Fault.FAILOVER else delay_after(backoff, max(one.findings.free_retries for one in deliveries))
+    if any(one.expires_within(delay) for one in deliveries):  # no job misses its deadline for another's fault
+        delay = 0.0
+    return Outcome(Status.RETRYING, delay, note=f"again in {delay:.1f} s and no attempt, after a {WAIT_REASONS[fault]}: {why}")
+
+
+def refuse(reason: str) -> Outcome:
+    """
+    The outcome of a message that its broker has refused alone.
+    """
+    failure = Failure.from_exception(Fail(reason), Reason.FAILED_BY_JOB)
+    return Outcome(Status.FAILED, failure=failure, note=one_line(failure.message))
+
+
+def wait_for_broker(delivery: Delivery, delay: float) -> Outcome:
+    """
+    The outcome of a message that its broker cannot take now. No handler can cause that, so it may wait without limit.
+    """
+    return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {delay:g} s"))
+
+
+def wait_or_fail(delivery: Delivery, reason: str, *, waited: float, limit: float) -> Outcome:
+    """
+    The outcome of a broker's answer that is the message's own fault only if it lasts, such as an unknown topic.
+
+    Args:
+        waited: seconds since the first such answer.
+    """
+    if waited >= limit:
+        return refuse(reason)
+    delivery.wait_reason = "refusal of its broker"
+    return wait_for_broker(delivery, min(max(waited, MIN_REFUSED_DELAY), MAX_REFUSED_DELAY, limit - waited))

@@ -266,9 +266,9 @@ class Registry:
         keep = self.code(name).keep
         return self._keep if keep is None else keep
 
-    def splits_by_headers(self, name: str, queue: str) -> bool:
+    def shows_context(self, name: str, queue: str) -> bool:
         """
-        Whether any code can read the headers in a call of this chunked handler.
+        Whether any code is given the context in a call of this chunked handler.
         """
         job = self.find(name)
         has_readers = bool(job.signature.takes_context or self.middleware or self.header_readers or queue in self.queue_middleware)

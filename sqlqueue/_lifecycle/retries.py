@@ -13,11 +13,14 @@ import sqlalchemy as sa
 
 from .._database import Database, database_of, now, wake_workers
 from .._database.schema import EARLIEST, LATEST, Query, Tables, built_once
+from .._jobs.findings import NO_FINDINGS
+from .._jobs.own_headers import FINDINGS_HEADER
 from .._unique.taking import KeyPolicy, own_keys, reserve_keys, take_back_key
 from .._workflows.batches import erase_success
 from .._workflows.nesting import RETRIED, with_ancestors
 from .batches import rejoin_batches
 from .failed_rows import HELD_KEY_UNTIL_STARTED, copy_from_failed
+from .findings import store_findings
 
 __all__ = ["forget_failed", "retry_failed"]
 
@@ -45,9 +48,11 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) 
         }
         for row in rows
     ]
-    for old, new in copy_from_failed(connection, tables, changes, rows[0].now).items():
+    renumbered = copy_from_failed(connection, tables, changes, rows[0].now)
+    for old, new in renumbered.items():
         if old in keys:
             connection.execute(sa.update(tables.keys).where(tables.keys.c.key == keys[old]).values(job_id=new))
+    store_findings(connection, tables, {renumbered.get(row.id, row.id): NO_FINDINGS for row in rows if row.has_findings})
     connection.execute(database.delete_by_key(tables.failed), {"ids": [row.id for row in rows]})
     wake_workers(connection, tables, {row.queue for row in rows})
     return len(rows)
@@ -91,4 +96,5 @@ def _new_deadline(row: sa.Row[Any]) -> datetime | None:
 @built_once
 def _locking(tables: Tables, database: Database) -> Query:
     columns = (tables.failed.c[name] for name in ("id", "queue", "unique_key", "token", "deadline", "created_at", "batch_id"))
-    return database.lock_by_key(sa.select(*columns, now().label("now")), tables.failed)
+    has_findings = tables.failed.c.headers.contains(FINDINGS_HEADER).label("has_findings")
+    return database.lock_by_key(sa.select(*columns, has_findings, now().label("now")), tables.failed)

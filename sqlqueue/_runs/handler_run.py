@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from .._jobs.delivery import Delivery
-from .._jobs.outcomes import Discard, Fail, Release
+from .._jobs.findings import Fault
+from .._jobs.outcomes import Outcome
 from .held_job import HeldJob
 
 __all__ = ["CommitPage", "HandlerRun", "Host", "Store"]
@@ -86,12 +87,14 @@ class HandlerRun:
     host: Host
     members: Sequence[HeldJob] = ()
     """The jobs whose items a chunked handler gets, `held` first."""
-    item_outcomes: Mapping[int, Release | Fail | Discard] | None = None
+    item_outcomes: Mapping[int, Outcome] | None = None
     """What that handler has said about single items."""
     arguments: Callable[[], Mapping[str, Any]] = dict
     """Returns the restored arguments."""
     saw_lost: bool = False
     """The handler has asked whether the lease is lost, and the last answer was yes."""
+    cause: Fault | None = None
+    """Why the database has rolled back the handler's transaction, if that was not the handler's doing."""
     shielded: Callable[[Callable[..., Any]], Callable[..., Any]] = lambda call: call
     """Keeps a timeout from interrupting a call half-way, on a connection that the worker uses next."""
 
@@ -119,3 +122,10 @@ class HandlerRun:
     @property
     def delivery(self) -> Delivery:
         return self.held.delivery
+
+    @property
+    def has_advanced(self) -> bool:
+        """
+        Whether a checkpoint of this run has moved the cursor.
+        """
+        return self.resumed_at is not None and self.cursor != self.resumed_at[0]

@@ -20,7 +20,7 @@ MAX_ROWS = 2000
 
 def read_line(connection: sa.Connection, tables: Tables, key: str, count: int) -> Sequence[Any]:
     """
-    The first jobs of a key: id, name, queue, priority, the length of the payload, and the headers.
+    The first jobs of a key: id, name, queue, priority, the length of the payload, the headers and the batch.
     """
     return connection.execute(_line(tables), {"key": key, "count": count}).all()
 
@@ -49,7 +49,7 @@ def lock_backlog(connection: sa.Connection, tables: Tables, keys: Set[str], firs
 @built_once
 def _line(tables: Tables) -> Query:
     jobs = tables.jobs.c
-    query = sa.select(jobs.id, jobs.name, jobs.queue, jobs.priority, sa.func.length(jobs.payload), jobs.headers)
+    query = sa.select(jobs.id, jobs.name, jobs.queue, jobs.priority, sa.func.length(jobs.payload), jobs.headers, jobs.batch_id)
     query = query.where(jobs.ordered_by == sa.bindparam("key"), in_line(tables))
     return by_ordered_index(query.order_by(jobs.id).limit(sa.bindparam("count", type_=sa.Integer())), tables)
 

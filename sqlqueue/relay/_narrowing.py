@@ -8,7 +8,8 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
-from .._jobs.faults import Fault, fault_of
+from .._jobs.faults import fault_of
+from .._jobs.findings import Fault
 from ._destination import Message, Receipts
 
 __all__ = ["Attempt", "send_narrowing"]

@@ -1,23 +1,24 @@
 """
-From a chunk of messages to an outcome for each.
+Sends a chunk of messages, and backs off while the broker is in trouble.
 """
 
 from __future__ import annotations
 
-import re
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from .._jobs.chunked import ItemOutcomes
-from .._jobs.failure import one_line
-from .._jobs.outcomes import Fail, Release
-from ._destination import Destination, Message, Receipts, overtaken
+from .._jobs.delivery import Delivery
+from .._jobs.faults import wait_for_broker
+from .._jobs.outcomes import Outcome
+from ._answers import redacted, sort_out, time_limited
+from ._destination import Destination, Message, Receipts
 from ._pool import PublisherPool
 from ._throttle import Throttle
 
 __all__ = ["Sender"]
 
-URL_CREDENTIALS = re.compile(r"(?<=://)\S*@")
+STEP_BACK = 0.01  # seconds by which a message falls behind the others of its chunk
 
 
 class Sender:
@@ -43,30 +44,36 @@ class Sender:
     def close(self) -> None:
         self._pool.close()
 
-    def send(self, messages: Sequence[Message]) -> ItemOutcomes:
+    def send(self, deliveries: Mapping[Message, Delivery]) -> ItemOutcomes:
         """
         Raises:
             Release: nothing was sent.
         """
+        messages = list(deliveries)
         if (captured := self.captured) is not None:
             captured.extend(messages)
             return ItemOutcomes()
         with self._throttle.turn():
-            began, receipts = time.monotonic(), Receipts()
+            began, receipts, was_down = time.monotonic(), Receipts(), self._throttle.is_down
             error = self._publish(messages, receipts)
-            outcomes, waiting = _sort_out(messages, receipts)
-            if not waiting:
+            outcomes, waiting = sort_out(messages, receipts)
+            if receipts.fail_after:
+                outcomes |= time_limited({message: deliveries[message] for message in waiting}, receipts, uptime=self._throttle.uptime)
+                if waits := [message for message in waiting if message in receipts.fail_after and outcomes[message].failure is None]:
+                    self._throttle.warn(redacted(receipts.postponed[waits[0]]), is_down=False)
+            if left := {message: deliveries[message] for message in waiting if message not in outcomes}:
+                reasons = (receipts.postponed[message] for message in left if message in receipts.postponed)
+                delay = self._throttle.failed(
+                    redacted(error or next(reasons, "the destination did not confirm them")),
+                    began=began,
+                    is_down=error is not None,
+                    made_progress=len(left) < len(messages),
+                    share=len(left) / self._size,
+                )
+                outcomes |= _released(left, delay, has_raised=error is not None, after_probe=was_down and len(left) < len(messages))
+            else:
                 self._throttle.succeeded()
-                return outcomes
-            delay = self._throttle.failed(
-                _redacted(error or next(iter(receipts.postponed.values()), "the destination did not confirm them")),
-                began=began,
-                is_down=error is not None,
-                made_progress=len(waiting) < len(messages),
-                share=len(waiting) / self._size,
-            )
-        outcomes.update(dict.fromkeys(waiting, Release(delay)))
-        return outcomes
+        return ItemOutcomes((index, outcomes[message]) for index, message in enumerate(messages) if message in outcomes)
 
     def _publish(self, messages: Sequence[Message], receipts: Receipts) -> str | None:
         """
@@ -83,8 +90,10 @@ class Sender:
                 if self._throttle.is_down:
                     probe, *messages = messages
                     publisher.send([probe], receipts)
-                    if probe not in receipts.confirmed and probe not in receipts.refused:
+                    if probe not in receipts:
                         return None
+                    if probe in receipts.postponed and probe.key is not None:
+                        messages = [message for message in messages if message.key != probe.key]
                 if messages:
                     publisher.send(messages, receipts)
         except Exception as error:
@@ -92,24 +101,15 @@ class Sender:
         return None
 
 
-def _sort_out(messages: Sequence[Message], receipts: Receipts) -> tuple[ItemOutcomes, list[int]]:
+def _released(left: Mapping[Message, Delivery], delay: float, *, has_raised: bool, after_probe: bool) -> dict[Message, Outcome]:
     """
-    Returns the failures, and the indexes of the messages to send again.
-
-    Everything behind an unanswered message of a key is sent again, even if it was confirmed, so that the newest also arrives last.
+    An exception counts as an outage, but one message may cause it every time. So the first goes to the back and another one is the next
+    probe. If a probe has got through and the rest has not, the next sends are smaller.
     """
-    failures, waiting, waiting_keys = ItemOutcomes(), [], set[str | None]()
-    too_late = overtaken(messages, receipts) & receipts.postponed.keys() if receipts.postponed else set()
-    for index, message in enumerate(messages):
-        if message in receipts.refused:
-            failures[index] = Fail(_redacted(receipts.refused[message]))
-        elif message in too_late:
-            failures[index] = Fail(f"{_redacted(receipts.postponed[message])}; a later message of its key has arrived")
-        elif message not in receipts.confirmed or (message.key is not None and message.key in waiting_keys):
-            waiting.append(index)
-            waiting_keys.add(message.key)
-    return failures, waiting
-
-
-def _redacted(reason: object) -> str:
-    return one_line(URL_CREDENTIALS.sub("***@", str(reason)))
+    first, outcomes = next(iter(left)), {}
+    for message, delivery in left.items():
+        goes_back = has_raised and (message.key or message) == (first.key or first)
+        outcomes[message] = wait_for_broker(delivery, delay + STEP_BACK * goes_back)
+        if has_raised and after_probe:
+            delivery.learn(max_call=(len(left) + 1) // 2)
+    return outcomes

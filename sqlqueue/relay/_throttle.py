@@ -30,7 +30,9 @@ class Throttle:
         self._changed = threading.Condition()
         self._sending = self._failures = 0
         self._is_congested = self._has_warned = False
-        self._resume_at = self._failed_at = self._warned_at = -math.inf
+        self._resume_at = self._failed_at = self._down_at = -math.inf
+        self._warned_at = {True: -math.inf, False: -math.inf}
+        """By whether the broker was down, so that a missing topic does not hide an outage."""
 
     @property
     def is_holding(self) -> bool:
@@ -38,6 +40,13 @@ class Throttle:
         Whether claiming more messages is pointless.
         """
         return self._is_congested or (self.is_down and self._sending > 0) or time.monotonic() < self._resume_at
+
+    @property
+    def uptime(self) -> float:
+        """
+        Seconds since the broker was last found to be unavailable.
+        """
+        return time.monotonic() - self._down_at
 
     @contextmanager
     def turn(self) -> Iterator[None]:
@@ -63,6 +72,7 @@ class Throttle:
     def shorten_pause(self, seconds: float) -> None:
         with self._changed:
             self._resume_at -= seconds
+            self._down_at -= seconds
 
     def succeeded(self) -> None:
         with self._changed:
@@ -84,9 +94,13 @@ class Throttle:
             elif began > self._failed_at:  # chunks that fail together count once
                 self._failures += 1
             delay = self._backoff(self._failures)
-            self.is_down, self._failed_at = is_down, now
+            self.is_down, self._failed_at, self._down_at = is_down, now, now if is_down else self._down_at
             self._resume_at = max(self._resume_at, now + delay * (1 if is_down else share))
-            if now - self._warned_at >= LOG_EVERY:
-                self._warned_at, self._has_warned = now, True
-                log.warning("relay %s: messages wait in the database: %s", self._name, reason)
+            self.warn(reason, is_down=is_down)
             return delay
+
+    def warn(self, reason: str, *, is_down: bool) -> None:
+        with self._changed:
+            if (now := time.monotonic()) - self._warned_at[is_down] >= LOG_EVERY:
+                self._warned_at[is_down], self._has_warned = now, True
+                log.warning("relay %s: messages wait in the database: %s", self._name, reason)

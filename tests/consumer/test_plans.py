@@ -47,6 +47,7 @@ from tests.support.internals import (
 )
 from tests.support.rows import PATIENCE, Trap, at_commit, can_lock_rows, listening, put, put_each, put_key, statements_of
 from tests.support.servers import Database, Server
+from tests.support.workers import work_off
 
 SCHEDULED, HELD, OTHER_QUEUES, READY = 200_000, 10_000, 1_000, 600
 KEYS = 10_000
@@ -436,3 +437,20 @@ def test_plans_of_the_application_s_connection_are_made_anew(
             read_for_each(20)
         # As if time had passed.
         assert max(read_for_each(3000)) < 20
+
+
+@pytest.mark.slow
+@pytest.mark.databases("postgresql", "mysql", "mariadb")  # SQLite counts no rows
+@pytest.mark.parametrize("sizes", [[20_000], [20_000, 10, 70_000, 20_000]], ids=["large", "mixed"])
+def test_chunks_of_large_items_do_not_search_the_backlog(queue: Queue, observer: Engine, server: Server, sizes: list[int]) -> None:
+    def rows_read(job: Any) -> int:
+        with queue.begin() as session:
+            queue.push_many(session, [job.bind("x" * size) for size in sizes] * (400 // len(sizes)))
+        with metering(Crowd(queue, observer, server)) as readings:
+            assert work_off(queue, concurrency=2).counts == {"done": 400}
+        return sum(reading.rows for reading in readings if "payload" in reading.statement)  # the claims
+
+    calls = []
+    plain = rows_read(queue.job(name="plain")(lambda text: None))
+    assert rows_read(queue.chunked(name="chunked")(lambda texts: calls.append(len(texts)))) <= 3 * plain
+    assert len(calls) < 40

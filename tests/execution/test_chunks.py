@@ -149,15 +149,6 @@ def test_a_release_applies_to_the_whole_call(queue, observer):
 
 
 @once
-def test_an_outage_costs_a_few_calls_and_one_attempt(queue, observer):
-    record = recorder(queue, size=200, bad=range(1000))
-    push(queue, record, range(1000))
-    assert queue.drain().counts == {"retrying": 1000}
-    assert len(record.calls) == 5 * 7
-    assert {row["attempts"] for row in jobs(observer, queue)} == {1}
-
-
-@once
 def test_a_repeated_call_gets_the_items_as_they_were_pushed(queue):
     seen = []
     record = queue.chunked(name="pop", max_attempts=1)(lambda items: seen.extend([1 // item.pop("n") for item in items]))

@@ -468,6 +468,13 @@ def test_a_job_that_somebody_else_holds_by_now_takes_no_effect(
     assert [job["reserved_token"] is not None for job in jobs(observer, queue)] == [True]
 
 
+def after_a_conflict(queue: Queue) -> None:
+    """The job has failed once, and its next run locks its row."""
+    (delivery,) = queue.claim()
+    delivery.learn(needs_lock=True)
+    queue.release(delivery, error="SerializationFailure")
+
+
 @pytest.mark.parametrize("gone", ["stolen", "deleted"])
 def test_a_job_that_is_not_ours_before_it_starts_does_not_run_where_its_row_is_locked_first(
     queue: Queue, observer: Engine, effects: Any, gone: str
@@ -488,8 +495,7 @@ def test_a_job_that_is_not_ours_before_it_starts_does_not_run_where_its_row_is_l
 
     queue.job(name="tested", max_attempts=3, backoff=Fixed(0))(handler)
     push(queue, "tested")
-    (delivery,) = queue.claim()
-    queue.release(delivery, error="SerializationFailure")
+    after_a_conflict(queue)
     queue._database.session_factory = factory
     worker = Worker(queue)
     assert worker.run_once()
@@ -982,7 +988,7 @@ def test_after_a_conflict_before_its_handler_starts_a_job_comes_back_and_keeps_i
 ) -> None:
     queue.job(name="tested", max_attempts=2, backoff=Fixed(0))(write_once)
     push(queue, "tested")
-    queue.release(queue.claim()[0], error="SerializationFailure")
+    after_a_conflict(queue)
     make = next(iter(conflicts(engine).values()))
     with at_statement(engine, Trap(raising(make))) as trap:
         assert work_off(queue, max_jobs=1).counts == {"retrying": 1}
@@ -1016,7 +1022,7 @@ def test_a_running_job_is_handed_back_when_its_worker_is_not_to_wait(queue: Queu
 def cut_short(queue: Queue, gate: Gate) -> None:
     """Run a worker that does not wait for its handler. The row is locked, as the first attempt has failed for the lack of that."""
     push(queue, "tested", max_attempts=2)
-    queue.release(queue.claim()[0], error="SerializationFailure")
+    after_a_conflict(queue)
     worker = Worker(queue, concurrency=1, shutdown_timeout=0.1)
     worker.start()
     gate.await_arrivals()

@@ -52,8 +52,8 @@ class ClaimFilter:
     """Only these jobs, also if they are parked."""
     name: str | None = None
     """Only jobs of this name, to fill a chunk."""
-    small: bool = False
-    """No large payloads."""
+    max_bytes: int | None = None
+    """No larger payloads."""
 
     @property
     def due_column(self) -> str:
@@ -84,8 +84,8 @@ class ClaimFilter:
             yield "queue = :queue AND priority = :priority"
         if self.name is not None:
             yield "name = :name"
-        if self.small:
-            yield f"{length_in_bytes}(payload) <= {SMALL}"
+        if self.max_bytes is not None:
+            yield f"{length_in_bytes}(payload) <= {self.max_bytes}"
         if self.ids or self.fresh_only or self.prefetch:
             yield f"reserved_until IS NULL AND COALESCE(reserved_token, '') <> '{ABANDONED}'"
         if self.prefetch:

@@ -17,7 +17,10 @@ from .exceptions import PackedError
 
 __all__ = ["AskLease", "Finished", "LeaseState", "Loaded", "Run", "RunState"]
 
-CHANGED_BY_RUN = ("attempt", "unique", "limits", "blocked_by", "wait_reason", "started", "ended", "progress", "result", "result_error")
+CHANGED_BY_RUN = (
+    *("attempt", "unique", "limits", "blocked_by", "wait_reason", "findings"),
+    *("started", "ended", "progress", "result", "result_error"),
+)
 """The fields of a delivery that a run may change and its settlement needs."""
 _all_fields = attrgetter(*(field.name for field in fields(Delivery)))
 _changed_by_run = attrgetter(*CHANGED_BY_RUN)

@@ -10,10 +10,10 @@ import signal
 import time
 from dataclasses import replace
 
-from ..._execution.errors import retry_or_fail
 from ..._execution.runner import Application
 from ..._execution.transactional import was_committed
 from ..._jobs.failure import Failure, Reason
+from ..._jobs.faults import use_attempt
 from ..._jobs.outcomes import DONE, Outcome, Status
 from ..._runs.handler_run import Host
 from ..._runs.held_job import CANCELLED, HeldJob, Progress
@@ -112,4 +112,4 @@ class IsolatedRun:
             error = ChildProcessError(f"the handler's process {describe_exit(code)}{hint}")
             reason, is_final = Reason.WORKER_LOST, options.on_worker_lost == "fail"
         failure = Failure.from_exception(error.with_traceback(traceback_of(stacks[0] if stacks else ())), reason)
-        return replace(retry_or_fail(registry, held.delivery, failure, is_final=is_final), error=error, timed_out=timed_out)
+        return replace(use_attempt(registry, held.delivery, failure, is_final=is_final), error=error, timed_out=timed_out)

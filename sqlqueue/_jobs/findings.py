@@ -1,0 +1,58 @@
+"""
+The kinds of faults, and what failed runs have shown about a job. `faults.py` decides by them.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from enum import Enum, auto
+from typing import Any, NamedTuple
+
+__all__ = ["NO_FINDINGS", "Fault", "Findings"]
+
+
+class Fault(Enum):
+    OWN = auto()
+    """The job has had the error alone. Only this uses an attempt, or fails a job for good."""
+    UNKNOWN = auto()
+    """Several jobs have had the error together, so they run again in smaller groups."""
+    CONFLICT = auto()
+    """The database has rolled back the handler's transaction in favour of another."""
+    FAILOVER = auto()
+    """The server of the handler's transaction is no longer the primary."""
+    QUEUE = auto()
+    """The queue could not start the handler."""
+
+
+class Findings(NamedTuple):
+    """
+    A job's row keeps them in a header, from one claim to the next.
+    """
+
+    free_retries: int = 0
+    """How often it was retried without using an attempt, for a fault that its handler may have caused."""
+    max_call: int = 0
+    """The most jobs in its next call, after a larger one has failed. 0 for no limit."""
+    needs_lock: bool = False
+    """Its transaction has met a conflict, perhaps with a renewal, so the next one locks its row first."""
+    refused_at: int = 0
+    """When a broker first gave it an answer that may be final, in milliseconds after its push."""
+
+    def to_text(self) -> str:
+        return json.dumps({name: int(value) for name, value in self._asdict().items() if value}, separators=(",", ":"))
+
+    @classmethod
+    def from_text(cls, text: str) -> Findings:
+        """
+        Ignores what we have not written.
+        """
+        with suppress(ValueError, AttributeError, RecursionError):
+            numbers: dict[str, Any] = {
+                name: value for name, value in json.loads(text).items() if type(value) is int and 0 <= value < 10**15
+            }
+            return cls(**{name: value for name, value in numbers.items() if name in cls._fields})
+        return NO_FINDINGS
+
+
+NO_FINDINGS = Findings()

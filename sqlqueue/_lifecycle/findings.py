@@ -1,0 +1,48 @@
+"""
+Stores what failed runs have shown about jobs. A header survives claims, parking, and workers of earlier releases.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+import sqlalchemy as sa
+
+from .._arguments.serialization import from_json, to_json
+from .._database import Database, by_primary_key, database_of
+from .._database.schema import Query, Tables, built_once
+from .._jobs.findings import NO_FINDINGS, Findings
+from .._jobs.own_headers import FINDINGS_HEADER
+from ..errors import ArgumentError
+
+__all__ = ["store_findings"]
+
+
+def store_findings(connection: sa.Connection, tables: Tables, findings: Mapping[int, Findings]) -> None:
+    """
+    Args:
+        findings: by the ids of at most 500 jobs that this transaction has locked.
+    """
+    if not findings:
+        return
+    changes = []
+    # A delivery does not show all headers, and a checkpoint may have added one.
+    for id, text in connection.execute(_reading(tables, database_of(connection.dialect)), {"ids": sorted(findings)}).all():
+        with suppress(ArgumentError):  # a damaged row stays as it is
+            headers = from_json(text or "{}") | {FINDINGS_HEADER: findings[id].to_text()}
+            if findings[id] == NO_FINDINGS:
+                del headers[FINDINGS_HEADER]
+            changes.append({"row": id, "text": to_json(headers) if headers else None})
+    if changes:
+        connection.execute(_writing(tables), changes)
+
+
+@built_once
+def _reading(tables: Tables, database: Database) -> Query:
+    return by_primary_key(sa.select(tables.jobs.c.id, tables.jobs.c.headers).where(database.among(tables.jobs.c.id)), tables.jobs)
+
+
+@built_once
+def _writing(tables: Tables) -> sa.Update:
+    return sa.update(tables.jobs).where(tables.jobs.c.id == sa.bindparam("row")).values(headers=sa.bindparam("text"))

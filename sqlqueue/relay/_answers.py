@@ -1,0 +1,74 @@
+"""
+What a broker's answers mean for each message.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+
+from .._jobs.delivery import Delivery
+from .._jobs.failure import one_line
+from .._jobs.faults import refuse, wait_for_broker, wait_or_fail
+from .._jobs.outcomes import Outcome
+from ._destination import Message, Receipts, overtaken
+
+__all__ = ["redacted", "sort_out", "time_limited"]
+
+URL_CREDENTIALS = re.compile(r"(?<=://)\S*@")
+
+
+def sort_out(messages: Sequence[Message], receipts: Receipts) -> tuple[dict[Message, Outcome], list[Message]]:
+    """
+    Returns the failures, and the messages to send again.
+
+    Everything behind an unanswered message of a key is sent again, even if it was confirmed, so that the newest also arrives last.
+    """
+    failures, waiting, waiting_keys = {}, [], set[str | None]()
+    too_late = overtaken(messages, receipts) & receipts.postponed.keys() if receipts.postponed else set()
+    for message in messages:
+        if message in receipts.refused:
+            failures[message] = refuse(redacted(receipts.refused[message]))
+        elif message in too_late:
+            failures[message] = refuse(f"{redacted(receipts.postponed[message])}; a later message of its key has arrived")
+        elif message not in receipts.confirmed or (message.key is not None and message.key in waiting_keys):
+            waiting.append(message)
+            waiting_keys.add(message.key)
+    return failures, waiting
+
+
+def time_limited(waiting: Mapping[Message, Delivery], receipts: Receipts, *, uptime: float) -> dict[Message, Outcome]:
+    """
+    The outcomes of messages whose answer is final if it lasts, and of those behind them in their keys. They do not delay the others.
+
+    Args:
+        uptime: seconds since the last outage.
+    """
+    outcomes: dict[Message, Outcome] = {}
+    heads: dict[str | None, Message] = {}
+    for message, delivery in waiting.items():
+        head = heads.get(message.key)
+        if message in receipts.fail_after or (head is not None and head.topic == message.topic):  # so a key's messages wait together
+            delivery.learn(refused_at=delivery.findings.refused_at or _age(message, delivery))
+        if message in receipts.fail_after:
+            # An outage starts the wait anew: a broker that has just come back may not know its topics yet.
+            waited = min((_age(message, delivery) - delivery.findings.refused_at) / 1000, uptime)
+            reason = redacted(receipts.postponed[message])
+            outcomes[message] = wait_or_fail(delivery, reason, waited=waited, limit=receipts.fail_after[message])
+            if message.key is not None:
+                heads.setdefault(message.key, message)
+        elif head is not None:
+            outcomes[message] = wait_for_broker(delivery, outcomes[head].delay)
+    return outcomes
+
+
+def _age(message: Message, delivery: Delivery) -> int:
+    """
+    Milliseconds from the push to this claim, by the database's clock. At least 1.
+    """
+    assert message.pushed_at is not None
+    return max(int(1000 * ((delivery.lease_until - message.pushed_at).total_seconds() - delivery.lease_seconds)), 1)
+
+
+def redacted(reason: object) -> str:
+    return one_line(URL_CREDENTIALS.sub("***@", str(reason)))

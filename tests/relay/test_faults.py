@@ -1,0 +1,136 @@
+"""
+No message pays for another, or for a broker's bad moment.
+"""
+
+import json
+from random import Random
+
+import pytest
+
+from sqlqueue import Fixed, OptionError
+from sqlqueue.relay import Receipts
+from sqlqueue.testing import Clock
+from tests.execution.test_chunk_faults import drain_all
+from tests.relay.support import Scripted, first_arrivals, message, push_steps
+from tests.support.workers import failures, jobs, work_off
+
+any_database = pytest.mark.databases("sqlite")
+
+
+class Forgetful(Scripted):
+    """Knows the topics in `topics`, and sends nothing behind a message that has to wait."""
+
+    def __init__(self, *topics):
+        super().__init__()
+        self.topics, self.is_down = set(topics), False
+
+    def send(self, messages, receipts):
+        self.calls.append(list(messages))
+        if self.is_down:
+            raise ConnectionError
+        waiting = set()
+        for one in (one for one in messages if one.key is None or one.key not in waiting):
+            if one.topic in self.topics:
+                self.accept(one, receipts)
+            else:
+                receipts.postpone(one, "unknown topic", fail_after=60)
+                waiting.add(one.key)
+
+
+def test_messages_for_an_unknown_topic_wait_for_the_stated_time_and_others_go_on(queue, observer, caplog):
+    events = queue.relay("events", broker := Forgetful("orders"), backoff=Fixed(600))
+    push_steps(queue, events, "ordres", ["a", None], range(5))
+    Clock(queue).advance(hours=1)  # the time in a backlog does not count
+    queue.drain()
+    push_steps(queue, events, "orders", ["b"], range(5))
+    work_off(queue)
+    assert first_arrivals(broker.arrived) == {"b": list(range(5))}
+    assert "relay events: messages wait in the database: unknown topic" in caplog.messages
+    assert "a refusal of its broker holds it back" in queue.lookup(jobs(observer, queue)[0]["id"]).why_waiting[-1]
+    Clock(queue).advance(45)
+    queue.drain()
+    assert failures(observer, queue) == []
+    Clock(queue).advance(16)
+    queue.drain()
+    assert [row["error_message"] for row in failures(observer, queue)] == ["unknown topic"] * 10
+
+
+@any_database
+def test_a_topic_that_comes_back_gets_its_messages_in_order_and_without_our_header(queue):
+    events = queue.relay("events", broker := Forgetful("other"))
+    push_steps(queue, events, "orders", "ab", [0, 1])
+    push_steps(queue, events, "other", "ab", [2])
+    queue.drain()
+    broker.topics.add("orders")
+    drain_all(queue, step=1)
+    assert first_arrivals(broker.arrived) == {"a": [0, 1, 2], "b": [0, 1, 2]}
+    assert not any(one.headers for one in broker.arrived)
+
+
+@any_database
+def test_an_outage_and_a_retry_start_the_wait_anew(queue, observer):
+    events = queue.relay("events", broker := Forgetful(), backoff=Fixed(1))
+    push_steps(queue, events, "orders", [None], [0])
+    failed = []
+    for seconds, broker.is_down in ((0, False), (50, True), (600, True), (2, False), (61, False)):
+        Clock(queue).advance(seconds)
+        queue.drain()
+        failed.append(queue.failed.count())
+    assert failed == [0, 0, 0, 0, 1]
+    queue.failed.retry(name="events")
+    assert queue.drain().counts == {"released": 1}
+
+
+def test_a_time_limit_is_checked():
+    with pytest.raises(OptionError, match="fail_after"):
+        Receipts().postpone(message("orders"), "unknown", fail_after="soon")
+
+
+@any_database
+@pytest.mark.parametrize("stores", ["what comes before it", "nothing"])
+@pytest.mark.parametrize("position", [0, 37])
+def test_a_message_that_breaks_the_connection_holds_up_only_its_key(queue, observer, stores, position):
+    class Brittle(Scripted):
+        def send(self, messages, receipts):
+            bodies = [one.json() for one in messages]
+            sound = bodies.index(position) if position in bodies else len(bodies)
+            super().send(messages[:sound] if sound == len(bodies) or stores != "nothing" else [], receipts)
+            if sound < len(bodies):
+                raise ConnectionResetError
+
+    events = queue.relay("events", broker := Brittle(), backoff=Fixed(600))
+    with queue.begin() as session:
+        queue.push_many(session, [events.bind("orders", number, key=str(number % 50)) for number in range(100)])
+    for _ in range(20):
+        queue.drain()
+        Clock(queue).advance(601)
+    assert {one.json() for one in broker.arrived} == set(range(100)) - {position, position + 50}
+    assert [row["attempts"] for row in jobs(observer, queue)] == [0, 0]
+
+
+@pytest.mark.parametrize("count", [pytest.param(400, marks=pytest.mark.slow), pytest.param(20_000, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("share", [0.01, 0.5, 0.9])
+def test_exactly_the_bad_messages_fail_despite_an_outage_and_keys_stay_in_order(queue, observer, caplog, share, count):
+    caplog.set_level("CRITICAL", "sqlqueue")
+    chance, broker, lost_calls = Random(1), Scripted(), []
+    bad = {number for number in range(count) if chance.random() < share}
+    keys = [chance.choice((None, str(chance.randrange(20)))) for _ in range(count)]
+    answered = set()
+
+    def answer(one, receipts):
+        if len(answered) >= count // 2 and len(lost_calls) < 5:
+            lost_calls.append(len(broker.calls[-1]))
+            raise ConnectionError
+        answered.add(one.id)
+        receipts.refuse(one, "too large") if one.json() in bad else broker.accept(one, receipts)
+
+    broker.answer = answer
+    events = queue.relay("events", broker, backoff=Fixed(600))
+    with queue.begin() as session:
+        queue.push_many(session, [events.bind("orders", number, key=key) for number, key in enumerate(keys)])
+    drain_all(queue)
+    assert lost_calls[1:] == [1] * 4
+    assert {json.loads(row["payload"])["item"]["body"] for row in failures(observer, queue)} == bad
+    arrived = first_arrivals(broker.arrived)
+    assert {number for numbers in arrived.values() for number in numbers} == set(range(count)) - bad
+    assert all(numbers == sorted(numbers) for key, numbers in arrived.items() if key is not None)
