@@ -161,6 +161,7 @@ class ClaimedRow(NamedTuple):
     """When it was claimed."""
     created: Any = None
     """When it was pushed, unless that equals `due`."""
+    place: str | None = None
 
 
 def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: ClaimFilter) -> list[ClaimedRow]:

@@ -14,12 +14,14 @@ import sqlalchemy as sa
 
 from .._arguments.serialization import from_json, to_json
 from .._database import after, database_of, is_temporary
+from .._database.dialects.postgresql import PLACE
 from .._database.expressions import microseconds
 from .._database.schema import Tables, built_once
 from .._database.versions import has_v2, require_v2
 from .._jobs.failure import chain
 from .._jobs.outcomes import NotStarted, Release
 from .._jobs.own_headers import CHECKPOINT_HEADER
+from .._lifecycle.in_handler import OURS, OURS_AT_PLACE, checked_place
 from .._runs.handler_run import HandlerRun
 from ..errors import StaleDelivery
 
@@ -49,7 +51,7 @@ def load_cursor(run: HandlerRun) -> None:
 
     def read(connection: sa.Connection, tables: Tables) -> sa.Row[Any] | None:
         cursor = tables.jobs.c.checkpoint if has_v2(connection, tables) else sa.null()  # the header may have been copied from elsewhere
-        return connection.execute(sa.select(cursor).where(_is_ours(tables)), _lease(run)).first()
+        return connection.execute(sa.select(cursor).select_from(tables.jobs).where(sa.text(OURS)), _lease(run)).first()
 
     try:
         row = run.host.store.read(read)
@@ -109,41 +111,40 @@ def _attempt_after(run: HandlerRun, cursor: str) -> int:
 def _write(run: HandlerRun, cursor: str, attempt: int, connection: sa.Connection, tables: Tables) -> None:
     delivery, database = run.delivery, database_of(connection.dialect)
     require_v2(connection, tables, "context.checkpoint()")
-    statement, values = _saving(tables), _lease(run) | {"cursor": cursor, "attempt": attempt}
-    if run.held.has_lock():
-        statement, values = _saving_and_renewing(tables), values | {"lease": microseconds(delivery.lease_seconds)}
     with database.writing(connection):
-        if connection.execute(statement, values).rowcount != 1:
-            raise StaleDelivery("checkpoint", delivery.id)
+        place = checked_place(connection, tables, delivery)
+        lease, ours = _lease(run) | ({"place": place} if place else {}), OURS_AT_PLACE if place else OURS
+        values = lease | {"checkpoint": cursor, "attempts": attempt}
+        if renews := run.held.has_lock():
+            values["lease"] = microseconds(delivery.lease_seconds)
         if run.cursor is None:
-            _mark(connection, tables, delivery.id)
-
-
-def _mark(connection: sa.Connection, tables: Tables, id: int) -> None:
-    jobs = tables.jobs.c
-    stored = connection.scalar(sa.select(jobs.headers).where(jobs.id == id))  # a delivery does not show all of them
-    headers = from_json(stored or "{}") | {CHECKPOINT_HEADER: "true"}
-    connection.execute(sa.update(tables.jobs).where(jobs.id == id).values(headers=to_json(headers)))
+            stored = connection.scalar(sa.select(tables.jobs.c.headers).where(sa.text(ours)), lease)  # a delivery does not show all of them
+            values["headers"] = to_json(from_json(stored or "{}") | {CHECKPOINT_HEADER: "true"})
+        follows = database.remembers_reads(connection)
+        result = connection.execute(_saving(tables, ours, renews=renews, follows=follows), values)
+        if follows:
+            delivery.place = result.scalar()
+        if not (delivery.place if follows else result.rowcount):
+            raise StaleDelivery("checkpoint", delivery.id)
 
 
 def _lease(run: HandlerRun) -> dict[str, Any]:
     return {"job": run.delivery.id, "token": run.delivery.token}
 
 
-def _is_ours(tables: Tables) -> sa.ColumnElement[bool]:
-    jobs = tables.jobs.c
-    return sa.and_(jobs.id == sa.bindparam("job"), jobs.reserved_token == sa.bindparam("token"), jobs.reserved_until.is_not(None))
-
-
 @built_once
-def _saving(tables: Tables) -> sa.Update:
-    return sa.update(tables.jobs).where(_is_ours(tables)).values(checkpoint=sa.bindparam("cursor"), attempts=sa.bindparam("attempt"))
-
-
-@built_once
-def _saving_and_renewing(tables: Tables) -> sa.Update:
+def _saving(tables: Tables, ours: str, *, renews: bool, follows: bool) -> sa.Update:
     """
-    Renewals skip a row that its handler has locked, so the job could be claimed between two pages.
+    Sets the columns that the parameters name.
+
+    Args:
+        renews: renewals skip a row that its handler has locked, so the job could be claimed between two pages.
+        follows: return the row's new place.
     """
     jobs, until = tables.jobs.c, after(sa.bindparam("lease", type_=sa.BigInteger()))
-    return _saving(tables).values({one.name: sa.case((one < until, until), else_=one) for one in (jobs.reserved_until, jobs.available_at)})
+    statement = sa.update(tables.jobs).where(sa.text(ours))
+    if renews:
+        statement = statement.values(
+            {one.name: sa.case((one < until, until), else_=one) for one in (jobs.reserved_until, jobs.available_at)}
+        )
+    return statement.returning(sa.literal_column(PLACE)) if follows else statement

@@ -177,7 +177,9 @@ class _Transaction:
             database_of(connection.dialect).guard(connection)
             if self._is_marked:
                 mark(connection, (self._delivery.id, self._delivery.token))
-            if self._is_locked and not lock_delivery(connection, self._tables, self._delivery.id, self._delivery.token):
+            if self._is_locked and not lock_delivery(
+                connection, self._tables, self._delivery.id, self._delivery.token, self._delivery.place
+            ):
                 raise StaleDelivery("continue", self._delivery.id)
         except Exception as error:
             if is_temporary(error):
@@ -248,7 +250,7 @@ def _begin(
             mark(connection, (delivery.id, delivery.token))
         # Without a store the job has no row.
         is_locked = host.store is not None and (delivery.findings.needs_lock or needs_lock(connection))
-        if is_locked and not lock_delivery(connection, tables, delivery.id, delivery.token):
+        if is_locked and not lock_delivery(connection, tables, delivery.id, delivery.token, delivery.place):
             raise NotTransactional(
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "
                 "it is in another database than the queue, or its lease has ended"

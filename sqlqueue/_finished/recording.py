@@ -13,6 +13,7 @@ import sqlalchemy as sa
 from .._arguments.json_codecs import JSON
 from .._arguments.serialization import from_json, to_json, without_reserved, write_value
 from .._database import Database, after, database_of, joined_by_id, json_rows, microseconds
+from .._database.dialects.postgresql import AT_PLACE
 from .._database.schema import Tables, built_once
 from .._database.versions import HOW_TO_MIGRATE, has_v2
 from .._jobs.endings import Ending
@@ -47,7 +48,9 @@ def encode_result(signature: Signature, value: object) -> tuple[str | None, str 
     return text, None
 
 
-def record_finished(connection: sa.Connection, tables: Tables, registry: Registry, endings: Sequence[Ending]) -> None:
+def record_finished(
+    connection: sa.Connection, tables: Tables, registry: Registry, endings: Sequence[Ending], place: str | None = None
+) -> None:
     """
     Copy the rows of those jobs that have not failed and whose option `keep` asks for it.
     """
@@ -64,7 +67,9 @@ def record_finished(connection: sa.Connection, tables: Tables, registry: Registr
         for rows in _portions(group, payloads):
             values = {"rows": json.dumps(rows), "state": status.value, "keep": microseconds(seconds)}
             database = database_of(connection.dialect)
-            connection.execute(_recording(tables, database, database.plan_comment()), values)
+            connection.execute(
+                _recording(tables, database, database.plan_comment(), bool(place)), values | ({"place": place} if place else {})
+            )
 
 
 def redacted(payload: Mapping[str, JSON], may_show: Callable[[str], bool]) -> dict[str, JSON]:
@@ -118,7 +123,7 @@ def _warn_once(tables: Tables) -> None:
 
 
 @built_once
-def _recording(tables: Tables, database: Database, plan_comment: str) -> sa.Insert:
+def _recording(tables: Tables, database: Database, plan_comment: str, at_place: bool) -> sa.Insert:
     jobs, finished = tables.jobs.c, tables.finished.c
     texts = dict.fromkeys(("payload", "result", "result_error", "progress"), finished.payload.type)
     listed = json_rows({"id": sa.BigInteger(), "started": sa.BigInteger(), "ended": sa.BigInteger(), "attempts": sa.Integer(), **texts})
@@ -135,5 +140,6 @@ def _recording(tables: Tables, database: Database, plan_comment: str) -> sa.Inse
         "expires_at": after(sa.bindparam("keep")),
     }
     source = sa.select(*(value.label(name) for name, value in values.items())).prefix_with(plan_comment)
+    source = source.where(sa.text(AT_PLACE)) if at_place else source
     # Ids start over when the jobs table is truncated. The record of the earlier job must not keep this one from ending.
     return database.replace_from(tables.finished, joined_by_id(source, listed, tables.jobs))

@@ -71,6 +71,8 @@ class Delivery:
     priority: int = field(default=0, repr=False, compare=False)
     due: datetime | str | None = field(default=None, repr=False, compare=False)
     """Since when it could be claimed, as the driver reads a timestamp."""
+    place: str | None = field(default=None, repr=False, compare=False)
+    """Where PostgreSQL has last been seen to keep its row."""
     callback_of: int | None = field(default=None, repr=False, compare=False)
     limits: tuple[Limit, ...] = field(default=(), repr=False, compare=False)
     """Those of which it holds a slot."""

@@ -10,6 +10,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, table_name
+from .._database.dialects.postgresql import AT_PLACE
 from .._database.schema import Query, Tables, built_once
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
@@ -19,7 +20,10 @@ from .._unique.freeing import FreedKeys, free_key_waiting
 from ..errors import ArgumentError, StaleDelivery
 from .transition import Transition, needs_row
 
-__all__ = ["complete_in_handler", "lock_deliveries", "lock_delivery", "needs_lock"]
+__all__ = ["OURS", "OURS_AT_PLACE", "checked_place", "complete_in_handler", "lock_deliveries", "lock_delivery", "needs_lock"]
+
+OURS = "id = :job AND reserved_token = :token AND reserved_until IS NOT NULL"
+OURS_AT_PLACE = f"{AT_PLACE} AND 0 + {OURS}"  # the sum keeps the planner from the index
 
 
 def needs_lock(connection: sa.Connection) -> bool:
@@ -31,7 +35,7 @@ def needs_lock(connection: sa.Connection) -> bool:
     return not database.locks_rows or database.has_strict_snapshots(connection)
 
 
-def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
+def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str, place: str | None = None) -> bool:
     """
     Lock the row until the transaction ends. Returns False if it is not this delivery's any more.
 
@@ -39,9 +43,24 @@ def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str
     nothing locks the whole database.
     """
     if (database := database_of(connection.dialect)).locks_rows:
+        locking = "SELECT {plan} id FROM {jobs} WHERE {ours} FOR UPDATE"
         with database.avoiding_scans(connection):
-            return _on_own_row(connection, tables, (id, token), "SELECT {plan} id FROM {jobs} WHERE {ours} FOR UPDATE").first() is not None
-    return _on_own_row(connection, tables, (id, token), "UPDATE {jobs} SET reserved_token = :token WHERE {ours}").rowcount == 1
+            places = (place, None) if place and database.remembers_reads(connection) else (None,)
+            return any(_on_own_row(connection, tables, (id, token, one), locking).first() is not None for one in places)
+    return _on_own_row(connection, tables, (id, token, None), "UPDATE {jobs} SET reserved_token = :token WHERE {ours}").rowcount == 1
+
+
+def checked_place(connection: sa.Connection, tables: Tables, delivery: Delivery) -> str | None:
+    """
+    The place of a delivery's row, if this transaction should find it there and not by its id.
+
+    At SERIALIZABLE, PostgreSQL takes a search in an index for a read of the whole page. Every push and checkpoint of another handler
+    writes to that page, so they would all conflict.
+    """
+    if delivery.place is None or not database_of(connection.dialect).remembers_reads(connection):
+        return None
+    row = _on_own_row(connection, tables, (delivery.id, delivery.token, delivery.place), "SELECT {plan} id FROM {jobs} WHERE {ours}")
+    return None if row.first() is None else delivery.place
 
 
 def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Registry, deliveries: Sequence[Delivery]) -> None:
@@ -53,11 +72,12 @@ def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Reg
     """
     database = database_of(connection.dialect)
     with database.writing(connection), database.avoiding_scans(connection):
+        place = checked_place(connection, tables, deliveries[0]) if len(deliveries) == 1 else None
         match deliveries:
             case [only] if only.batch is None and not needs_row(registry, only):  # the usual job
-                _delete_own_row(connection, tables, only)
+                _delete_own_row(connection, tables, only, place)
             case _:
-                _InHandler(connection, tables, registry).remove([Ending.of(delivery, DONE) for delivery in deliveries])
+                _InHandler(connection, tables, registry, place).remove([Ending.of(delivery, DONE) for delivery in deliveries])
 
 
 def lock_deliveries(connection: sa.Connection, tables: Tables, deliveries: Sequence[Delivery]) -> None:
@@ -81,7 +101,8 @@ class _InHandler(Transition):
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
         reading = "SELECT {plan} unique_key FROM {jobs} WHERE {ours}"
-        keys = {one.id: _on_own_row(self.connection, self.tables, (one.id, one.token), reading).scalar() for one in _deliveries(endings)}
+        leases = [(one.id, one.token, self.place) for one in _deliveries(endings)]
+        keys = {lease[0]: _on_own_row(self.connection, self.tables, lease, reading).scalar() for lease in leases}
         for key, id in sorted((key, id) for id, key in keys.items() if key is not None):
             free_key_waiting(self.connection, self.tables, key, id)
         return FreedKeys()
@@ -92,13 +113,13 @@ class _InHandler(Transition):
             lock_deliveries(self.connection, self.tables, [first, *others])
             super()._delete(endings)
         else:
-            _delete_own_row(self.connection, self.tables, first)
+            _delete_own_row(self.connection, self.tables, first, self.place)
         if any(one.status is Status.FAILED for one in endings):
             raise ArgumentError("the rest of the chain is damaged")
 
 
-def _delete_own_row(connection: sa.Connection, tables: Tables, delivery: Delivery) -> None:
-    if _on_own_row(connection, tables, (delivery.id, delivery.token), "DELETE {plan} FROM {jobs} WHERE {ours}").rowcount != 1:
+def _delete_own_row(connection: sa.Connection, tables: Tables, delivery: Delivery, place: str | None) -> None:
+    if _on_own_row(connection, tables, (delivery.id, delivery.token, place), "DELETE {plan} FROM {jobs} WHERE {ours}").rowcount != 1:
         raise StaleDelivery("complete", delivery.id)
 
 
@@ -113,23 +134,25 @@ def _locking(tables: Tables, database: Database, plan_comment: str) -> Query:
     return database.lock_by_key(query, tables.jobs, wait=True)
 
 
-def _on_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, str], statement: str) -> sa.CursorResult[Any]:
+def _on_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, str, str | None], statement: str) -> sa.CursorResult[Any]:
     """
     Run a statement about the row of a delivery, in the handler's transaction. As text for the driver, which takes SQLAlchemy a third of
     the time.
+
+    Args:
+        lease: id, token and place.
     """
-    sql, order = _for_driver(
-        tables, connection.dialect, statement, table_name(connection, tables.jobs), database_of(connection.dialect).plan_comment()
-    )
-    values = {"id": lease[0], "token": lease[1]}
+    id, token, place = lease
+    jobs, plan = table_name(connection, tables.jobs), database_of(connection.dialect).plan_comment()
+    sql, order = _for_driver(tables, connection.dialect, statement, jobs=jobs, plan=plan, ours=OURS_AT_PLACE if place else OURS)
+    values = {"job": id, "token": token, "place": place} if place else {"job": id, "token": token}
     return connection.exec_driver_sql(sql, values if order is None else tuple(values[name] for name in order))
 
 
 @built_once
-def _for_driver(tables: Tables, dialect: sa.Dialect, statement: str, jobs: str, plan: str) -> tuple[str, Sequence[str] | None]:
+def _for_driver(tables: Tables, /, dialect: sa.Dialect, statement: str, **parts: str) -> tuple[str, Sequence[str] | None]:
     """
     A statement with the parameters as this driver writes them, and their order if they have no names.
     """
-    ours = "id = :id AND reserved_token = :token AND reserved_until IS NOT NULL"
-    compiled: Any = sa.text(statement.format(jobs=jobs, ours=ours, plan=plan)).compile(dialect=dialect)
+    compiled: Any = sa.text(statement.format(**parts)).compile(dialect=dialect)
     return str(compiled), compiled.positiontup

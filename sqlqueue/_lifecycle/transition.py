@@ -58,13 +58,17 @@ def needs_row(registry: Registry, delivery: Delivery) -> bool:
 class Transition:
     """
     What one transaction does to jobs, with all that follows from it. Call `finish` last.
+
+    Args:
+        place: where to read the row, if it is about a single job. See `checked_place`.
     """
 
-    def __init__(self, connection: sa.Connection, tables: Tables, registry: Registry) -> None:
+    def __init__(self, connection: sa.Connection, tables: Tables, registry: Registry, place: str | None = None) -> None:
         self.connection = connection
         self.tables = tables
         self.admission = Admission(connection, tables)
         self.registry = registry
+        self.place = place
         self._batches: set[int] = set()
         self._has_pushed = False
 
@@ -89,7 +93,7 @@ class Transition:
                 enqueue(self.connection, self.tables, [(job, None) for job in following])
                 self._has_pushed = True
             if self.registry.keeps_jobs:
-                record_finished(self.connection, self.tables, self.registry, leaving)
+                record_finished(self.connection, self.tables, self.registry, leaving, self.place)
             self._delete(leaving)
             self._account_for(leaving, links)
         return staying
@@ -130,7 +134,7 @@ class Transition:
         continuing = {one.id for one in endings if one.is_chained and one.status in (Status.DONE, Status.DISCARDED)}
         if not continuing:
             return endings, {}
-        links = read_chains(self.connection, self.tables, continuing)
+        links = read_chains(self.connection, self.tables, continuing, self.place)
         damaged = continuing - links.keys()
         return [one._replace(status=Status.FAILED, failure=DAMAGED_CHAIN) if one.id in damaged else one for one in endings], links
 

@@ -10,6 +10,7 @@ from contextlib import suppress
 import sqlalchemy as sa
 
 from .._database import Database, database_of
+from .._database.dialects.postgresql import AT_PLACE
 from .._database.schema import Query, Tables, built_once
 from .._jobs.job import BoundJob
 from .._jobs.workflows import CALLBACKS, Batch, Workflow, jobs_in, pack, split, unpack
@@ -21,12 +22,13 @@ ALWAYS_FITS = 1024 * 1024
 OVERHEAD_PER_JOB = 100  # a callback's jobs get a header when they are pushed
 
 
-def read_chains(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> dict[int, Workflow]:
+def read_chains(connection: sa.Connection, tables: Tables, ids: Iterable[int], place: str | None = None) -> dict[int, Workflow]:
     """
     The links that follow each of these jobs. Without jobs whose links cannot be read.
     """
     found: dict[int, Workflow] = {}
-    for row in connection.execute(_chains(tables, database_of(connection.dialect)), {"ids": sorted(ids)}):
+    query = _chains(tables, database_of(connection.dialect), bool(place))
+    for row in connection.execute(query, {"place": place} if place else {"ids": sorted(ids)}):
         with suppress(ArgumentError):
             found[row.id] = unpack(row.chain)
     return found
@@ -66,6 +68,6 @@ def _escaped_length(text: str) -> int:
 
 
 @built_once
-def _chains(tables: Tables, database: Database) -> Query:
+def _chains(tables: Tables, database: Database, at_place: bool) -> Query:
     jobs = tables.jobs.c
-    return sa.select(jobs.id, jobs.chain).where(database.among(jobs.id), jobs.chain.is_not(None))
+    return sa.select(jobs.id, jobs.chain).where(sa.text(AT_PLACE) if at_place else database.among(jobs.id), jobs.chain.is_not(None))

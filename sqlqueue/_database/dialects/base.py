@@ -255,6 +255,12 @@ class Database(ABC):
         """
         follow_failovers(connection.engine)
 
+    def remembers_reads(self, connection: sa.Connection) -> bool:
+        """
+        Whether this transaction conflicts with those that write to a table or an index page that it has read. Then find rows `AT_PLACE`.
+        """
+        return False
+
     def avoiding_scans(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
         In a handler's transaction: find rows by their keys inside the block, where a table scan would cause conflicts.
@@ -340,7 +346,7 @@ class Database(ABC):
     @abstractmethod
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
         """
-        Lease due jobs. Returns their rows as they were before, with the columns `CLAIMED`, `now` and `created`.
+        Lease due jobs. Returns their rows as they were before, with the columns `CLAIMED`, `now`, `created` and `place`.
 
         Args:
             lease: the parameters `token`, `worker`, `lease` (microseconds) and `reach`, after which others may claim the job.

@@ -23,7 +23,8 @@ CLAIMED = (
 )
 """
 What a claim reads of a row. `chained` is whether other links of a chain follow, and `due` is `available_at` as it was before the claim. The
-clock follows as `now`, and then `created`: the time of the push, or NULL if it equals `due`, as it does for most jobs.
+clock follows as `now`, and then `created`: the time of the push, or NULL if it equals `due`, as it does for most jobs. Last comes
+the row's new `place`, which only PostgreSQL has.
 """
 
 

@@ -163,7 +163,7 @@ class MySQL(Database):
                 SELECT payload, JSON_ARRAY(
                     id, name, NULL, attempts, max_attempts, headers, CAST(deadline AS CHAR), unique_key, last_error, batch_id, ordered_by,
                     chain IS NOT NULL, CAST({wanted.due_column} AS CHAR), CAST(reserved_until AS CHAR), reserved_by, reserved_token,
-                    CAST(UTC_TIMESTAMP(6) AS CHAR), CASE WHEN created_at <> {wanted.due_column} THEN CAST(created_at AS CHAR) END
+                    CAST(UTC_TIMESTAMP(6) AS CHAR), CASE WHEN created_at <> {wanted.due_column} THEN CAST(created_at AS CHAR) END, NULL
                 ) AS others
                 FROM {jobs} FORCE INDEX (`{"PRIMARY" if wanted.ids else tables.ready_index}`)
                 WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit FOR UPDATE SKIP LOCKED""",

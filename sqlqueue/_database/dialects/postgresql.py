@@ -45,7 +45,7 @@ from .notifications import NotificationListener, channel_of
 if TYPE_CHECKING:
     import socket
 
-__all__ = ["PostgreSQL", "insert_with_key", "prepare_nothing_behind_a_pooler"]
+__all__ = ["AT_PLACE", "PLACE", "PostgreSQL", "insert_with_key", "prepare_nothing_behind_a_pooler"]
 
 SETTINGS = {
     "lock_timeout": f"{LOCK_WAIT}s",
@@ -62,6 +62,8 @@ SETTINGS = {
 POOLED = "sqlqueue_pooled"
 # The subquery hides the number of ids. If the planner sees that there are few, it plans each execution anew, which doubles its time.
 AMONG_IDS = "id = ANY(CAST((SELECT CAST(CAST(:ids AS text) AS bigint[])) AS bigint[]))"
+# Finds a row without an index. Each UPDATE moves it, and another row may get its place.
+PLACE, AT_PLACE = "CAST(ctid AS text)", "ctid = CAST(CAST(:place AS text) AS tid)"
 
 
 class PostgreSQL(Database):
@@ -105,12 +107,15 @@ class PostgreSQL(Database):
     def has_strict_snapshots(self, connection: sa.Connection) -> bool:
         return self._isolation_level(connection) not in ("read committed", "read uncommitted")
 
+    def remembers_reads(self, connection: sa.Connection) -> bool:
+        return self._isolation_level(connection) == "serializable"
+
     def avoiding_scans(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
         The planner scans a short queue. At SERIALIZABLE that counts as reading every job, so all handlers would conflict.
         """
         # Not enable_seqscan, whose penalty starts the JIT compiler where a scan is needed.
-        return self._with(connection, "seq_page_cost", "100") if self._isolation_level(connection) == "serializable" else nullcontext()
+        return self._with(connection, "seq_page_cost", "100") if self.remembers_reads(connection) else nullcontext()
 
     def without_waiting(self, connection: sa.Connection) -> AbstractContextManager[None]:
         return self._with(connection, "lock_timeout", "20ms")  # 0 would turn it off
@@ -285,8 +290,9 @@ def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, lim
             reserved_by = :worker, reserved_token = :token
         FROM due WHERE job.id = due.id AND job.ctid = due.place AND {still_due}
         RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now,
-            CASE WHEN job.created_at <> due.{due_column} THEN {_readable("job.created_at")} END AS created"""
-    return text(statement, *CLAIMED, "now", "created")
+            CASE WHEN job.created_at <> due.{due_column} THEN {_readable("job.created_at")} END AS created,
+            CAST(job.ctid AS text) AS place"""
+    return text(statement, *CLAIMED, "now", "created", "place")
 
 
 def _id_array(ids: Iterable[int]) -> str:

@@ -109,11 +109,12 @@ class SQLite(Database):
                 SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, last_error,
                     batch_id, ordered_by, chain IS NOT NULL AS chained,
                     CAST({wanted.due_column} AS TEXT) AS due, reserved_until, reserved_by, reserved_token, {NOW} AS now,
-                    CAST(NULLIF(created_at, {wanted.due_column}) AS TEXT) AS created
+                    CAST(NULLIF(created_at, {wanted.due_column}) AS TEXT) AS created, NULL AS place
                 FROM {jobs} WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit""",
                 *CLAIMED,
                 "now",
                 "created",
+                "place",
             ),
             wanted.values,
         ).all()
