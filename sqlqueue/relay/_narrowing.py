@@ -5,6 +5,7 @@ Finds the messages at fault when a broker refuses several as one.
 from __future__ import annotations
 
 import sys
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
@@ -31,23 +32,24 @@ def send_narrowing(messages: Sequence[Message], receipts: Receipts, attempt: Att
     Args:
         max_size: the most messages in a send after a refusal. 1 for a broker that may have stored a part of what it refused.
     """
-    pending, size = _sendable(messages, receipts), len(messages)
-    while part := pending[:size]:
+    pending, waiting, size = deque(messages), set[str | None](), len(messages)
+    while part := _take_sendable(pending, size, waiting, receipts):
         suspects = attempt(part)
         if not suspects and not any(message in receipts for message in part):
             return  # no answer at all, so the relay backs off
         if suspects and fault_of(len(part)) is Fault.OWN:
             receipts.refuse(part[0], suspects[part[0]])
         size = 1 if suspects else max(size, min(2 * size, max_size))
-        pending = _sendable(pending, receipts)
+        pending.extendleft(reversed(part))
 
 
-def _sendable(messages: Sequence[Message], receipts: Receipts) -> list[Message]:
+def _take_sendable(pending: deque[Message], size: int, waiting: set[str | None], receipts: Receipts) -> list[Message]:
     """
-    Those without an answer that do not stand behind a postponed message of their key.
+    The next ones that have no answer and do not stand behind a postponed message of their key. `waiting` collects those keys.
     """
-    found, waiting = [], set[str | None]()
-    for message in messages:
+    found: list[Message] = []
+    while pending and len(found) < size:
+        message = pending.popleft()
         if message in receipts.postponed and message.key is not None:
             waiting.add(message.key)
         elif message not in receipts and message.key not in waiting:
