@@ -6,73 +6,90 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Mapping, Sequence
-from datetime import timedelta
-from functools import partial
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime, timedelta
+from functools import lru_cache, partial
 from typing import Any
 
 from .._jobs.options import check_text
 from ..errors import OptionError
-from ._clients import check_timeout, import_client, one_per_key
-from ._destination import Message, Publisher, Receipts, overtaken
+from ._clients import TOPIC_WAIT, check_timeout, import_client
+from ._destination import Message, Publisher, Receipts
+from ._kafka_settings import producer_settings
+from ._narrowing import send_narrowing
+from ._topics import Topics
 
 __all__ = ["Kafka"]
 
-# librdkafka would expire messages one by one and still deliver those behind them. So the timeout is ours, and ends the producer.
-REQUIRED = {"enable.idempotence": True, "acks": "all", "message.timeout.ms": 0, "delivery.report.only.error": False}
-RESERVED = {*REQUIRED, "request.required.acks", "delivery.timeout.ms", "transactional.id", "bootstrap.servers", "error_cb"}
-TOPIC_ERRORS = {"UNKNOWN_TOPIC_OR_PART", "_UNKNOWN_TOPIC", "TOPIC_EXCEPTION", "TOPIC_AUTHORIZATION_FAILED"}
-RECORD_ERRORS = {"MSG_SIZE_TOO_LARGE", "RECORD_LIST_TOO_LARGE", "INVALID_RECORD", "_INVALID_DIFFERENT_RECORD", "INVALID_MSG"}
+MISSING_TOPIC = {"UNKNOWN_TOPIC_OR_PART", "UNKNOWN_TOPIC_ID", "_UNKNOWN_TOPIC", "_UNKNOWN_PARTITION", "TOPIC_AUTHORIZATION_FAILED"}
+"""A restarting broker may say so of a sound topic."""
+REFUSALS = {"MSG_SIZE_TOO_LARGE", "RECORD_LIST_TOO_LARGE", "INVALID_RECORD", "_INVALID_DIFFERENT_RECORD", "TOPIC_EXCEPTION"}
 """The broker reports these for a whole record batch."""
+PROVEN_SECONDS = 60
+"""For how long a confirm shows that its topic takes messages."""
+REQUEST_OVERHEAD = 1000
+RECORD_OVERHEAD = 200
+"""Bytes for a record's framing and our own headers, at most."""
 TOPIC = re.compile(r"[A-Za-z0-9._-]{1,249}")
 SECRET_SETTING = re.compile(r"password|passphrase|secret|\.pem|\.config")
 
 
 class Kafka:
     """
-    Produces a record for each message, with its key, and its id in the header `id`. Workers need the extra `kafka`.
+    Produces a record for each message, with its key, and the headers `id` and `pushed-at`. Workers need the extra `kafka`.
 
     Args:
         servers: the bootstrap servers, as in `"kafka-1:9092,kafka-2:9092"`.
-        config: more settings of librdkafka, such as `security.protocol`. Those that would weaken confirms or order are refused.
+        config: more settings of librdkafka, such as `security.protocol`. Those that would weaken confirms or order are refused, and those
+            for buffering and retries have no effect.
         timeout: how long to wait for a silent cluster.
+        topic_wait: how long messages wait for an unknown or forbidden topic before they fail.
     """
 
     supports_tombstones = True
 
-    def __init__(self, servers: str, *, config: Mapping[str, Any] | None = None, timeout: float | timedelta = 10) -> None:
+    def __init__(
+        self,
+        servers: str,
+        *,
+        config: Mapping[str, Any] | None = None,
+        timeout: float | timedelta = 10,
+        topic_wait: float | timedelta = TOPIC_WAIT,
+    ) -> None:
         if "@" in check_text(servers, "servers", "a string such as host:9092,other:9092"):
             raise OptionError("servers must hold no credentials: put them into config")
-        if not isinstance(config, Mapping | None):
-            raise OptionError("config must be a dict of librdkafka's settings")
-        for name, value in (config or {}).items():
-            if name in RESERVED and value != REQUIRED.get(name):
-                raise OptionError(f"config: {name} cannot be changed, because the relay depends on it")
+        self._config = producer_settings(servers, config)
         self._timeout = check_timeout(timeout)
-        self._config = {
-            "bootstrap.servers": servers,
-            "partitioner": "murmur2_random",  # a key gets the same partition as from Java clients
-            "log_level": 0,  # or every reconnect is printed to stderr
-            "topic.metadata.propagation.max.ms": int(self._timeout * 500),  # or a missing topic would look like an outage
-            **(config or {}),
-            **REQUIRED,
-        }
+        self._topics = Topics(topic_wait)
 
     def __repr__(self) -> str:
         return f"<Kafka {self._config['bootstrap.servers']}>"
 
     def connect(self) -> Publisher:
-        return _Publisher(self._config, self._timeout)
+        return _Publisher(self._config, self._timeout, self._topics)
 
 
 class _Publisher:
-    def __init__(self, config: Mapping[str, Any], timeout: float) -> None:
+    """
+    Kafka refuses a whole record batch, and stores the next one of its partition all the same. So the messages of a key that are in flight
+    together always share one batch: they are all stored or all refused, and none overtakes another.
+    """
+
+    def __init__(self, config: Mapping[str, Any], timeout: float, topics: Topics) -> None:
         self._kafka = import_client("confluent_kafka", "kafka")
+        self._config = config
         self._timeout = timeout
+        self._topics = topics
         self._secrets = [str(value) for name, value in config.items() if value and SECRET_SETTING.search(name)]
         self._last_error = ""
+        self._open()
+        self._batch_bytes = min(int(config["batch.size"]), int(config["message.max.bytes"])) - REQUEST_OVERHEAD
+
+    def _open(self) -> None:
+        self._proven_until: dict[str, float] = {}
         try:
-            self._producer = self._kafka.Producer({**config, "error_cb": self._on_error})
+            self._producer = self._kafka.Producer({**self._config, "error_cb": self._on_error})
         except self._kafka.KafkaException as error:
             raise OptionError(f"config: {self._describe(error.args[0])}") from None
 
@@ -92,55 +109,100 @@ class _Publisher:
         producer.flush(0.25)  # frees the callbacks of the purged messages
 
     def send(self, messages: Sequence[Message], receipts: Receipts, /) -> None:
-        suspects = self._produce(messages, receipts)
-        too_late = overtaken(messages, receipts)
-        for part in one_per_key(messages, receipts) if suspects else ():
-            for message in (message for message in part if message in suspects):
-                if message in too_late:
-                    receipts.refuse(message, f"Kafka refused the record batch that held the message: {suspects[message]}")
-                elif reason := self._produce([message], receipts).get(message):
-                    receipts.refuse(message, f"Kafka refused the message: {reason}")
+        missing: set[str] = set()
 
-    def _produce(self, messages: Sequence[Message], receipts: Receipts) -> dict[Message, str]:
+        def on_missing(topic: str, error: Any) -> None:
+            if topic not in missing:
+                missing.add(topic)
+                reason = f"Kafka does not take messages for the topic: {self._describe(error)}"
+                for message in messages:
+                    if message.topic == topic and message not in receipts:
+                        self._topics.missing(message, reason, receipts)
+
+        try:
+            for topic in {message.topic for message in messages} - self._proven():
+                if not TOPIC.fullmatch(topic):
+                    for message in messages:
+                        if message.topic == topic:
+                            receipts.refuse(message, "a Kafka topic has 1 to 249 of the characters A-Z a-z 0-9 . _ -")
+                elif (error := self._look_up(topic)) is not None and error.name() in MISSING_TOPIC:
+                    on_missing(topic, error)
+            send_narrowing(messages, receipts, lambda part: self._attempt(part, receipts, on_missing))
+        finally:
+            self._topics.accepted({message.topic for message in receipts.confirmed})
+            _retract_early_confirms(messages, receipts)
+        if missing & self._proven_until.keys():
+            # librdkafka has forgotten the topic's sequence numbers, and the broker would take new batches for duplicates.
+            self.close()
+            self._open()
+
+    def _proven(self) -> set[str]:
+        now = time.monotonic()
+        return {topic for topic, until in self._proven_until.items() if until > now}
+
+    def _look_up(self, topic: str) -> Any:
         """
-        Returns the messages whose record batch was refused, perhaps for another message's fault.
+        Returns the topic's error, if any. Without metadata, librdkafka would move records to their batches while it is sending those.
+        """
+        self._producer.poll(0)  # runs oauth_cb
+        try:
+            return self._producer.list_topics(topic, self._timeout).topics[topic].error
+        except self._kafka.KafkaException as error:
+            self._producer.poll(0)
+            raise ConnectionError(f"Kafka does not answer{self._last_error or f': {self._describe(error.args[0])}'}") from None
+
+    def _attempt(self, messages: Sequence[Message], receipts: Receipts, on_missing: Callable[[str, Any], None]) -> dict[Message, str]:
+        """
+        Send those that can be in flight together. Returns the ones whose record batch was refused, perhaps for another's fault.
         """
         suspects: dict[Message, str] = {}
+        errors: dict[Message, Any] = {}
+        until = time.monotonic() + PROVEN_SECONDS
 
         def on_delivery(message: Message, error: Any, record: object) -> None:
             if error is None:
                 receipts.confirm(message)
-            elif error.name() in RECORD_ERRORS:
-                suspects[message] = self._describe(error)
-            elif error.name() in TOPIC_ERRORS:
-                receipts.refuse(message, f"Kafka refused the message: {self._describe(error)}")
-            elif not error.name().startswith("_PURGE"):
-                receipts.postpone(message, f"Kafka answered: {self._describe(error)}")
+                self._proven_until[message.topic] = until
+            else:
+                errors[message] = error
 
-        for message in messages:
-            if not TOPIC.fullmatch(message.topic):
-                receipts.refuse(message, "a Kafka topic has 1 to 249 of the characters A-Z a-z 0-9 . _ -")
-                continue
-            try:
-                self._enqueue(message, partial(on_delivery, message))
-            except self._kafka.KafkaException as error:
-                if error.args[0].name() not in TOPIC_ERRORS | RECORD_ERRORS:
-                    raise ConnectionError(self._describe(error.args[0])) from None
-                receipts.refuse(message, f"Kafka refused the message: {self._describe(error.args[0])}")
+        stopped: set[str] = set()
+        for message in _in_flight_together(messages, self._batch_bytes, self._proven()):
+            if message.topic not in stopped and (error := self._enqueue(message, partial(on_delivery, message))) is not None:
+                if error.name() in REFUSALS:  # before it has joined a batch
+                    receipts.refuse(message, f"Kafka refused the message: {self._describe(error)}")
+                else:
+                    errors[message] = error
+                    stopped.add(message.topic)
         self._flush()
-        return suspects
+        for message, error in errors.items():
+            if error.name() in REFUSALS:
+                suspects[message] = f"Kafka refused the message: {self._describe(error)}"
+            elif error.name() in MISSING_TOPIC:
+                on_missing(message.topic, error)
+            elif error.name().startswith("_PURGE"):
+                raise ConnectionError(f"the Kafka producer has stopped{self._last_error}")
+            else:
+                receipts.postpone(message, f"Kafka answered: {self._describe(error)}")
+        self._last_error = ""
+        return {message: reason for message, reason in suspects.items() if message not in receipts}
 
-    def _enqueue(self, message: Message, on_delivery: object) -> None:
+    def _enqueue(self, message: Message, on_delivery: object) -> Any:
+        """
+        Returns the error if the client does not take the message.
+        """
         headers = {**message.headers, "id": message.id, "content-type": message.content_type}
+        if message.pushed_at is not None:
+            # Not the record's timestamp: retention goes by that, and could delete a delayed message as soon as it is confirmed.
+            headers.setdefault("pushed-at", _timestamp(message.pushed_at))
         try:
-            self._producer.produce(
-                message.topic, None if message.is_tombstone else message.body, message.key, headers=headers, on_delivery=on_delivery
-            )
-        except BufferError:
-            self._flush()
-            self._producer.produce(
-                message.topic, None if message.is_tombstone else message.body, message.key, headers=headers, on_delivery=on_delivery
-            )
+            value = None if message.is_tombstone else message.body
+            self._producer.produce(message.topic, value, message.key, headers=headers, on_delivery=on_delivery)
+        except self._kafka.KafkaException as error:
+            if error.args[0].name() not in MISSING_TOPIC | REFUSALS:
+                raise ConnectionError(self._describe(error.args[0])) from None
+            return error.args[0]
+        return None
 
     def _flush(self) -> None:
         fewest, heard_at = len(self._producer), time.monotonic()
@@ -149,4 +211,45 @@ class _Publisher:
                 fewest, heard_at = left, time.monotonic()
             elif time.monotonic() - heard_at > self._timeout:
                 raise TimeoutError(f"Kafka confirmed nothing for {self._timeout:g} s{self._last_error}")
-        self._last_error = ""
+
+
+def _in_flight_together(messages: Sequence[Message], batch_bytes: int, proven: set[str]) -> list[Message]:
+    """
+    The first message of each key, and those behind it that are sure to fit into the first record batch of their partition.
+
+    A key goes on to another topic only from a proven one. Otherwise the other topic could get a copy at every retry.
+    """
+    found, held = [], set[str | None]()
+    sizes: defaultdict[str, int] = defaultdict(int)
+    last_topics: dict[str | None, str] = {}
+    for message in messages:
+        topic, key = message.topic, message.key
+        if key in held:
+            continue
+        size = sizes[topic] + RECORD_OVERHEAD + len(message.body) + 4 * (len(key or "") + len(message.content_type))
+        if message.headers:
+            size += sum(10 + 4 * (len(name) + len(value)) for name, value in message.headers.items())
+        last = last_topics.get(key)
+        if key is not None and last is not None and (size > batch_bytes or (last != topic and last not in proven)):
+            held.add(key)
+        else:
+            found.append(message)
+            sizes[topic], last_topics[key] = size, topic
+    return found
+
+
+def _retract_early_confirms(messages: Sequence[Message], receipts: Receipts) -> None:
+    """
+    A key has no order across topics, so a message that another topic has stored is no reason to fail an earlier one. Both are sent again.
+    """
+    waiting: set[str | None] = set()
+    for message in messages if receipts.postponed else ():
+        if message.key in waiting:
+            receipts.confirmed.discard(message)
+        elif message.key is not None and message in receipts.postponed:
+            waiting.add(message.key)
+
+
+@lru_cache(maxsize=1)  # push_many gives all its messages one time
+def _timestamp(moment: datetime) -> str:
+    return moment.isoformat(timespec="microseconds")

@@ -24,10 +24,6 @@ def broker(request):
     return request.getfixturevalue(request.param)
 
 
-def no_wait(broker):
-    return {} if broker.name == "kafka" else {"topic_wait": 0}
-
-
 def test_bodies_keys_headers_and_ids_arrive_unchanged(queue, observer, broker):
     events, topic = queue.relay("events", broker.destination(timeout=PATIENCE)), broker.new_topic()
     headers = {"tenant": "Müller & Söhne", "empty": "", "odd name!": "\x01", "headers": "ours", **{f"h{n}": str(n) for n in range(12)}}
@@ -52,7 +48,7 @@ def test_a_message_carries_the_time_of_its_push(broker):
 
 
 def test_no_odd_message_passes_for_an_outage(queue, observer, broker):
-    events, topic = queue.relay("events", broker.destination(timeout=PATIENCE, **no_wait(broker))), broker.new_topic()
+    events, topic = queue.relay("events", broker.destination(timeout=PATIENCE, topic_wait=0)), broker.new_topic()
     oddities = [{"key": "a\0b"}, {"topic": "é\0"}, {"body": b""}, {"headers": {"": "", "a\0": "\0", "é": "é", "content-type": "é\n"}}]
     with queue.begin() as session:
         for oddity in oddities:
@@ -62,10 +58,7 @@ def test_no_odd_message_passes_for_an_outage(queue, observer, broker):
 
 
 def test_keys_keep_their_order_across_chunks_and_around_a_refused_message(queue, observer, broker):
-    events, topic = (
-        queue.relay("events", broker.destination(timeout=PATIENCE, **no_wait(broker)), size=8, connections=2),
-        broker.new_topic(),
-    )
+    events, topic = queue.relay("events", broker.destination(timeout=PATIENCE, topic_wait=0), size=8, connections=2), broker.new_topic()
     push_steps(queue, events, topic, "abc", range(5))
     push_steps(queue, events, broker.bad_topic(), "a", ["private"])
     push_steps(queue, events, topic, "abc", range(5, 10))

@@ -300,18 +300,26 @@ sys.stdin.read()
         return "not a topic"  # the mock creates every topic that it is asked for
 
     def read(self, topic: str) -> list[Received]:
-        from confluent_kafka import Consumer, TopicPartition
+        return read_kafka(self.port, topic)
 
-        found = []
-        config = {"bootstrap.servers": f"127.0.0.1:{self.port}", "group.id": topic, "enable.auto.commit": False, "fetch.wait.max.ms": 10}
-        with closing(Consumer(config)) as consumer:
-            partitions = [TopicPartition(topic, number, 0) for number in consumer.list_topics(topic, 60).topics[topic].partitions]
-            count = sum(consumer.get_watermark_offsets(partition, 60)[1] for partition in partitions)
-            consumer.assign(partitions)
-            for record in consumer.consume(count, 60) if count else ():
-                headers = {name: value.decode() for name, value in record.headers()}
-                found.append(Received.from_headers(record.value(), headers | {"key": record.key() and record.key().decode()}))
-        return found
+
+def read_kafka(port: int, topic: str) -> list[Received]:
+    found = []
+    for record in kafka_records(port, topic):
+        headers = {name: value.decode() for name, value in record.headers()}
+        found.append(Received.from_headers(record.value(), headers | {"key": record.key() and record.key().decode()}))
+    return found
+
+
+def kafka_records(port: int, topic: str) -> list[Any]:
+    from confluent_kafka import Consumer, TopicPartition
+
+    config = {"bootstrap.servers": f"127.0.0.1:{port}", "group.id": topic, "enable.auto.commit": False, "fetch.wait.max.ms": 10}
+    with closing(Consumer(config)) as consumer:
+        partitions = [TopicPartition(topic, number, 0) for number in consumer.list_topics(topic, 60).topics[topic].partitions]
+        count = sum(consumer.get_watermark_offsets(partition, 60)[1] for partition in partitions)
+        consumer.assign(partitions)
+        return list(consumer.consume(count, 60)) if count else []
 
 
 class SQS(Broker):
