@@ -34,7 +34,7 @@ def explain(connection: sa.Connection, tables: Tables, row: sa.RowMapping, job: 
     if not any(worker.alive and job.queue in (worker.queues or (job.queue,)) for worker in list_workers(connection, tables)):
         reasons.append(f"no live worker takes jobs from the queue {job.queue}")
     stops = stopped_batches(connection, tables, [job.batch]) if isinstance(job.batch, int) else {}
-    if job.batch in stops and stops[job.batch].skips(row["last_error"]):
+    if job.batch in stops and stops[job.batch].skips_row(row["attempts"], row["last_error"], row["headers"]):
         reasons.append(f"batch {job.batch} was cancelled or has stopped, so the job will be skipped")
     if (ahead := _job_ahead(connection, tables, job)) is not None:
         reasons.append(f"it is behind job {ahead}, which has the same ordered_by key")

@@ -106,6 +106,7 @@ class Deliveries:
         failure = None if error is None else self._failure(delivery, error)
         status = Status.RELEASED if failure is None else Status.RETRYING
         outcome = Outcome(status, seconds(delay, "delay", maximum=LONGEST_DELAY), failure)
+        delivery.note_start()
         self._settle("release", delivery, fail_if_too_late(delivery, outcome))
 
     def fail(self, delivery: Delivery, error: BaseException | str) -> None:

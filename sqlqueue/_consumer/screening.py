@@ -23,7 +23,7 @@ from .._telemetry.event_bus import Listeners
 from .._telemetry.logs import log, log_ended
 from .._telemetry.tracing import report_failure
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
-from .._workflows.nesting import Stop, stopped_batches
+from .._workflows.nesting import stopped_batches
 from ..errors import ArgumentError
 from ..events import JobFailed
 from .judging import Quarantine, checked_headers, judge, quarantine_of
@@ -101,7 +101,11 @@ class Screening:
         batches = {row.batch_id for row in rows if type(row.batch_id) is int}  # anything else is damage
         if not (batches and (stops := stopped_batches(self._connection, self._tables, batches))):
             return rows
-        members = {row.id: row for row in rows if stops.get(row.batch_id, Stop.NONE).skips(row.last_error)}
+        members = {
+            row.id: row
+            for row in rows
+            if row.batch_id in stops and stops[row.batch_id].skips_row(row.attempts, row.last_error, row.headers)
+        }
         staying = self._remove([ending_of(row, lane.priority) for row in members.values()], rows, now)
         self.skipped += [row for row in members.values() if row.id not in staying]
         return [row for row in rows if row.id not in members]

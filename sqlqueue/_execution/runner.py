@@ -211,6 +211,8 @@ class _Call:
     def _begin(self) -> None:
         run = self._run
         self._refuse_unless(all(map(HeldJob.begin, run.members)) if run.members else run.held.begin())
+        for delivery in self._deliveries:
+            delivery.note_start()
         run.host.report_state()
 
     def _refuse_unless(self, may_start: bool) -> None:

@@ -138,6 +138,10 @@ class Delivery:
     def learn(self, **findings: Any) -> None:
         self.findings = self.findings._replace(**findings)
 
+    def note_start(self) -> None:
+        if self.batch is not None:
+            self.learn(has_started=True)
+
     def expires_within(self, seconds: float) -> bool:
         """
         Whether its deadline passes in that time.

@@ -38,6 +38,8 @@ class Findings(NamedTuple):
     """Its transaction has met a conflict, perhaps with a renewal, so the next one locks its row first."""
     refused_at: int = 0
     """When a broker first gave it an answer that may be final, in milliseconds after its push."""
+    has_started: bool = False
+    """Its handler has been called. Only noted for members of batches, which `stop_on_failure` then does not skip."""
 
     def to_text(self) -> str:
         return json.dumps({name: int(value) for name, value in self._asdict().items() if value}, separators=(",", ":"))

@@ -4,23 +4,28 @@ Batches within batches. An inner batch is written after its parent, so it has th
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from enum import IntEnum
 from typing import Any
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import from_json
 from .._database import Database, database_of, in_groups
 from .._database.schema import Query, Tables, built_once
+from .._jobs.delivery import Delivery
+from .._jobs.findings import Findings
+from .._jobs.own_headers import CHECKPOINT_HEADER, FINDINGS_HEADER
 from .._jobs.workflows import Workflow, depth_of
-from ..errors import OptionError
+from ..errors import ArgumentError, OptionError
 
 __all__ = ["RETRIED", "Stop", "check_may_add", "stopped_batches", "with_ancestors", "with_descendants"]
 
 MAX_ADDED_DEPTH = 1000
 LEVELS_PER_STATEMENT = 500  # MySQL and MariaDB end a recursion after 1,000
 RETRIED = "it failed, and was retried"
-"""The `last_error` of a retried job that `stop_on_failure` must not skip."""
+"""The `last_error` of a retried job. It shows that the job has started, so `stop_on_failure` does not skip it."""
 
 
 class Stop(IntEnum):
@@ -32,8 +37,24 @@ class Stop(IntEnum):
     AFTER_FAILURE = 1
     CANCELLED = 2
 
-    def skips(self, last_error: str | None) -> bool:
-        return self is Stop.CANCELLED or (self is Stop.AFTER_FAILURE and last_error != RETRIED)
+    def skips(self, delivery: Delivery) -> bool:
+        return self._skips(delivery.attempt > 1, delivery.last_error, CHECKPOINT_HEADER in delivery.headers, delivery.findings)
+
+    def skips_row(self, attempts: object, last_error: str | None, headers: str | None) -> bool:
+        """
+        `skips` for the columns of a job before its claim.
+        """
+        found: Mapping[str, Any] = {}
+        with suppress(ArgumentError):  # a damaged row
+            found = from_json(headers) if headers else {}
+        return self._skips(bool(attempts), last_error, CHECKPOINT_HEADER in found, Findings.from_text(str(found.get(FINDINGS_HEADER))))
+
+    def _skips(self, has_used_attempt: bool, last_error: str | None, has_cursor: bool, findings: Findings) -> bool:
+        """
+        After a failure the members that have started go on. A dead worker or an earlier release has left no findings.
+        """
+        has_started = findings.has_started or has_used_attempt or has_cursor or last_error is not None
+        return self is Stop.CANCELLED or (self is Stop.AFTER_FAILURE and not has_started)
 
 
 def with_ancestors(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> dict[int, sa.Row[Any]]:

@@ -91,7 +91,9 @@ def check_start(model: Model, job: Job, queues: Sequence[str], seen: Snapshot, *
     assert job.plan.queue in queues, f"C2 a job of another queue started: {job}"
     assert not reasons_to_fail(model, job), f"C4 C5 a job started without attempts or past its deadline: {job}"
     # A failure stops its batch after the commit, so the claim that fails one member may still deliver another.
-    assert was_unhalted or not is_halted(job, ignore_stop=job.retried), f"I5 a member of a cancelled or stopped batch started: {job}"
+    assert was_unhalted or not is_halted(job, ignore_stop=job.retried or job.has_run), (
+        f"I5 a member of a cancelled or stopped batch started: {job}"
+    )
     assert has_slots(job, alive), f"I3 a limit was exceeded: {job}"
     assert not is_key_busy(job, alive), f"I3 two jobs of an order key run at once: {job}"
     assert job.plan.ordered_by is None or job.may_have_turn, f"O1 a job started out of turn: {job}"

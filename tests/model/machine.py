@@ -188,7 +188,7 @@ class Machine(RuleBasedStateMachine):
             note(f"  #   -> {handler and handler.label}")
             self._seen = self.system.snapshot()
             before = set(model.jobs)
-            unhalted = {job for job in before if not claims.is_halted(job, ignore_stop=job.retried)}
+            unhalted = {job for job in before if not claims.is_halted(job, ignore_stop=job.retried or job.has_run)}
             claims.accept_removals(model, self._seen)
             claims.accept_parking(model, seen := self.observe())
             if handler is None:
