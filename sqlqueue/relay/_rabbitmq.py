@@ -18,6 +18,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from ..errors import OptionError
+from ._amqp_frames import MAX_NAME_BYTES, TooLarge, publish_frames
 from ._clients import TOPIC_WAIT, check_timeout, import_client, split_url, unanswered
 from ._destination import Message, Publisher, Receipts
 from ._narrowing import send_narrowing
@@ -26,14 +27,12 @@ from ._topics import Topics
 
 __all__ = ["RabbitMQ"]
 
-MAX_NAME_BYTES = 255
 HEARTBEAT_SECONDS = 60  # without heartbeats, RabbitMQ never notices that a blocked connection is gone
 MAX_IDLE_SECONDS = 30.0  # nothing sends heartbeats between chunks, and load balancers drop silent connections
 CAUTIOUS_SECONDS = 300.0
 CLOSE_TIMEOUT = 0.25
 WRITE_BYTES = 256 * 1024
-HEADER_OVERHEAD, PROPERTIES_OVERHEAD = 6, 29  # bytes for lengths, types and flags in a content header frame
-METHOD_FRAME, HEARTBEAT_FRAME, PERSISTENT = 1, 8, 2
+HEARTBEAT_FRAME = 8
 
 
 class RabbitMQ:
@@ -170,9 +169,6 @@ class _Publisher:
         crashes: dict[Message, str] = {}
         try:
             self._prepare()
-            for message in messages:
-                if reason := _excess(message, self._connection.frame_max):
-                    receipts.refuse(message, reason)
             # One at a time after a refusal: RabbitMQ stores the messages before the bad one, but may not confirm them.
             send_narrowing(messages, receipts, partial(self._attempt, messages, receipts, crashes), max_size=1)
         except TimeoutError:
@@ -203,7 +199,7 @@ class _Publisher:
         """
         amqp, topics, part = self._amqp, self._route.topics, self._in_safe_order(messages)
         try:
-            self._write(part)
+            part = self._write(part, receipts)
             self._await_confirms(part, receipts)
         except (amqp.PreconditionFailed, amqp.AccessRefused, amqp.IrrecoverableConnectionError) as error:  # a shutdown is none of these
             if is_crash := isinstance(error, amqp.ConnectionError):
@@ -240,22 +236,20 @@ class _Publisher:
                     ended.add(message.key)
         return part
 
-    def _write(self, messages: Sequence[Message]) -> None:
-        # basic_publish makes four system calls a message, and waits for the GIL after each. So the frames go through a buffer.
-        amqp, route, buffer = self._amqp, self._route, io.BytesIO()
-        write_frames = amqp.method_framing.frame_writer(self._connection, buffer)
-        topics = {message.topic for message in messages}
-        arguments = {topic: amqp.serialization.dumps("Bssbb", (0, route.exchange, topic, route.mandatory, False)) for topic in topics}
+    def _write(self, messages: Sequence[Message], receipts: Receipts) -> list[Message]:
+        """
+        Returns those that were written. They go through a buffer, because every system call is followed by a wait for the GIL.
+        """
+        route, channel, frame_max = self._route, self._channel.channel_id, self._connection.frame_max
+        buffer, written = io.BytesIO(), []
         for message in messages:
-            content = amqp.Message(
-                message.body,
-                message_id=message.id,
-                content_type=message.content_type,
-                delivery_mode=PERSISTENT,
-                timestamp=message.pushed_at and int(message.pushed_at.timestamp()),
-                application_headers=_headers(message) or None,
-            )
-            write_frames(METHOD_FRAME, self._channel.channel_id, amqp.spec.Basic.Publish, arguments[message.topic], content)
+            try:
+                buffer.write(
+                    publish_frames(message, exchange=route.exchange, mandatory=route.mandatory, channel=channel, frame_max=frame_max)
+                )
+                written.append(message)
+            except TooLarge as error:
+                receipts.refuse(message, str(error))
         buffer.seek(0)
         try:
             while piece := buffer.read(WRITE_BYTES):  # the timeout applies to each write
@@ -264,6 +258,7 @@ class _Publisher:
             self._connection.collect()  # whatever is written next would complete the broken frame
             raise
         self._active_at = time.monotonic()
+        return written
 
     def _await_confirms(self, messages: Sequence[Message], receipts: Receipts) -> None:
         unconfirmed = dict(enumerate(messages, self._last_tag + 1))
@@ -295,20 +290,3 @@ class _Publisher:
         while unconfirmed:
             self._connection.drain_events()
         events.clear()  # or an idle connection would keep the bodies in memory
-
-
-def _headers(message: Message) -> dict[str, str]:
-    return dict(message.headers) if message.key is None else {**message.headers, "key": message.key}
-
-
-def _excess(message: Message, frame_max: int) -> str | None:
-    """
-    The limit of the protocol that the message exceeds, if any. RabbitMQ would close the connection over it.
-    """
-    if any(len(name.encode()) > MAX_NAME_BYTES for name in (message.topic, message.content_type, *message.headers)):
-        return f"RabbitMQ limits topics, content types and header names to {MAX_NAME_BYTES} bytes"
-    if message.headers:  # the rest fits into the smallest frame
-        table = sum(len((name + value).encode()) + HEADER_OVERHEAD for name, value in _headers(message).items())
-        if (size := table + len((message.id + message.content_type).encode()) + PROPERTIES_OVERHEAD) > frame_max:
-            return f"the headers take {size} bytes, and RabbitMQ's frame_max allows {frame_max}"
-    return None

@@ -56,22 +56,22 @@ def test_headers_beyond_frame_max_fail_their_message_alone(rabbitmq):
 
 @pytest.fixture
 def fatal(monkeypatch):
-    """RabbitMQ 4 closes the connection over some headers. Every version does so over the broken properties that this body gets."""
-    serialize = amqp.Message._serialize_properties
-    monkeypatch.setattr(amqp.Message, "_serialize_properties", lambda self: serialize(self)[: 5 if self.body == b"fatal" else None])
-    return b"fatal"
+    """Headers over which RabbitMQ closes the connection. Only version 4 has real ones, so these get an invalid type on the wire."""
+    write = amqp.transport.TCPTransport.write
+    monkeypatch.setattr(amqp.transport.TCPTransport, "write", lambda self, data: write(self, bytes(data).replace(b"fatalS", b"fatal?")))
+    return {"fatal": "x"}
 
 
 def test_a_message_that_closes_the_connection_fails_and_the_rest_goes_out(rabbitmq, fatal):
     topic = rabbitmq.new_topic()
-    good, bad = [message(topic, b"%d" % step, "a") for step in range(4)], message(topic, fatal)
+    good, bad = [message(topic, b"%d" % step, "a") for step in range(4)], message(topic, headers=fatal)
     receipts = send(rabbitmq.destination(timeout=PATIENCE), *good[:2], bad, *good[2:])
     assert (receipts.confirmed, list(receipts.refused), receipts.postponed) == (set(good), [bad], {})
     assert first_arrivals(rabbitmq.read(topic)) == {"a": list(range(4))}
 
 
 def test_a_closed_connection_that_may_be_the_fault_of_the_queue_fails_a_message_only_after_the_stated_time(rabbitmq, fatal):
-    bad, other = message(rabbitmq.new_topic(), fatal), message(rabbitmq.new_topic())
+    bad, other = message(rabbitmq.new_topic(), headers=fatal), message(rabbitmq.new_topic())
     receipts = send(rabbitmq.destination(timeout=PATIENCE, topic_wait=7), bad, other)
     assert (receipts.confirmed, receipts.refused, receipts.fail_after) == ({other}, {}, {bad: 7})
 
