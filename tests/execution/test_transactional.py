@@ -30,6 +30,7 @@ from tests.support.rows import (
     conflicts,
     expire,
     keys_in,
+    listening,
     lose,
     raising,
     raising_at_commit,
@@ -236,15 +237,15 @@ def test_run_once_and_limits_count_them(queue: Queue, effects: Any) -> None:
 # --- what the session is ------------------------------------------------------------------------------------------------
 
 
-def test_it_does_not_begin_when_the_job_was_lost_while_a_connection_was_waited_for(queue: Queue, observer: Engine) -> None:
+def test_it_does_not_begin_when_the_job_was_lost_while_a_connection_was_waited_for(queue: Queue, engine: Engine, observer: Engine) -> None:
     if not database_of(observer.dialect).locks_rows:
         pytest.skip("its transaction has locked the database, and found the job in its place")
     losing = iter([True, False])
     ran: list[int] = []
 
     def lose(context: JobContext, call_next: CallNext) -> object:
-        run_of(context).held.lost = next(losing)
-        return call_next()
+        with listening(engine, "engine_connect", lambda connection: setattr(run_of(context).held, "lost", next(losing))):
+            return call_next()
 
     @queue.job(name="late", max_attempts=1, middleware=[lose])
     def late(context: JobContext, session: Session) -> None:
