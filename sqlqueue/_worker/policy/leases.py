@@ -43,16 +43,16 @@ def interval(lease: float, *, after_failure: bool = False) -> float:
 
 def due(now: float, jobs: Iterable[H], lease: float) -> list[H]:
     """
-    Running jobs before a third of their lease is over, or when they have news for operators. Waiting and ended jobs only after a third, as
-    they are many and are about to go.
+    Jobs before a third of their lease is over, and running ones when they have news for operators.
     """
     next_check = now + interval(lease)
 
     def is_due(job: H) -> bool:
-        if job.started is None or job.outcome is not None:
-            return now - job.confirmed > lease / 3
+        is_old = next_check - job.confirmed > lease / 3
+        if is_old or job.started is None or job.outcome is not None:
+            return is_old
         shows_start = now - job.started > LONG_RUN and not job.is_start_written and not job.has_lock()
-        return next_check - job.confirmed > lease / 3 or job.progress is not job.written_progress or shows_start
+        return job.progress is not job.written_progress or shows_start
 
     return [job for job in jobs if is_due(job)]
 

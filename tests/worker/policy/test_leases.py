@@ -25,12 +25,12 @@ def test_how_often_leases_are_checked(lease, usually, after_failure):
 @pytest.mark.parametrize(
     ("held", "is_due"),
     [
-        (job(20), False),
-        (job(21), True),
+        (job(15), False),
+        (job(16), True),
         (job(15, 1), False),
         (job(16, 1), True),  # the next check would be too late
-        (job(20, 1, outcome="done"), False),
-        (job(21, 1, outcome="done"), True),
+        (job(15, 1, outcome="done"), False),
+        (job(16, 1, outcome="done"), True),
         (job(1, 1, progress="new"), True),
         (job(1, 1, progress="old", written_progress="old"), False),
         (job(1, 1, progress="new", outcome="done"), False),
