@@ -68,7 +68,7 @@ from sqlqueue._execution.event_loop import HandlerLoop
 from sqlqueue._execution.limit_keys import find_limits
 from sqlqueue._execution.timeouts import ThreadWatch, Timeouts
 from sqlqueue._execution.timeouts import Watch as TimeoutWatch
-from sqlqueue._jobs import parsing
+from sqlqueue._jobs import faults, parsing
 from sqlqueue._jobs.backoff import Backoff, delay_after, seconds
 from sqlqueue._jobs.context import context_of, run_of
 from sqlqueue._jobs.delivery import Limit
@@ -114,6 +114,9 @@ from sqlqueue._worker.worker import check_jobs, settings_of
 from sqlqueue._workflows import nesting
 from sqlqueue.middleware._rates import Permit, Rate, closed_for, note_exception, take_permits
 from sqlqueue.migrations import _locking as migration_locking
+from sqlqueue.relay import _sender as relay_sender
+from sqlqueue.relay import _throttle as relay_throttle
+from sqlqueue.relay._narrowing import send_narrowing
 
 __all__ = [
     "DEFAULT_ATTEMPTS",
@@ -211,6 +214,7 @@ __all__ = [
     "encode_untyped",
     "failed_jobs",
     "failing",
+    "faults",
     "find_limits",
     "from_json",
     "has_claimed",
@@ -242,6 +246,8 @@ __all__ = [
     "quarantine_of",
     "register_worker",
     "registry_of",
+    "relay_sender",
+    "relay_throttle",
     "renew_leases",
     "renewing",
     "report_cache",
@@ -249,6 +255,7 @@ __all__ = [
     "run_one",
     "scheduler_of",
     "seconds",
+    "send_narrowing",
     "services_for",
     "set_clock",
     "settle_policy",

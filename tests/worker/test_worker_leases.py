@@ -23,6 +23,8 @@ from tests.support.internals import (
     TRIES,
     HeldJob,
     JobSource,
+    LeaseRenewer,
+    Slots,
     after,
     again_in,
     now,
@@ -102,8 +104,11 @@ def test_nor_does_what_waited_for_the_event_loop(queue: Queue) -> None:
     assert sorted(starts) == ids
 
 
-def test_nor_does_the_one_job_of_a_claim_that_took_too_long(queue: Queue, handler: Handler, monkeypatch: pytest.MonkeyPatch) -> None:
-    claim = JobSource.claim
+@pytest.mark.parametrize("first", ["the slot", "the renewal"])
+def test_the_one_job_of_a_claim_that_took_too_long_starts_only_if_it_is_renewed_first(
+    queue: Queue, handler: Handler, monkeypatch: pytest.MonkeyPatch, first: str
+) -> None:
+    claim, renew, run, has_gone = JobSource.claim, LeaseRenewer.step, Slots.run, threading.Event()
 
     def slow(*arguments: Any, **options: Any) -> Any:
         found = claim(*arguments, **options)
@@ -111,13 +116,24 @@ def test_nor_does_the_one_job_of_a_claim_that_took_too_long(queue: Queue, handle
             delivery.claimed_at -= 61
         return found
 
+    def in_turn(name: str, function: Any) -> Any:
+        def call(*arguments: Any) -> Any:
+            assert name == first or has_gone.wait(PATIENCE)
+            result = function(*arguments)
+            has_gone.set()
+            return result
+
+        return call
+
     monkeypatch.setattr(JobSource, "claim", slow)
+    monkeypatch.setattr(LeaseRenewer, "step", in_turn("the renewal", renew))
+    monkeypatch.setattr(Slots, "run", in_turn("the slot", run))
+    handler.gate.open()
     push(queue, "wait")
     worker = Worker(queue)
     assert worker.run_once()
     assert worker.summary is not None
-    assert worker.summary.counts == {"returned": 1}
-    assert handler.contexts == []
+    assert (worker.summary.counts, len(handler.contexts)) == (({"returned": 1}, 0) if first == "the slot" else ({"done": 1}, 1))
 
 
 def test_a_lease_is_renewed_at_a_third_while_the_handler_runs(queue: Queue, observer: Engine, handler: Handler) -> None:
