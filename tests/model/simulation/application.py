@@ -8,14 +8,17 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from sqlalchemy.orm import Session
+from sqlalchemy.dialects import postgresql
+from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, Key, Queue, Release, batch, chain
 from sqlqueue.events import FinalEvent
 from tests.model.simulation import starts
+from tests.model.simulation.broker import Broker
 from tests.model.simulation.history import BACKOFF, DAMAGED, LIMITS, RELEASE_DELAY, UNKNOWN, Act, Batch, Job, Run
-from tests.model.simulation.tables import effects
-from tests.support.internals import own_database
+from tests.model.simulation.tables import contested, effects
+from tests.support.internals import own_database, run_of
+from tests.support.rows import conflicts
 
 if TYPE_CHECKING:
     from tests.model.simulation.world import World
@@ -27,7 +30,7 @@ RAISED: dict[str, Callable[[], BaseException]] = {
     "discard": Discard,
 }
 LONGEST_LOCK = 0.005
-"""Seconds that a transactional handler takes at most on SQLite, where nothing else runs meanwhile."""
+"""Seconds that a transactional handler takes at most if it holds a lock, as nothing else runs meanwhile."""
 
 
 class Application:
@@ -37,7 +40,10 @@ class Application:
         self.is_sqlite = self.engine.dialect.name == "sqlite"
         if self.is_sqlite:
             sa.event.listen(self.engine, "connect", lambda connection, _: connection.execute("PRAGMA synchronous = OFF"))
-        self.queue = Queue(self.engine, backoff=Fixed(BACKOFF))
+        self._is_serializable = "conflicts" in world.workloads and self.engine.dialect.name == "postgresql"
+        sessions = sessionmaker(self.engine.execution_options(isolation_level="SERIALIZABLE")) if self._is_serializable else None
+        middleware = [self._middleware] if "behind_middleware" in world.workloads else []
+        self.queue = Queue(self.engine, backoff=Fixed(BACKOFF), session_factory=sessions, middleware=middleware)
         world.network.attach(self.engine)
         world.network.attach(own_database(self.queue).engine)
         self._handlers = self._register()
@@ -68,6 +74,11 @@ class Application:
             "transactional": queue.job(name="transactional")(transactional),
             "chunked": queue.chunked(name="chunked", size=5)(chunked),
             "chunked_transactional": queue.chunked(name="chunked_transactional", size=4)(chunked_transactional),
+            "conflicting_transactional": queue.job(name="conflicting_transactional")(transactional),
+            "delayed": queue.job(name="delayed")(plain),
+            "chunked_throttled": queue.chunked(name="chunked_throttled", size=6)(chunked),
+            "chunked_wide": queue.chunked(name="chunked_wide", size=40)(chunked),
+            "chunked_relay": queue.relay("chunked_relay", Broker(self._world), size=8, connections=4, backoff=Fixed(BACKOFF)),
             "tick": queue.job(name="tick", queue=Job.queue, max_attempts=Job.max_attempts)(tick),
             **{name: queue.job(name=name, limit=size, limit_key=Key(name))(plain) for name, size in LIMITS.items()},
         }
@@ -78,22 +89,52 @@ class Application:
 
     # --- running
 
+    def locks_first(self, job: Job) -> bool:
+        """Whether its transactional handler may hold a lock from its start. Then nothing else runs until it ends."""
+        return self.is_sqlite or self._is_serializable or job.handler == "conflicting_transactional"
+
+    def _middleware(self, context: JobContext, call_next: Callable[[], Any]) -> Any:
+        """The queue's. It is a rate limit for one handler, and makes another wait for seconds."""
+        world, run = self._world, run_of(context)
+        if context.name == "chunked_throttled" and world.scheduler.now >= world.next_permit:
+            world.next_permit = world.scheduler.now + RELEASE_DELAY / 2
+        elif context.name in ("chunked_throttled", "delayed"):
+            runs = world.check(starts.begin, [world.history.by_id[held.delivery.id] for held in run.members or [run.held]], None)
+            if context.name != "delayed":
+                starts.end(world, runs, "throttled")
+                raise Release(RELEASE_DELAY)
+            runs[0].ending = "waited"  # already, as a worker that stops may return the job meanwhile
+            world.scheduler.sleep(world.random.choice((0.01, 2.5, 3)))
+            starts.end(world, runs, "waited")
+        return call_next()
+
     def _call(self, jobs: list[Job], context: JobContext | None = None, session: Session | None = None) -> None:
-        """One call of a handler. A chunk acts as its first job does."""
+        """One call of a handler. A chunk acts as its first job does, unless it has a bad item or meets an outage."""
         world, act = self._world, jobs[0].next_act
         runs: list[Run] = world.check(starts.begin, jobs, context)
         ending = "raise"  # if its write fails
         try:
-            has_seen_lost = self._work(act, context, holds_lock=session is not None and self.is_sqlite)
+            has_seen_lost = self._work(act, context, holds_lock=session is not None and self.locks_first(jobs[0]))
             if session is not None:
                 session.execute(sa.insert(effects), [{"label": job.label} for job in jobs])
-            ending = "lost" if has_seen_lost else act.ending
+            is_failing = jobs[0].is_chunked and (any(job.is_bad for job in jobs) or world.history.is_in("outage", world.scheduler.now))
+            ending = "lost" if has_seen_lost else "raise" if is_failing else act.ending
             if ending == "kill":
                 runs[0].lease.worker.kill()
+            if ending == "conflict":
+                self._conflict(session, f"{jobs[0].label}/{len(jobs[0].runs)}")
         finally:
-            starts.end(world, runs, ending)
+            starts.end(world, runs, "shared" if ending == "raise" and len(jobs) > 1 else ending)
         if ending in RAISED:
             raise RAISED[ending]()
+
+    def _conflict(self, session: Session, label: str) -> None:
+        """On PostgreSQL a real serialization failure. MySQL's deadlock needs a transaction that waits, so it is made up."""
+        if not self._is_serializable:
+            raise sa.exc.OperationalError("INSERT", None, conflicts(self.engine)["1213"]())
+        self._world.tables.contest(label)
+        session.execute(postgresql.insert(contested).values(label=label).on_conflict_do_nothing())
+        self._world.scheduler.abort(AssertionError("the handler's transaction is not SERIALIZABLE"))
 
     def _work(self, act: Act, context: JobContext | None, *, holds_lock: bool) -> bool:
         """Returns whether it has seen `context.lost`."""
@@ -135,7 +176,9 @@ class Application:
     def _bind_job(self, job: Job) -> Any:
         options = {name: getattr(job, name) for name in ("queue", "priority", "max_attempts", "delay", "deadline", "ordered_by")}
         options |= {"unique": job.unique and Key(job.unique), "unique_until": job.until_started and "started"}
-        return self._handlers[job.handler].options(**{name: value for name, value in options.items() if value}).bind(job.label)
+        key = options.pop("ordered_by") if job.is_message else None
+        handler = self._handlers[job.handler].options(**{name: value for name, value in options.items() if value})
+        return handler.bind(job.topic, job.label, key=key) if job.is_message else handler.bind(job.label)
 
     def close(self) -> None:
         self.queue.close()

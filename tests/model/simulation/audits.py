@@ -159,4 +159,4 @@ def _is_retained(world: World, table: str, row: dict[str, object]) -> bool:
         return row["name"] == "tick"
     if table == "batches":
         return row["finished_at"] is not None
-    return table in ("failed_jobs", "effects", "schedules", "history", "job_stats")
+    return table in ("failed_jobs", "effects", "contested", "schedules", "history", "job_stats")

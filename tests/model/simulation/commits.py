@@ -8,7 +8,17 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from tests.model.simulation.history import BACKOFF, DAMAGED, RELEASE_DELAY, UNKNOWN, Job, Lease
+from tests.model.simulation.history import (
+    BACKOFF,
+    DAMAGED,
+    FREE_RETRIES,
+    LONGEST_CONFLICT_DELAY,
+    RELEASE_DELAY,
+    TOPIC_WAIT,
+    UNKNOWN,
+    Job,
+    Lease,
+)
 from tests.model.simulation.tables import FailedRow, Row
 from tests.model.simulation.workers import Worker
 
@@ -20,6 +30,8 @@ RESOLUTION = 0.002
 HAND_BACK_DELAY = 5.0
 FREE_DELAY = 1.0
 """Until a job that could not start is due again, more or less a quarter."""
+UP_TO = "released within"
+"""A settlement whose delay may be shorter."""
 
 
 def check_commit(world: World) -> None:
@@ -204,6 +216,7 @@ class Commit:
             assert failure.payload == row.payload, f"F1 C6 the payload of {job} has changed in the failed table"
             if job.batch is not None:
                 job.batch.has_failed = True
+        assert not (job.is_message and state == "done") or job.has_arrived, f"I1 {job} is done, and has never arrived"
         job.state, job.failure, job.row, job.lease, job.is_abandoned, job.changed_at = state, failure, None, None, False, self.now
         self._note(f"failed as {failure.reason}" if failure else state, job)
 
@@ -256,7 +269,12 @@ class Commit:
             jitter = delay / 4 if delay == FREE_DELAY else 0
             return due is None or (self.began + delay - jitter if delay else 0) <= due <= self.now + delay + jitter + RESOLUTION
 
-        return any(how == expected and is_due_in(delay) for expected, delay in self._settlements(lease))
+        def is_it(expected: str, delay: float) -> bool:
+            if expected == UP_TO:
+                return how == "released" and (due is None or due <= self.now + delay + RESOLUTION)
+            return how == expected and is_due_in(delay)
+
+        return any(is_it(expected, delay) for expected, delay in self._settlements(lease))
 
     def _settlements(self, lease: Lease) -> list[tuple[str, float]]:
         """Those that are right, each with the delay of a job that stays."""
@@ -274,29 +292,50 @@ class Commit:
 
         failed_attempt = [("exception", 0)] if lease.attempt >= job.max_attempts else again("retrying", BACKOFF)
         options: list[tuple[str, float]] = [("released", HAND_BACK_DELAY)] if worker.has_handed_back else []
+        waits_for_broker = [(UP_TO, max(BACKOFF, TOPIC_WAIT))] * job.is_message
         match run.ending if run else "not started":
-            case "not started":
-                options += [("released", 0), ("released", FREE_DELAY)] + failed_attempt * (job.handler == UNKNOWN)
+            case "not started" | "waited":
+                options += [("released", 0), ("released", FREE_DELAY), *waits_for_broker] + failed_attempt * (job.handler == UNKNOWN)
             case "done" | "discard":
                 options += [("done", 0)]
             case "raise":
                 options += failed_attempt
-            case "release":
+            case "shared":  # it is not known to be at fault
+                options += [("released", 0), ("released", BACKOFF)]
+            case "conflict":
+                options += self._after_conflict(job, failed_attempt)
+            case "release" | "throttled":
                 options += again("released", RELEASE_DELAY)
             case "lost":
                 options += again("released", 0)
             case "fail":
                 options += [("failed_by_job", 0)]
+            case "confirmed":  # it is sent again if one before it in its key has no answer
+                options += [("done", 0), *waits_for_broker * (job.ordered_by is not None)]
+            case "unanswered":
+                options += waits_for_broker
+            case "unknown topic":
+                first = next(one for one in job.leases if one.runs and one.runs[-1].ending in ("unknown topic", "unanswered"))
+                has_waited = self.now - first.claimed_at >= TOPIC_WAIT - self.world.slack
+                options += waits_for_broker + [("failed_by_job", 0)] * has_waited
         if job.is_transactional and (is_troubled or job.is_chunked):  # its transaction, or that of its chunk, may have failed
-            options += [*failed_attempt, ("released", 0)]
+            is_alone = run is None or run.size == 1
+            options += [("released", 0), ("released", FREE_DELAY), *(failed_attempt if is_alone else [("released", BACKOFF)])]
         return options
+
+    def _after_conflict(self, job: Job, failed_attempt: list[tuple[str, float]]) -> list[tuple[str, float]]:
+        """A conflict is free a limited number of times, but gives a job with one attempt no second start."""
+        conflicts = [lease for lease in job.leases if lease.runs and lease.runs[-1].ending == "conflict"]
+        settled = sum(lease.settled_as is not None for lease in conflicts)
+        may_be_free = job.max_attempts > 1 and (settled < FREE_RETRIES or job.was_retried)
+        return [(UP_TO, LONGEST_CONFLICT_DELAY)] * may_be_free + failed_attempt * (job.max_attempts == 1 or settled >= FREE_RETRIES)
 
     def _take_away(self, lease: Lease, how: str) -> None:
         """The lease ends without the settlement that its run asks for."""
         job, worker = lease.job, lease.worker
         if lease.until > self.now:
             ending = lease.runs[-1].ending or "running" if lease.runs else "not started"
-            assert self.process is not worker, f"W2 C3 C9 {job} is {ending} on attempt {lease.attempt}, and is settled as: {how}"
+            assert self.process is not worker, f"W2 C3 C9 A1 {job} is {ending} on attempt {lease.attempt}, and is settled as: {how}"
             raise AssertionError(f"C1 C7 {self.process} ends {lease}: {how}")
         if lease.runs:
             assert self.now >= lease.confirmed_at + worker.lease, f"C1 {job} has started, and is taken away within the lease: {lease}"

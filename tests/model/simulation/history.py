@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from sqlqueue import JobContext
+from tests.model.simulation.scheduler import Trouble
 from tests.model.simulation.tables import FailedRow, Row, virtual
 
 if TYPE_CHECKING:
@@ -21,10 +22,13 @@ QUEUES = ("high", "low")
 LIMITS = {"single": 1, "pair": 2}
 """By handler."""
 BACKOFF, RELEASE_DELAY = 0.3, 0.2
+TOPIC_WAIT, MISSPELT = 1.5, "ordres"
+FREE_RETRIES, LONGEST_CONFLICT_DELAY = 10, 2.0
 TWO_SECONDS = 2.0
 """Within which pauses, cancellations, priorities and free slots have to take effect."""
 DAMAGED, UNKNOWN = "damaged", "unknown"
 """In place of a handler: the payload is no JSON object, or no worker knows the name."""
+MIDDLEWARE_ENDINGS = ("throttled", "waited")
 
 
 class Act(NamedTuple):
@@ -32,7 +36,7 @@ class Act(NamedTuple):
 
     seconds: float = 0.0
     ending: str = "done"
-    """Or "raise", "release", "fail", "discard", or "kill", which ends the worker's process."""
+    """Or "raise", "release", "fail", "discard", "conflict", or "kill", which ends the worker's process."""
     heeds_lost: bool = False
     """It returns as soon as it sees `context.lost`."""
 
@@ -51,6 +55,9 @@ class Job:
     until_started: bool = False
     script: tuple[Act, ...] = (Act(),)
     """An act for each run. The last one is repeated."""
+    is_bad: bool = False
+    """Every call or send with it fails."""
+    topic: str = "orders"
     follows: Job | None = None
     """The link before it in a chain."""
     next_link: Job | None = None
@@ -68,6 +75,8 @@ class Job:
     runs: list[Run] = field(default_factory=list)
     was_retried: bool = False
     """By an operator."""
+    has_arrived: bool = False
+    """At the broker."""
     is_abandoned: bool = False
     """A lease has expired, and no worker has settled the job since."""
     pushed_at: float = math.inf
@@ -95,6 +104,15 @@ class Job:
         return "transactional" in self.handler
 
     @property
+    def is_message(self) -> bool:
+        return "relay" in self.handler
+
+    @property
+    def handler_runs(self) -> list[Run]:
+        """Those that were not the middleware's."""
+        return [run for run in self.runs if run.ending not in MIDDLEWARE_ENDINGS]
+
+    @property
     def may_wait(self) -> bool:
         """Whether a worker may prefetch it, or might when it claimed it."""
         attempt = self.row.attempts + (self.lease is None)
@@ -108,7 +126,7 @@ class Job:
 
     @property
     def next_act(self) -> Act:
-        return self.script[min(len(self.runs), len(self.script) - 1)]
+        return self.script[min(len(self.handler_runs), len(self.script) - 1)]
 
 
 @dataclass(eq=False, repr=False)
@@ -166,10 +184,14 @@ class Run:
     context: JobContext | None
     call: object
     """The same for all jobs of a chunk."""
+    size: int
     started: float
     ended: float = math.inf
     ending: str | None = None
-    """As in `Act`, or "lost" if it has returned after seeing `context.lost`."""
+    """
+    As in `Act`, or "lost" if it has returned after seeing `context.lost`, or "shared" if it has raised for several jobs. Or what the
+    middleware has done, or the broker's answer.
+    """
 
     @property
     def job(self) -> Job:
@@ -242,6 +264,8 @@ class History:
         """The order keys and limits all of whose jobs are parked."""
         self.ticks: dict[float, Job] = {}
         """The jobs of the schedule, by due time."""
+        self.outside: list[Trouble] = []
+        """What goes wrong at the broker, and at the service that chunked handlers call."""
         self.reached: Counter[str] = Counter()
         """How often each situation has occurred that the simulation is there for."""
 
@@ -249,6 +273,9 @@ class History:
         job = Job(f"job{len(self.jobs) + 1}", **options)
         self.jobs[job.label] = job
         return job
+
+    def is_in(self, kind: str, now: float) -> bool:
+        return any(one.kind == kind and one.began <= now < one.ends for one in self.outside)
 
     def job_of(self, row: Row) -> Job:
         if due := re.search(r'"scheduled_at": ?"(.*?)"', row.headers or ""):

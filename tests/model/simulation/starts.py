@@ -5,6 +5,7 @@ Checks each call of a handler, and the events that follow it.
 from __future__ import annotations
 
 import math
+from itertools import cycle
 from typing import TYPE_CHECKING
 
 from sqlqueue import JobContext
@@ -34,7 +35,7 @@ def begin(world: World, jobs: list[Job], context: JobContext | None) -> list[Run
         _check_neighbours(world, lease, call)
         if worker.is_healthy(now - TWO_SECONDS) and not lease.runs and job is jobs[0]:  # a chunk is filled by name
             _check_precedence(world, worker, job)
-        runs.append(run := Run(lease, context, call, now))
+        runs.append(run := Run(lease, context, call, len(jobs), now))
         for kept in (lease.runs, job.runs, history.running):
             kept.append(run)
         job.ready_since = math.inf
@@ -44,12 +45,13 @@ def begin(world: World, jobs: list[Job], context: JobContext | None) -> list[Run
     return runs
 
 
-def end(world: World, runs: list[Run], ending: str) -> None:
+def end(world: World, runs: list[Run], *endings: str) -> None:
+    """With one ending for all, or one for each."""
     now, worker = world.scheduler.now, runs[0].lease.worker
     if worker.is_alive:
-        world.scheduler.note(f"ends {' '.join(repr(run.job) for run in runs)}: {ending}")
-        world.history.reached["saw context.lost"] += ending == "lost"
-        for run in runs:
+        world.scheduler.note(f"ends {' '.join(repr(run.job) for run in runs)}: {', '.join(endings)}")
+        world.history.reached.update(f"ended as {ending}" for ending in set(endings))
+        for run, ending in zip(runs, cycle(endings)):
             run.ended, run.ending = now, ending
             world.history.running.remove(run)
         worker.idle_since = now if runs[0].lease.is_reclaim else min(worker.idle_since, now)
@@ -57,10 +59,11 @@ def end(world: World, runs: list[Run], ending: str) -> None:
 
 
 def _lease_of(worker: Worker, job: Job, began: float) -> Lease:
-    leases = [lease for lease in job.leases if lease.worker is worker and lease.settled_as is None and (job.is_chunked or not lease.runs)]
+    leases = [lease for lease in job.leases if lease.worker is worker and lease.settled_as is None]
+    leases = [lease for lease in leases if job.is_chunked or all(run.ending == "waited" for run in lease.runs)]
     assert leases, f"C1 {worker} starts {job} without a lease of its own"
     lease = leases[-1]
-    is_locked = job.is_transactional and lease is job.lease and worker.application.is_sqlite  # then nobody can take it
+    is_locked = job.is_transactional and lease is job.lease and worker.application.locks_first(job)  # then nobody can take it
     assert is_locked or lease.cancelled_at is not None or began <= lease.until + RESOLUTION, f"C1 {job} starts after the end of {lease}"
     return lease
 
@@ -122,6 +125,16 @@ def _check_precedence(world: World, worker: Worker, job: Job) -> None:
     worker.overtaken = overtaken
 
 
+def check_arrival(world: World, job: Job) -> None:
+    """A message is stored only after those before it in its key, unless they have failed."""
+    if job.ordered_by is not None and not job.has_arrived and job.lease is not None and job.lease.is_unbroken(world.scheduler.now):
+        for other in world.history.queued.values():
+            if other.ordered_by == job.ordered_by and other.id < job.id:
+                may_be_missing = other.is_bad or other.was_retried
+                assert other.has_arrived or may_be_missing, f"O1 {job} first arrives before {other}"
+    job.has_arrived = True
+
+
 def check_event(world: World, event: FinalEvent) -> None:
     job, worker = world.history.by_id[event.id], world.scheduler.current.process
     leases = [lease for lease in job.leases if lease.worker is worker and lease.attempt == event.attempt and lease.settled_as != "queued"]
@@ -129,6 +142,6 @@ def check_event(world: World, event: FinalEvent) -> None:
         # After a lost answer a row that is gone passes for the settlement's own work.
         assert job.state in ("done", "skipped"), f"C7 {job} is reported as done, and is {job.state}"
     if isinstance(event, JobSettlementLost) and not job.is_transactional and not job.was_retried:
-        is_applied = len(job.runs) == event.attempt and leases and all(lease.settled_as for lease in leases)
+        is_applied = len(job.handler_runs) == event.attempt and leases and all(lease.settled_as for lease in leases)
         assert not is_applied, f"C9 the outcome of {job} is reported as lost, although {worker} has written it"
     world.history.reached["stale settlement"] += isinstance(event, JobSettlementLost)

@@ -17,6 +17,8 @@ from tests.model.simulation.network import EPOCH
 metadata = sa.MetaData()
 effects = sa.Table("effects", metadata, sa.Column("label", sa.String(40), nullable=False))
 """What transactional handlers write."""
+contested = sa.Table("contested", metadata, sa.Column("label", sa.String(40), primary_key=True))
+"""What two transactions write in a conflict."""
 NULL, SEPARATOR = "~", "|"
 
 
@@ -89,6 +91,9 @@ class Tables:
 
     def all_of(self, table: str) -> list[Any]:
         return list(self._connection.execute(self._tables[table].select()))
+
+    def contest(self, label: str) -> None:
+        self._connection.execute(contested.insert().values(label=label))
 
     def reset(self) -> None:
         """Empty the tables. Ids start over, as the order of a set of them depends on their values."""

@@ -8,7 +8,8 @@ from collections.abc import Callable
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
-from tests.model.simulation.history import DAMAGED, LIMITS, QUEUES, UNKNOWN, Act, Batch, Job
+from tests.model.simulation.history import DAMAGED, LIMITS, MISSPELT, QUEUES, UNKNOWN, Act, Batch, Job
+from tests.model.simulation.scheduler import Trouble
 
 if TYPE_CHECKING:
     from tests.model.simulation.world import World
@@ -173,6 +174,52 @@ def chunks(world: World) -> None:
     keys = random.choices(random.choice(((None,), (None, "x", "y"))), k=random.randint(5, 50))
     seconds = random.choice((0.002, 0.002, 0.3))
     push(world, *(world.history.plan(**options, ordered_by=key, script=(Act(seconds),)) for key in keys))
+
+
+def some_items(world: World, handler: str, count: int, keys: tuple[str, ...], **given: Any) -> list[Job]:
+    """With any share of bad ones, and often with trouble outside while they run."""
+    random, now = world.random, world.scheduler.now
+    if random.random() < 0.5:
+        kind, began = (
+            random.choice(("outage", "restart", "breaks") if "relay" in handler else ("outage",)),
+            now + random.uniform(-0.02, 0.05),
+        )
+        world.scheduler.note(f"expects trouble outside: {kind}")
+        world.history.outside.append(Trouble(kind, began, began + random.uniform(0.1, 1)))
+    share, keys = random.choice((0, 0.03, 0.2, 0.5, 0.9)), random.choice(((None,), (None, None, None, *keys), keys))
+    options = {**lane(world), "handler": handler, "script": quick(world), "max_attempts": random.choice((1, 2, 2)), **given}
+    return [world.history.plan(**options, ordered_by=random.choice(keys), is_bad=random.random() < share) for _ in range(count)]
+
+
+@workload
+def bad_items(world: World) -> None:
+    handler = world.random.choice(("chunked", "chunked_wide", "chunked_wide", "chunked_transactional"))
+    push(world, *some_items(world, handler, world.random.randint(5, 40), tuple("xyzuvw")))
+
+
+@workload
+def behind_middleware(world: World) -> None:
+    """The queue's middleware releases calls in the middle of a search for bad items, or makes a handler wait."""
+    if world.random.random() < 0.6:
+        push(world, *some_items(world, "chunked_throttled", world.random.randint(2, 8), ("x", "y")))
+    else:
+        push(world, *(some_job(world, handler="delayed", deadline=world.random.choice((None, None, 2))) for _ in range(2)))
+
+
+@workload
+def conflicts(world: World) -> None:
+    """On PostgreSQL all transactional handlers of such a run are SERIALIZABLE. SQLite has one writer, and no conflicts."""
+    counts = [0] if world.application.is_sqlite else world.random.choices((0, 1, 3, 12), (4, 4, 2, 1), k=6)
+    scripts = [(*[Act(0.002, "conflict")] * count, *eventful(world)) for count in counts]
+    push(world, *(some_job(world, handler="conflicting_transactional", script=script) for script in scripts))
+
+
+@workload
+def messages(world: World) -> None:
+    jobs = some_items(world, "chunked_relay", world.random.randint(5, 30), ("a", "b", "c"))
+    if world.random.random() < 0.3:
+        world.random.choice(jobs).topic = MISSPELT
+    push(world, *jobs)
 
 
 @workload

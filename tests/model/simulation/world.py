@@ -27,7 +27,7 @@ from tests.model.simulation.tables import Tables
 from tests.model.simulation.wakeups import Notifications
 from tests.model.simulation.workers import Worker
 from tests.model.simulation.workloads import WORKLOADS
-from tests.support.internals import database_of, transactions
+from tests.support.internals import database_of, faults, relay_sender, relay_throttle, transactions
 
 SECONDS = 6.0
 """For which work is pushed, and faults strike."""
@@ -59,6 +59,8 @@ class World:
         self.has_listeners = random.random() < 0.5 or "lose_answer" in self.faults  # only events show how a worker has judged that
         self.preemption = random.choice((0, 0.001))
         """The longest that a thread loses the GIL."""
+        self.next_permit = 0.0
+        """Of the rate limit that all workers share."""
         self._size = random.choice((2, 2, 3))
         self._latency = random.choice((0.001, 0.004, 0.02))
         statement_time = random.choice((0.0001, 0.0001, 0.0005, 0.0025))
@@ -90,8 +92,12 @@ class World:
                 self.scheduler.close()
 
     def _replace_real_waits(self, patch: pytest.MonkeyPatch) -> None:
-        """What a worker's `Environment` does not cover: the pause before a transaction is repeated, the jitter of delays, listening."""
+        """What a worker's `Environment` does not cover: the pause before a transaction is repeated, relays, jitter, listening."""
         patch.setattr(transactions, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now, sleep=self.scheduler.sleep))
+        for module in (relay_sender, relay_throttle):
+            patch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now))
+        patch.setattr(relay_throttle, "MAX_WAIT", 0)
+        patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
         patch.setattr("random.random", Random(self.random.random()).random)
         if self.notifications.are_sent:
             kind = type(database_of(self.tables.dialect))
