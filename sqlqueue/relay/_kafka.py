@@ -67,6 +67,7 @@ class Kafka:
         return f"<Kafka {self._config['bootstrap.servers']}>"
 
     def connect(self) -> Publisher:
+        self._topics.restart_waits()
         return _Publisher(self._config, self._timeout, self._topics)
 
 

@@ -81,6 +81,7 @@ class RabbitMQ:
         return f"<RabbitMQ {self._options['host']}>"
 
     def connect(self) -> Publisher:
+        self._route.topics.restart_waits()
         return _Publisher(self._options, self._route, self._timeout)
 
 

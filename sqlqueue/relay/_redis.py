@@ -54,6 +54,7 @@ class RedisStreams:
         return f"<RedisStreams {self._address}>"
 
     def connect(self) -> Publisher:
+        self._topics.restart_waits()
         return _Publisher(self._url, self._maxlen, self._topics, self._timeout)
 
 

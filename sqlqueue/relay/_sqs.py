@@ -79,6 +79,7 @@ class SQS:
         return "<SQS>"
 
     def connect(self) -> Publisher:
+        self._topics.restart_waits()
         session = import_client("boto3", "sqs").Session()  # the default session is not thread-safe
         config = import_client("botocore.config", "sqs").Config(
             connect_timeout=self._timeout, read_timeout=self._timeout, retries={"total_max_attempts": 1}, tcp_keepalive=True

@@ -4,6 +4,7 @@ What a destination has learnt about its topics.
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Iterable
 from datetime import timedelta
@@ -26,6 +27,12 @@ class Topics:
         self._accepted: set[str] = set()
         self._missing: dict[str, tuple[float, float]] = {}
         """When the broker said so first and last."""
+
+    def restart_waits(self) -> None:
+        """
+        For a new connection. It may follow an outage, and a broker that has just come back may not know its topics yet.
+        """
+        self._missing = dict.fromkeys(self._missing, (-math.inf, -math.inf))
 
     def is_doubtful(self, topic: str) -> bool:
         return topic in self._missing or self._is_new(topic)

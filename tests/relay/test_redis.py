@@ -1,3 +1,4 @@
+import time
 from contextlib import ExitStack, closing, contextmanager
 
 import pytest
@@ -139,3 +140,16 @@ def test_maxlen_trims_the_stream(redis):
     topic = redis.new_topic()
     send(redis.destination(maxlen=10), *(message(topic) for _ in range(500)))
     assert 10 <= redis.count(topic) < 200
+
+
+def test_a_new_connection_starts_the_wait_for_a_stream_anew(redis, monkeypatch):
+    """The worker reconnects after an outage, in which nobody has asked for the stream."""
+    allowed, forbidden, now = message(redis.new_topic()), message("forbidden"), [1000.0]
+    destination = user(redis, f"~{allowed.topic}", topic_wait=60)
+    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    send(destination, allowed)
+    with closing(destination.connect()) as publisher:
+        for now[0] in (1000.0, 1030.0):
+            publisher.send([forbidden], Receipts())
+    now[0] = 1070.0
+    assert send(destination, forbidden).fail_after == {forbidden: 60}
