@@ -74,9 +74,12 @@ def retry_for_free(registry: Registry, deliveries: Sequence[Delivery], fault: Fa
     for one in deliveries:
         one.learn(free_retries=one.findings.free_retries + 1)
         one.wait_reason = WAIT_REASONS[fault]
-    if delay is None:
-        backoff = registry.backoff(deliveries[0].name) if fault is Fault.UNKNOWN else CONFLICT_BACKOFF
-        delay = DATABASE_DELAY if fault is Fault.FAILOVER else delay_after(backoff, max(one.findings.free_retries for one in deliveries))
+    if delay is None and fault is Fault.FAILOVER:
+        delay = DATABASE_DELAY
+    elif delay is None:
+        count = max(one.findings.free_retries for one in deliveries)
+        delay = delay_after(registry.backoff(deliveries[0].name), count)
+        delay = min(delay, CONFLICT_BACKOFF(count)) if fault is Fault.CONFLICT else delay
     if any(one.expires_within(delay) for one in deliveries):  # no job misses its deadline for another's fault
         delay = 0.0
     return Outcome(Status.RETRYING, delay, note=f"again in {delay:.1f} s and no attempt, after a {WAIT_REASONS[fault]}: {why}")

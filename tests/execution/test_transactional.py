@@ -675,7 +675,7 @@ def at_its_commit(queue: Queue, kind: Any, engine: Engine, trap: Trap) -> dict[s
     return counts
 
 
-def test_a_conflict_at_the_commit_was_an_attempt(queue: Queue, kind: Any, engine: Engine, effects: Any) -> None:
+def test_a_conflict_at_the_commit_is_run_again(queue: Queue, kind: Any, engine: Engine, effects: Any) -> None:
     make = next(iter(conflicts(engine).values()))
     assert at_its_commit(queue, kind, engine, Trap(raising_at_commit(make))) == {"retrying": 1, "done": 1}
     assert effects() == ["written"]
