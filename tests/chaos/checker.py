@@ -342,6 +342,7 @@ def collect(connection: sa.Connection, tables: Tables, journals: Journals, incid
         failed={push_of(row["payload"]) for row in failed} | journals.forgotten,
         retried=journals.retries.keys(),
         cut_short=incidents.cut_short,
+        blamed={push_of(row["payload"]) for row in failed if row["error_message"] == chunks.BAD_ITEM},
     )
     return Evidence(
         chunked=chunked,

@@ -18,6 +18,7 @@ from sqlqueue import Fixed, JobContext, Queue
 from tests.support.internals import run_of
 
 PLAIN, TRANSACTIONAL = NAMES = ("chunked", "chunked-transactional")
+BAD_ITEM = "a bad item"
 
 metadata = sa.MetaData()
 items = sa.Table(
@@ -62,7 +63,7 @@ def register(queue: Queue, note: Callable[..., None]) -> list[Any]:
         succeeded = not any(item.is_bad for item in chunk)
         note(items=[item.push for item in chunk], entered=entered, held_until=min(time.time(), lease_end), succeeded=succeeded)
         if not succeeded:
-            raise RuntimeError("a bad item")
+            raise RuntimeError(BAD_ITEM)
 
     def call_in_session(context: JobContext, session: Session, chunk: list[Item]) -> None:
         session.execute(sa.insert(effects), [{"push": item.push} for item in chunk])
@@ -74,7 +75,8 @@ def register(queue: Queue, note: Callable[..., None]) -> list[Any]:
 
 def push_items(queue: Queue, jobs: Mapping[str, Any], session: Session, dice: Random) -> None:
     name, key = dice.choice(NAMES), dice.choice((None, "stream-0", "stream-1"))
-    chunk = [Item(f"{dice.getrandbits(128):032x}", dice.random() < 0.08) for _ in range(dice.randint(3, 12))]
+    share = 0.8 if key is None and dice.random() < 0.2 else 0.08
+    chunk = [Item(f"{dice.getrandbits(128):032x}", dice.random() < share) for _ in range(dice.randint(3, 12))]
     queue.push_many(session, map((jobs[name].options(ordered_by=key) if key else jobs[name]).bind, chunk))
     rows = [vars(item) | {"follows": before and before.push} for before, item in zip([None, *chunk], chunk, strict=False)]
     session.execute(sa.insert(items), [row | {"job": name, "ordered_by": key} for row in rows])
@@ -90,6 +92,8 @@ class ChunkEvidence:
     """Also those that were forgotten since."""
     retried: Set[str] = frozenset()
     cut_short: Set[str] = frozenset()
+    blamed: Set[str] = frozenset()
+    """Those that have failed with the error of a bad item."""
 
     def violations(self) -> Iterator[str]:
         handled: set[str] = set()
@@ -110,6 +114,7 @@ class ChunkEvidence:
                     busy[key] = call
             handled.update(call.items if call.succeeded else ())
         yield from (f"item {push} was never worked off" for push in self.left)
+        yield from (f"the good item {push} has failed for a bad one" for push in self.blamed if not self.items[push]["is_bad"])
         for push, row in self.items.items():
             is_done = push not in self.failed and push not in self.left
             if is_done and push not in handled:

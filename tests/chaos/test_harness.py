@@ -230,11 +230,11 @@ def test_the_checker_compares_the_counts_of_a_batch_with_its_members(wrong: dict
 
 
 def test_the_checker_judges_the_items_of_chunks() -> None:
-    def wrong(*calls: tuple[str, float], effects: str = "ab") -> str:
-        item = {"job": "chunked-transactional", "ordered_by": "k"}
+    def wrong(*calls: tuple[str, float], effects: str = "ab", blamed: str = "") -> str:
+        item = {"job": "chunked-transactional", "ordered_by": "k", "is_bad": False}
         items = {"a": item | {"push": "a", "follows": None}, "b": item | {"push": "b", "follows": "a"}}
         made = [Call(list(pushes), "w1", entered, entered + 1, succeeded=True) for pushes, entered in calls]
-        return "\n".join(ChunkEvidence(items, made, Counter(effects)).violations())
+        return "\n".join(ChunkEvidence(items, made, Counter(effects), blamed=set(blamed)).violations())
 
     assert not wrong(("ab", 100))
     assert "b ran before a" in wrong(("ba", 100))
@@ -242,6 +242,7 @@ def test_the_checker_judges_the_items_of_chunks() -> None:
     assert "b is gone" in wrong(("a", 100))
     assert "2 times" in wrong(("ab", 100), effects="abb")
     assert "did not commit" in wrong(("abc", 100))
+    assert "failed for a bad one" in wrong(("ab", 100), blamed="a")
 
 
 def test_the_checker_compares_kept_jobs_with_their_runs_and_writes() -> None:

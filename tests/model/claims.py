@@ -70,8 +70,7 @@ def accept_removals(model: Model, seen: Snapshot) -> None:
         assert reason in reasons_to_fail(model, job), f"W7 a job failed without cause: {job}, {reason}"
         model.fail(job, reason)
     while gone := [job for job in model.jobs if job.id and job.plan.label not in seen.jobs]:
-        skipped = [job for job in gone if is_due(model, job) and is_halted(job, ignore_stop=job.retried and not job.attempts)]
-        skipped = skipped or [job for job in gone if is_due(model, job) and job.has_run and is_halted(job, ignore_stop=False)]
+        skipped = [job for job in gone if is_due(model, job) and is_halted(job, ignore_stop=job.retried or job.has_run)]
         assert skipped, f"I1 a {'retried ' * gone[0].retried}job vanished: {gone}"
         model.leave(skipped[0], "skipped")
 

@@ -88,9 +88,11 @@ class Chunks(RuleBasedStateMachine):
     def push(self) -> None:
         choice = self.random.choice
         handler, keys = choice(list(self.app.jobs)), choice(([None], ["x"], ["x"], ["x", "y", None]))
-        bound, new = [], list[Item]()
+        bound, new, good = [], list[Item](), choice((9, 9, 1))
         for _ in range(self.random.randint(2, 7)):
-            item = Item(len(self.items) + len(new), handler, choice(["good"] * 9 + [*BAD]), choice(keys), choice([None] * 6 + ["a", "b"]))
+            item = Item(
+                len(self.items) + len(new), handler, choice(["good"] * good + [*BAD]), choice(keys), choice([None] * 6 + ["a", "b"])
+            )
             options = {"ordered_by": item.key, "unique": item.unique and Key(item.unique)}
             is_duplicate = item.unique and any(other.unique == item.unique for other in (*self.live, *new))
             new += [] if is_duplicate else [item]
@@ -115,8 +117,7 @@ class Chunks(RuleBasedStateMachine):
 
     def _drain(self, trouble: str | None = None, limit: int | None = None) -> None:
         self.trouble = trouble
-        # Several bad items in the right positions look like an outage.
-        if trouble in ("outage", "death") or sum(item.kind != "good" for item in self.live) >= 3:
+        if trouble in ("outage", "death"):
             self._excuse_attempts()
         if trouble == "death":
             with suppress(AssertionError), worker_dies(self.queue):  # which complains if nothing was due
@@ -148,8 +149,6 @@ class Chunks(RuleBasedStateMachine):
                 item.unique = None
             item.was_touched, item.is_handled = True, False
             self.live.add(item)
-            if self.running:
-                self._excuse_attempts()  # one more item that may be bad
         elif ids := [id for id in sorted(jobs) if self.ids[id] in victims]:
             item = self.ids[id := self.random.choice(ids)]
             note(f"  # cancel {item.number}")

@@ -25,6 +25,7 @@ SITUATIONS = (
     *("prefetched", "returned", "handed over", "renewed", "parked", "chunk", "transactional", "callback", "schedule"),
     *("retrying", "released", "skipped", "retried", "reclaimed", "expired lease"),
     *("failed as exception", "failed as cancelled", "failed as deadline_exceeded"),
+    *("ended as shared", "ended as throttled", "ended as waited", "refused send", "unknown topic", "ended as unanswered"),
     *("stop with jobs", "handed back", "death", "crash", "stall", "cut-off", "slow claim"),
     *("lost answer in claim", "lost answer in settle", "lost answer, applied", "lost answer, not applied"),
 )
@@ -56,7 +57,7 @@ def test_a_short_simulation_keeps_the_guarantees(simulate, seed):
 @pytest.mark.slow
 def test_workers_keep_the_guarantees_in_all_situations_that_the_simulation_is_for(simulate, server):
     reached = sum((simulate(seed).history.reached for seed in SEEDS[server.name]), Counter())
-    expected = (*SITUATIONS, "announced") if server.name == "postgresql" else SITUATIONS
+    expected = [*SITUATIONS, *["announced"] * (server.name == "postgresql"), *["ended as conflict"] * (server.name != "sqlite")]
     assert [situation for situation in expected if not reached[situation]] == []
 
 
