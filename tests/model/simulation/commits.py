@@ -309,7 +309,7 @@ class Commit:
             case "lost":
                 options += again("released", 0)
             case "fail":
-                options += [("failed_by_job", 0)]
+                options += [("failed_by_job", 0)] * (job.is_bad or not job.is_message)
             case "confirmed":  # it is sent again if one before it in its key has no answer
                 options += [("done", 0), *waits_for_broker * (job.ordered_by is not None)]
             case "unanswered":
