@@ -105,7 +105,7 @@ class Admission:
         Park a claimed job unless it has its turn and all its limits have a free slot. It holds no slot while it waits.
         """
         if delivery.ordered_by is not None and not self._turns.has_turn(delivery.ordered_by, delivery.id):
-            self._blocked[None].append(delivery.id)
+            self._park(delivery, None)
             self._blocked_keys.add(delivery.ordered_by)
             return True
         return any(self.park_if_full(delivery, limit) for limit in delivery.limits)
@@ -114,10 +114,13 @@ class Admission:
         if not self._limits.is_full(limit):
             return False
         self._limits.add_waiter(limit.key, delivery)
-        self._blocked[limit.key].append(delivery.id)
+        self._park(delivery, limit.key)
+        return True
+
+    def _park(self, delivery: Delivery, limit: str | None) -> None:
+        self._blocked[limit].append(delivery.id)
         if delivery.reclaimed_from is not None:
             self._abandoned.append(delivery.id)
-        return True
 
     def park_backlog(self) -> int:
         """

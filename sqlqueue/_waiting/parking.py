@@ -37,7 +37,7 @@ def park(connection: sa.Connection, tables: Tables, blocked: Mapping[str | None,
 
 def mark_abandoned(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> None:
     """
-    Keep parked jobs in quarantine. Those of one limit return together, and one of them may have killed their worker.
+    Keep parked jobs in quarantine. One of them may have killed its worker.
     """
     for group in in_groups(sorted(ids)):
         chosen = database_of(connection.dialect).among(tables.jobs.c.id)

@@ -13,6 +13,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import JobContext, Queue
 from sqlqueue.events import JobReleased
 from sqlqueue.middleware import WithoutOverlapping
+from sqlqueue.testing import Clock, worker_dies
 from tests.support.internals import own_database
 from tests.support.rows import statements_of
 from tests.support.stepped import SteppedWorker
@@ -47,6 +48,17 @@ def test_a_last_attempt_does_not_lease_the_rest_of_its_abandoned_chunk(queue, ob
     with statements_of(own_database(queue).engine) as seen:
         work_off(queue, concurrency=1)
     assert sum(statement.lstrip().startswith("UPDATE") for statement, _ in seen) < 10 * 60
+
+
+def test_an_abandoned_item_that_was_parked_for_its_turn_is_still_a_suspect(queue):
+    job = queue.chunked(name="job", max_attempts=3)(lambda numbers: None)
+    push_all(queue, [job.options(ordered_by="key").bind(number) for number in range(2)])
+    with worker_dies(queue):
+        queue.drain()
+    Clock(queue).advance(minutes=5)
+    (first,) = queue.claim(limit=2)
+    queue.complete(first)
+    assert [second.reclaimed_from is not None for second in queue.claim()] == [True]
 
 
 def test_ordered_items_with_different_headers_are_not_claimed_over_and_over(queue):
