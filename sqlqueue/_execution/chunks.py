@@ -168,8 +168,8 @@ class _ChunkRun:
             job.delivery.learn(max_call=0)
         if waiting := [run[0] for run in self._runs(jobs)]:
             why = "it was discarded" if error.failure is None else one_line(error.failure.last_error)
-            outcome = retry_for_free(self._registry, [job.delivery for job in waiting], Fault.UNKNOWN, why, delay=error.asked_delay)
-            for job in waiting:
+            outcomes = retry_for_free(self._registry, [job.delivery for job in waiting], Fault.UNKNOWN, why, delay=error.asked_delay)
+            for job, outcome in zip(waiting, outcomes, strict=True):
                 self._end(job, outcome)
 
     def _runs(self, jobs: Sequence[HeldJob]) -> list[list[HeldJob]]:

@@ -11,8 +11,8 @@ from dataclasses import replace
 from .._jobs.backoff import seconds
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason, chain, one_line
-from .._jobs.faults import blame, retry_for_free, use_attempt
-from .._jobs.findings import Fault
+from .._jobs.faults import retry_for_free, use_attempt
+from .._jobs.findings import EXCUSED, Fault
 from .._jobs.outcomes import Discard, Fail, NotStarted, Outcome, Release, Retry, Status, cause_of, fail_if_too_late
 from .._jobs.registry import Registry
 from ..errors import JobTimeout, StaleDelivery
@@ -21,14 +21,14 @@ __all__ = ["judge_error"]
 
 
 def judge_error(
-    registry: Registry, deliveries: Sequence[Delivery], error: BaseException, cause: Fault | None, *, is_handlers: bool, is_sensitive: bool
+    registry: Registry, deliveries: Sequence[Delivery], error: BaseException, fault: Fault | None, *, is_handlers: bool, is_sensitive: bool
 ) -> Outcome:
     """
     If it is not known which of several jobs is at fault, the outcome is what the first would get alone.
 
     Args:
         deliveries: those of the call.
-        cause: see `HandlerRun.cause`.
+        fault: see `HandlerRun.fault`.
         is_handlers: the handler has raised, so `retry_on` applies. It does not to errors before its call or at its commit.
         is_sensitive: the error's message may quote a `Sensitive` argument.
     """
@@ -39,22 +39,22 @@ def judge_error(
     if issubclass(kind, Release) and delay is not None:
         return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {delay:g} s"))
     if issubclass(kind, NotStarted):
-        return retry_for_free(registry, deliveries, Fault.QUEUE, one_line(str(error)))
+        return retry_for_free(registry, deliveries, Fault.QUEUE, one_line(str(error)))[0]
 
     options = registry.code(delivery.name)
     if issubclass(kind, Fail):
-        reason, is_final, cause = Reason.FAILED_BY_JOB, True, None
+        reason, is_final, fault = Reason.FAILED_BY_JOB, True, None
     # Drivers raise errors of their own in place of a JobTimeout, because it is a TimeoutError.
     elif any(issubclass(type(link), JobTimeout) for link in chain(error)):
-        reason, is_final, cause = Reason.TIMED_OUT, bool(options.fail_on_timeout) and not issubclass(kind, Retry), None
+        reason, is_final, fault = Reason.TIMED_OUT, bool(options.fail_on_timeout) and not issubclass(kind, Retry), None
     else:
         reason = Reason.EXCEPTION
         is_final = is_handlers and options.retry_on is not None and not _is_one_of(error, (*options.retry_on, Retry, StaleDelivery))
     failure = Failure.from_exception(error, reason, with_message=not is_sensitive)
     if (origin := cause_of(error)) is not error:
         failure = replace(Failure.from_exception(origin, reason, with_message=not is_sensitive), traceback=failure.traceback)
-    if (fault := blame(registry, deliveries, cause)) is cause:
-        return retry_for_free(registry, deliveries, fault, one_line(failure.last_error), delay=delay)
+    if fault in EXCUSED:
+        return retry_for_free(registry, deliveries, fault, one_line(failure.last_error), delay=delay)[0]
     return use_attempt(registry, delivery, failure, is_final=is_final, delay=delay)
 
 

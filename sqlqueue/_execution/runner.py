@@ -25,6 +25,7 @@ from .._finished.recording import encode_result
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import CallNext, Layer, context_of, make_current
 from .._jobs.failure import forget_variables, shortened
+from .._jobs.faults import blame
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
 from .._jobs.own_headers import CHECKPOINT_HEADER
@@ -186,7 +187,8 @@ class _Call:
         if self._registry.keeps_jobs and self._registry.retention(self._delivery.name):
             self._delivery.started = self._delivery.clock()
         layers = self._layers()
-        if not (layers or signature.takes_context) and job.name == self._delivery.name:
+        frees_key = any(one.until_started for one in self._deliveries) if self._chunked else self._delivery.until_started
+        if not (layers or frees_key or signature.takes_context) and job.name == self._delivery.name:
             make_current(run)
             return self._caller(signature, in_session, signature.bind(job.function, arguments))
         context = context_of(run)
@@ -196,10 +198,13 @@ class _Call:
         call = self._caller(
             signature, in_session, signature.bind(job.function, arguments, *((context,) if signature.takes_context else ()))
         )
-        call = partial(self._after_middleware, call) if layers else call
-        return wrap(
-            call, [adapted(layer, is_async=signature.is_async, loop=loop) for layer in layers], context, is_async=signature.is_async
-        )
+
+        def within(layers: tuple[Layer, ...], call: CallNext) -> CallNext:
+            own = [adapted(layer, is_async=signature.is_async, loop=loop) for layer in layers]
+            return wrap(call, own, context, is_async=signature.is_async)
+
+        call = within((free_key_at_start,), call) if frees_key else call  # last, so that a job that does not start keeps its key
+        return within(layers, partial(self._after_middleware, call) if layers else call)
 
     def _after_middleware(self, call: CallNext) -> Any:
         """
@@ -231,10 +236,8 @@ class _Call:
         The middleware around the handler, the outermost first.
         """
         options = self._options
-        until_started = any(one.until_started for one in self._deliveries) if self._chunked else self._delivery.until_started
-        innermost = (free_key_at_start,) if until_started else ()
         if self._chunked and not self._chunked.uses_middleware:
-            return innermost
+            return ()
         of_queue = self._registry.queue_middleware.get(self._delivery.queue, ())
         return (
             *self._registry.header_readers,
@@ -243,7 +246,6 @@ class _Call:
             *self._registry.middleware,
             *of_queue,
             *(options.middleware or ()),
-            *innermost,
         )
 
     def _call(self, handler: Callable[..., Any]) -> Any:
@@ -301,6 +303,11 @@ class _Call:
         complete = partial(complete_in_handler, tables=self._database.tables, registry=self._registry, deliveries=self._deliveries)
         try:
             result = in_session(self._database, self._run, kind, work, complete)
+        except BaseException:
+            if self._run.has_advanced:  # a long job may meet any number of conflicts
+                self._delivery.learn(free_retries=0)
+            self._run.fault = blame(self._registry, self._deliveries, self._run.fault)  # before middleware judges the error
+            raise
         finally:  # not before: listeners of the session may enqueue at its last flush
             sessions_of(self._run).handler = None
         self._is_committed = True
@@ -361,10 +368,8 @@ class _Call:
         if self._caught is not None:
             self._caught(cause_of(error))
         is_handlers = self._has_raised and self._run.halted_by is None  # a failed checkpoint is not its error
-        if self._run.has_advanced:  # a long job may meet any number of conflicts
-            self._delivery.learn(free_retries=0)
         outcome = judge_error(
-            self._registry, self._deliveries, error, self._run.cause, is_handlers=is_handlers, is_sensitive=self._is_sensitive
+            self._registry, self._deliveries, error, self._run.fault, is_handlers=is_handlers, is_sensitive=self._is_sensitive
         )
         outcome, error = replace(outcome, timed_out=self._timed_out), cause_of(error)
         if self._trace is not None:

@@ -199,7 +199,7 @@ def _note_cause(run: HandlerRun, error: BaseException, transaction: sa.Transacti
     Record why a transaction was rolled back, if the handler is not to blame.
     """
     is_conflict = any(is_serialization_failure(link) for link in chain(error))
-    run.cause = Fault.FAILOVER if failover_during(transaction) else Fault.CONFLICT if is_conflict else None
+    run.fault = Fault.FAILOVER if failover_during(transaction) else Fault.CONFLICT if is_conflict else None
     # The row may have been renewed since the snapshot of a handler that has changed its isolation level, or it is in another database.
     if is_conflict or (isinstance(error, StaleDelivery) and len(run.members) <= 1):
         for job in run.members or [run.held]:

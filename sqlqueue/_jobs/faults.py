@@ -38,9 +38,9 @@ def blame(registry: Registry, deliveries: Sequence[Delivery], cause: Fault | Non
     Decide whose fault the error of one call was.
 
     Args:
-        cause: what the queue has recorded about the error, if it knows where it came from.
+        cause: a conflict or a failover, if the error came from one.
     """
-    if cause is None or (cause is not Fault.QUEUE and not all(_may_retry_for_free(registry, one, cause) for one in deliveries)):
+    if cause is None or not all(_may_retry_for_free(registry, one, cause) for one in deliveries):
         return fault_of(len(deliveries))
     return cause
 
@@ -65,12 +65,15 @@ def use_attempt(registry: Registry, delivery: Delivery, failure: Failure, *, is_
     return fail_if_too_late(delivery, Outcome(Status.RETRYING, pause, failure, f"again in {pause:.1f} s: {text}", asked_delay=delay))
 
 
-def retry_for_free(registry: Registry, deliveries: Sequence[Delivery], fault: Fault, why: str, *, delay: float | None = None) -> Outcome:
+def retry_for_free(
+    registry: Registry, deliveries: Sequence[Delivery], fault: Fault, why: str, *, delay: float | None = None
+) -> list[Outcome]:
     """
-    The outcome of jobs that are not at fault, or not known to be. It is one for all, or jitter would scatter a chunk.
+    The outcomes of jobs that are not at fault, or not known to be. They get one delay, or jitter would scatter a chunk.
     """
     if fault is Fault.QUEUE:
-        return Outcome(Status.RETRYING, DATABASE_DELAY, note=f"again in {DATABASE_DELAY:g} s, there was no transaction for it: {why}")
+        note = f"again in {DATABASE_DELAY:g} s, there was no transaction for it: {why}"
+        return [Outcome(Status.RETRYING, DATABASE_DELAY, note=note)] * len(deliveries)
     for one in deliveries:
         one.learn(free_retries=one.findings.free_retries + 1)
         one.wait_reason = WAIT_REASONS[fault]
@@ -80,9 +83,10 @@ def retry_for_free(registry: Registry, deliveries: Sequence[Delivery], fault: Fa
         count = max(one.findings.free_retries for one in deliveries)
         delay = delay_after(registry.backoff(deliveries[0].name), count)
         delay = min(delay, CONFLICT_BACKOFF(count)) if fault is Fault.CONFLICT else delay
-    if any(one.expires_within(delay) for one in deliveries):  # no job misses its deadline for another's fault
-        delay = 0.0
-    return Outcome(Status.RETRYING, delay, note=f"again in {delay:.1f} s and no attempt, after a {WAIT_REASONS[fault]}: {why}")
+    delays = [0.0 if one.expires_within(delay) else delay for one in deliveries]  # no job misses its deadline for another's fault
+    return [
+        Outcome(Status.RETRYING, own, note=f"again in {own:.1f} s and no attempt, after a {WAIT_REASONS[fault]}: {why}") for own in delays
+    ]
 
 
 def refuse(reason: str) -> Outcome:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
-__all__ = ["NO_FINDINGS", "Fault", "Findings"]
+__all__ = ["EXCUSED", "NO_FINDINGS", "Fault", "Findings"]
 
 
 class Fault(Enum):
@@ -23,6 +23,10 @@ class Fault(Enum):
     """The server of the handler's transaction is no longer the primary."""
     QUEUE = auto()
     """The queue could not start the handler."""
+
+
+EXCUSED = (Fault.CONFLICT, Fault.FAILOVER)
+"""The handler's error is retried for free, whatever it is."""
 
 
 class Findings(NamedTuple):

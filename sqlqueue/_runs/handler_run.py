@@ -93,8 +93,8 @@ class HandlerRun:
     """Returns the restored arguments."""
     saw_lost: bool = False
     """The handler has asked whether the lease is lost, and the last answer was yes."""
-    cause: Fault | None = None
-    """Why the database has rolled back the handler's transaction, if that was not the handler's doing."""
+    fault: Fault | None = None
+    """Whose fault it was that the handler's transaction was rolled back."""
     shielded: Callable[[Callable[..., Any]], Callable[..., Any]] = lambda call: call
     """Keeps a timeout from interrupting a call half-way, on a connection that the worker uses next."""
 

@@ -14,6 +14,7 @@ from typing import Any
 from .._jobs.backoff import seconds
 from .._jobs.context import JobContext, run_of
 from .._jobs.failure import words_of
+from .._jobs.findings import EXCUSED
 from .._jobs.middleware import Around
 from .._jobs.options import Key, check_integer, check_key
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, cause_of
@@ -75,7 +76,7 @@ class ThrottlesExceptions(SharedState):
         except OUTCOMES:
             raise
         except Exception as error:
-            if job.cause is None and (isinstance(error, self._on) or isinstance(cause_of(error), self._on)):
+            if job.fault not in EXCUSED and (isinstance(error, self._on) or isinstance(cause_of(error), self._on)):
                 self._write(context, store, partial(note_exception, key=key, limit=self._limit, per=self._per, pause=self._pause))
             raise
         self._write(context, store, partial(forget_exceptions, key=key))
@@ -143,7 +144,7 @@ class FailOn(Around):
         except (*OUTCOMES, Retry):
             raise
         except self._exceptions as error:
-            if (run := run_of(context)) is not None and run.cause is not None:  # a conflict or a failover is not the job's fault
+            if (run := run_of(context)) is not None and run.fault in EXCUSED:
                 raise
             raise Fail(words_of(error)) from error
 

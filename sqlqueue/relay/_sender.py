@@ -110,6 +110,6 @@ def _released(left: Mapping[Message, Delivery], delay: float, *, has_raised: boo
     for message, delivery in left.items():
         goes_back = has_raised and (message.key or message) == (first.key or first)
         outcomes[message] = wait_for_broker(delivery, delay + STEP_BACK * goes_back)
-        if has_raised and after_probe:
-            delivery.learn(max_call=(len(left) + 1) // 2)
+        if has_raised:  # the wait for a topic starts anew, also for a worker that has not seen this outage
+            delivery.learn(refused_at=0, max_call=(len(left) + 1) // 2 if after_probe else delivery.findings.max_call)
     return outcomes

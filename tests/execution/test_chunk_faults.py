@@ -111,6 +111,15 @@ def test_a_good_item_does_not_miss_its_deadline_for_a_backoff(queue):
     assert record.done == [41]
 
 
+@once
+def test_the_deadline_of_one_item_does_not_shorten_the_backoff_of_the_others(queue):
+    record = recorder(queue, bad=range(100), max_attempts=1)
+    push(queue, record, range(50))
+    push(queue, record, [50], deadline=300)
+    push(queue, record, range(51, 100))
+    assert queue.drain().counts["failed"] == 4 + 1
+
+
 @pytest.mark.parametrize("key", [None, "a"])
 @pytest.mark.parametrize(("count", "bad"), [(2, [1]), (20, [0, 13, 14])])
 def test_the_search_goes_on_where_a_rate_limit_has_stopped_it(engine, queue, observer, key, count, bad):

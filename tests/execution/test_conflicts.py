@@ -84,6 +84,20 @@ def test_a_job_that_must_not_start_twice_gets_no_free_retry(queue, engine, optio
     assert attempts == [1, 2][: options["max_attempts"]]
 
 
+@pytest.mark.parametrize(("options", "runs"), [({"on_worker_lost": "fail"}, 1), ({}, 11)], ids=["no rerun", "free retries"])
+def test_middleware_judges_a_conflict_that_is_not_free(queue, engine, options, runs):
+    attempts = []
+
+    @queue.job(name="job", middleware=[FailOn(sa.exc.DBAPIError)], **options)
+    def job(context: JobContext, session: Session):
+        attempts.append(context.attempt)
+        raise refusal(engine)
+
+    push(queue, "job")
+    drain_all(queue, step=3)
+    assert attempts == [1] * runs
+
+
 @pytest.mark.databases("postgresql")
 @pytest.mark.parametrize("error", ["a lock timeout", "a text like it", "no transaction of ours"])
 def test_other_errors_are_the_jobs_own(queue, engine, observer, error):

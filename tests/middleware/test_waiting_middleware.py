@@ -93,3 +93,19 @@ def test_a_job_whose_batch_was_cancelled_does_not_start(queue, scene):
     assert scene(cancel, in_batch=True) == 0
     queue.drain()
     assert [one.skipped for one in queue.batches.list()] == [1]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_job_that_does_not_start_keeps_the_key_that_it_holds_until_then(queue, is_async):
+    def pause(context):
+        queue.pause("default")
+        worker.advance(2)
+        yield
+
+    async def handler(): ...
+
+    job = queue.job(name="job", unique=True, unique_until="started", middleware=[pause])(handler if is_async else lambda: None)
+    job.enqueue_now()
+    with SteppedWorker(queue) as worker:
+        worker.run_until(lambda: worker.counts)
+    assert (worker.counts, job.enqueue_now().created) == ({"returned": 1}, False)

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from sqlqueue import Fixed, OptionError
+from sqlqueue import Fixed, OptionError, Queue
 from sqlqueue.relay import Receipts
 from sqlqueue.testing import Clock
 from tests.execution.test_chunk_faults import drain_all
@@ -79,6 +79,18 @@ def test_an_outage_and_a_retry_start_the_wait_anew(queue, observer):
     assert failed == [0, 0, 0, 0, 1]
     queue.failed.retry(name="events")
     assert queue.drain().counts == {"released": 1}
+
+
+@any_database
+def test_the_wait_starts_anew_also_for_a_worker_that_has_not_seen_the_outage(queue, engine):
+    events = queue.relay("events", broker := Forgetful(), backoff=Fixed(1))
+    push_steps(queue, events, "orders", [None], [0])
+    for broker.is_down in (False, True):
+        queue.drain()
+        Clock(queue).advance(600)
+    with Queue(engine) as deployed:
+        deployed.relay("events", Forgetful())
+        assert deployed.drain().counts == {"released": 1}
 
 
 def test_a_time_limit_is_checked():
