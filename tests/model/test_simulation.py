@@ -17,8 +17,10 @@ from tests.model.simulation.tables import Tables
 from tests.model.simulation.world import World
 from tests.support.servers import Database
 
-SEEDS = {"sqlite": (*range(36), 320), "postgresql": (*range(100, 120), 123), "mysql": range(200, 218), "mariadb": range(300, 318)}
-"""About a minute's worth for each database. In 320 a worker is cut off while it runs prefetched jobs, in 123 a batch is cancelled."""
+SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
+"""About a minute's worth for each database."""
+MORE_SEEDS = 20
+"""Any change to the worker changes what a seed does. The next ones are run for as long as a situation is missing."""
 NIGHTLY_PARTS = 5
 TAIL = 100
 SITUATIONS = (
@@ -56,8 +58,11 @@ def test_a_short_simulation_keeps_the_guarantees(simulate, seed):
 
 @pytest.mark.slow
 def test_workers_keep_the_guarantees_in_all_situations_that_the_simulation_is_for(simulate, server):
-    reached = sum((simulate(seed).history.reached for seed in SEEDS[server.name]), Counter())
     expected = [*SITUATIONS, *["announced"] * (server.name == "postgresql"), *["ended as conflict"] * (server.name != "sqlite")]
+    seeds, reached = SEEDS[server.name], Counter()
+    for seed in range(seeds.start, seeds.stop + MORE_SEEDS):
+        if seed in seeds or not all(reached[situation] for situation in expected):
+            reached += simulate(seed).history.reached
     assert [situation for situation in expected if not reached[situation]] == []
 
 

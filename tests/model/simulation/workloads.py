@@ -155,10 +155,12 @@ def chains(world: World) -> None:
 @workload
 def batches(world: World) -> None:
     random = world.random
+    skipping = [some_job(world, script=(Act(0, "fail"),)), some_job(world, delay=3)] if world.is_opening else []
     usual = random.choice(({}, {"script": quick(world)}, {"script": (Act(0.3),), **lane(world)}))
-    members = [some_chain(world, random.choice((1, 1, 1, 2)), **usual) for _ in range(random.randint(1, 25))]
+    members = skipping + [some_chain(world, random.choice((1, 1, 1, 2)), **usual) for _ in range(random.randint(1, 25))]
     callbacks = {name: some_job(world) for name in ("on_success", "on_failure", "on_finish")}
-    batch = Batch(f"batch{len(world.history.batches) + 1}", members, callbacks, stop_on_failure=random.random() < 0.25)
+    stops = bool(skipping) or random.random() < 0.25
+    batch = Batch(f"batch{len(world.history.batches) + 1}", members, callbacks, stop_on_failure=stops)
     for job in (link for member in members for link in member.links()):
         job.batch = batch
     for job in callbacks.values():
@@ -200,9 +202,10 @@ def bad_items(world: World) -> None:
 @workload
 def behind_middleware(world: World) -> None:
     """The queue's middleware releases calls in the middle of a search for bad items, or makes a handler wait."""
-    if world.random.random() < 0.6:
-        push(world, *some_items(world, "chunked_throttled", world.random.randint(2, 8), ("x", "y")))
-    else:
+    both = world.is_opening
+    if (is_throttled := world.random.random() < 0.6) or both:
+        push(world, *some_items(world, "chunked_throttled", world.random.randint(2, 8) + 6 * both, ("x", "y")))
+    if not is_throttled or both:
         push(world, *(some_job(world, handler="delayed", deadline=world.random.choice((None, None, 2))) for _ in range(2)))
 
 
@@ -216,9 +219,13 @@ def conflicts(world: World) -> None:
 
 @workload
 def messages(world: World) -> None:
+    is_opening = world.is_opening
     jobs = some_items(world, "chunked_relay", world.random.randint(5, 30), ("a", "b", "c"))
-    if world.random.random() < 0.3:
-        world.random.choice(jobs).topic = MISSPELT
+    if is_opening or world.random.random() < 0.3:
+        world.random.choice(jobs[1:]).topic = MISSPELT
+    if is_opening:
+        jobs[0].is_bad = True
+        world.history.outside.append(Trouble("outage", world.scheduler.now, world.scheduler.now + 0.5))
     push(world, *jobs)
 
 

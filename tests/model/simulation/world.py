@@ -119,6 +119,11 @@ class World:
         """Let a producer or an operator act."""
         self._threads.append(self.scheduler.spawn(self._shop, name, function))
 
+    @property
+    def is_opening(self) -> bool:
+        """Whether nothing has been planned yet. The first push leaves less to chance, so that a few seeds meet every situation."""
+        return all(job.handler == "tick" for job in self.history.jobs.values())
+
     def serving(self) -> list[Worker]:
         return [worker for worker in self.workers if worker.is_serving]
 
@@ -187,7 +192,7 @@ class World:
 
     def _produce(self) -> None:
         if len(self.history.queued) < MAX_QUEUED:
-            self._act(WORKLOADS, self.workloads)
+            self._act(WORKLOADS, self.workloads[:1] if self.is_opening else self.workloads)
 
     def _act(self, known: dict[str, Callable[..., None]], names: list[str], *arguments: object) -> None:
         name = self.random.choice(names)
