@@ -111,7 +111,9 @@ def test_whatever_handlers_do_their_jobs_are_recorded_and_the_worker_lives(
         queue.job(name=f"{handler.__name__}.twice", max_attempts=2, backoff=Fixed(3600))(kind(handler))
         push(queue, f"{handler.__name__}.once")
         push(queue, f"{handler.__name__}.twice")
-    assert ends(work_off_in_threads(queue)) == {"failed": len(HOSTILE), "retrying": len(HOSTILE)}
+    # Handlers that compete for SQLite's write lock can starve one, which then comes back a second later.
+    slots = 1 if kind is transactional and observer.dialect.name == "sqlite" else 10
+    assert ends(work_off_in_threads(queue, concurrency=slots)) == {"failed": len(HOSTILE), "retrying": len(HOSTILE)}
     gone = {row["name"]: row for row in failures(observer, queue)}
     waiting = {row["name"]: row for row in jobs(observer, queue)}
     assert len(waiting) == len(HOSTILE), "what a transaction has pushed went with it"
