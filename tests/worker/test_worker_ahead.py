@@ -147,8 +147,8 @@ def test_a_prefetched_job_has_the_whole_lease_while_its_outcome_waits_for_a_lock
         assert worker.counts == {"done": 4}
 
 
-@pytest.mark.parametrize(("seconds", "is_renewed"), [(1199, False), (1201, True)])
-def test_a_finished_job_is_renewed_when_a_third_of_its_lease_is_over(queue, observer, seconds, is_renewed):
+@pytest.mark.parametrize(("seconds", "is_renewed"), [(1194, False), (1196, True)])  # the next check is 5 s away
+def test_a_finished_job_is_renewed_before_a_third_of_its_lease_is_over(queue, observer, seconds, is_renewed):
     queue.job(name="quick")(lambda: None)
     push(queue, "quick")
     with SteppedWorker(queue, lease=3600) as worker:
