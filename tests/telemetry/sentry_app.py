@@ -112,13 +112,25 @@ def slow() -> None:
         time.sleep(0.01)
 
 
+reported_as_stuck = threading.Event()
+
+
+def call_handlers(record: logging.LogRecord) -> None:
+    """A filter or a handler would run before Sentry has the record, and the process could end without its event."""
+    logging.Logger.callHandlers(logging.getLogger("sqlqueue"), record)
+    if "is stuck" in str(record.msg):
+        reported_as_stuck.set()
+
+
+logging.getLogger("sqlqueue").callHandlers = call_handlers
+
+
 @queue.job(name="stubborn", timeout=0.05)
 def stubborn() -> None:
-    stuck = threading.Event()
-    logging.getLogger("sqlqueue").addFilter(lambda record: "is stuck" not in record.msg or not stuck.set())
-    while not stuck.is_set():
+    while not reported_as_stuck.is_set():
         try:
-            stuck.wait(0.01)
+            while not reported_as_stuck.is_set():
+                time.sleep(0.01)
         except TimeoutError:
             continue
 
