@@ -63,6 +63,8 @@ async def test_entry_does_not_wait_for_a_silent_server():
 
 async def test_an_entry_that_is_cancelled_leaves_no_worker(tmp_path):
     with Queue(f"sqlite:///{tmp_path}/queue.db") as queue:
+        with queue.begin() as session:  # or the worker may miss them before it is stopped, and say so in its status
+            queue.metadata.create_all(session.connection())
         worker = Worker(queue)
         entering = asyncio.create_task(worker.__aenter__())
         await asyncio.sleep(0)
