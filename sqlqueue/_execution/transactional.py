@@ -59,7 +59,7 @@ def run_in_session(
         kind: what `work` takes: a Connection, or a session. It is of this class if the queue has no session_factory.
 
     Raises:
-        NotStarted: `work` did not run.
+        NotStarted: `work` did not run, or it is not known whether that of a chunk was committed.
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
     delivery = run.delivery
@@ -85,7 +85,10 @@ def run_in_session(
         transaction.commit()
     except BaseException as error:
         opened.close()
-        if not (run.held.is_committing and was_committed(run.host.store, run.held, run.in_thread)):
+        is_committed = run.held.is_committing and was_committed(run.host.store, run.held, run.in_thread)
+        if is_committed is None and len(run.members) > 1:  # its halves must not run, as they may be done
+            raise NotStarted("its COMMIT got no answer") from error
+        if not is_committed:
             _note_cause(run, error, transaction.on_server)
             raise
     else:
@@ -217,11 +220,13 @@ def _note_end(session: Session) -> None:
         _ended_by_handler[session] = True
 
 
-def was_committed(store: Store | None, held: HeldJob, in_thread: Callable[[Callable[[], bool]], Awaitable[bool]] | None = None) -> bool:
+def was_committed(
+    store: Store | None, held: HeldJob, in_thread: Callable[[Callable[[], bool]], Awaitable[bool]] | None = None
+) -> bool | None:
     """
     Whether a COMMIT that raised was applied: its answer was lost, or a listener of the application raised after it.
 
-    While our lease lasts only we can have deleted the row. If that cannot be found out now, the answer is False. Then the error is settled
+    While our lease lasts only we can have deleted the row. If that cannot be found out now, the answer is None. Then the error is settled
     like any other: the settlement finds the row if the COMMIT was not applied, and changes nothing if it was.
     """
     if store is None:
@@ -230,7 +235,7 @@ def was_committed(store: Store | None, held: HeldJob, in_thread: Callable[[Calla
         ask = partial(store.write, lambda connection, tables: lock_delivery(connection, tables, *held.lease))
         is_ours = ask() if in_thread is None else await_only(in_thread(ask))
         return not is_ours and held.lease_left > 0
-    return False
+    return None
 
 
 def _begin(

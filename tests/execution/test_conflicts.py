@@ -4,6 +4,7 @@ A transaction that the database refuses in favour of another costs no attempt, a
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from typing import Annotated
 
 import pytest
@@ -13,9 +14,9 @@ from sqlalchemy.orm import Session, sessionmaker
 from sqlqueue import Fixed, JobContext, Sensitive
 from sqlqueue.middleware import FailOn, ThrottlesExceptions
 from tests.execution.test_chunk_faults import drain_all
-from tests.support.internals import tables_of
-from tests.support.rows import conflicts
-from tests.support.workers import failures, jobs, push
+from tests.support.internals import own_database, tables_of
+from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, conflicts, raising
+from tests.support.workers import failures, jobs, push, work_off
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
@@ -159,3 +160,20 @@ def test_only_a_conflict_makes_the_next_run_lock_its_row(queue, engine, observer
         job.push(session, "hunter2")
     drain_all(queue)
     assert free == [1, 0 if first == "a conflict" else 1]
+
+
+def test_a_chunk_whose_commit_may_have_been_applied_is_not_split(queue, engine, observer):
+    calls, stack = [], ExitStack()
+
+    @queue.chunked(name="items")
+    def items(session: Session, numbers: list[int]):
+        calls.append(numbers)
+        if len(calls) == 1:
+            stack.enter_context(at_commit(engine, Trap(apply_and_lose)))
+            stack.enter_context(at_statement(own_database(queue).engine, Trap(raising(RuntimeError)), "SELECT"))  # nor can it ask
+
+    with queue.begin() as session:
+        queue.push_many(session, map(items.bind, range(4)))
+    with stack:
+        work_off(queue, concurrency=1)
+    assert (calls, jobs(observer, queue)) == ([[0, 1, 2, 3]], [])
