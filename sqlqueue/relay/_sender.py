@@ -29,7 +29,7 @@ class Sender:
     def __init__(self, name: str, destination: Destination, *, size: int, connections: int, backoff: Callable[[int], float]) -> None:
         self.captured: list[Message] | None = None
         """Takes the messages in place of the broker."""
-        self.supports_tombstones = getattr(destination, "supports_tombstones", False) is True
+        self.supports_tombstones: bool = getattr(destination, "supports_tombstones", False) is True
         self._size = size
         self._pool = PublisherPool(destination)
         self._throttle = Throttle(name, connections, backoff)

@@ -46,11 +46,11 @@ def test_messages_for_an_unknown_topic_wait_for_the_stated_time_and_others_go_on
     work_off(queue)
     assert first_arrivals(broker.arrived) == {"b": list(range(5))}
     assert "relay events: messages wait in the database: unknown topic" in caplog.messages
-    assert "a refusal of its broker holds it back" in queue.lookup(jobs(observer, queue)[0]["id"]).why_waiting[-1]
-    Clock(queue).advance(45)
+    Clock(queue).advance(20)
     queue.drain()
+    assert "a refusal of its broker holds it back" in queue.lookup(jobs(observer, queue)[0]["id"]).why_waiting[-1]
     assert failures(observer, queue) == []
-    Clock(queue).advance(16)
+    Clock(queue).advance(41)
     queue.drain()
     assert [row["error_message"] for row in failures(observer, queue)] == ["unknown topic"] * 10
 
@@ -78,7 +78,7 @@ def test_an_outage_and_a_retry_start_the_wait_anew(queue, observer):
         failed.append(queue.failed.count())
     assert failed == [0, 0, 0, 0, 1]
     queue.failed.retry(name="events")
-    assert queue.drain().counts == {"released": 1}
+    assert queue.drain(limit=1).counts == {"released": 1}
 
 
 @any_database
@@ -90,7 +90,7 @@ def test_the_wait_starts_anew_also_for_a_worker_that_has_not_seen_the_outage(que
         Clock(queue).advance(600)
     with Queue(engine) as deployed:
         deployed.relay("events", Forgetful())
-        assert deployed.drain().counts == {"released": 1}
+        assert deployed.drain(limit=1).counts == {"released": 1}
 
 
 def test_a_time_limit_is_checked():

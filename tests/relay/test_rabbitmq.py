@@ -99,10 +99,11 @@ def test_nothing_overtakes_a_message_whose_queue_is_missing_for_a_moment(rabbitm
 def test_once_a_queue_has_been_missing_for_the_stated_time_its_messages_fail_without_waiting_again(rabbitmq, monkeypatch):
     topic, destination, monotonic = rabbitmq.new_topic(), rabbitmq.destination(timeout=PATIENCE), time.monotonic
     messages = [message(name, key="a") for name in ("typo", topic) * 3]
-    for seconds, refused in ((0, []), (100, []), (140, []), (170, messages[::2])):  # a gap of 100 s starts the time anew
-        monkeypatch.setattr(time, "monotonic", lambda seconds=seconds: monotonic() + seconds)
-        receipts = send(destination, *messages)
-        assert list(receipts.refused) == refused
+    with closing(destination.connect()) as publisher:
+        for seconds, refused in ((0, []), (100, []), (140, []), (170, messages[::2])):  # a gap of 100 s starts the time anew
+            monkeypatch.setattr(time, "monotonic", lambda seconds=seconds: monotonic() + seconds)
+            publisher.send(messages, receipts := Receipts())
+            assert list(receipts.refused) == refused
     assert receipts.confirmed == set(messages[1::2])
 
 
