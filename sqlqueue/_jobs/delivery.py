@@ -71,8 +71,6 @@ class Delivery:
     priority: int = field(default=0, repr=False, compare=False)
     due: datetime | str | None = field(default=None, repr=False, compare=False)
     """Since when it could be claimed, as the driver reads a timestamp."""
-    place: str | None = field(default=None, repr=False, compare=False)
-    """Where PostgreSQL has last been seen to keep its row."""
     callback_of: int | None = field(default=None, repr=False, compare=False)
     limits: tuple[Limit, ...] = field(default=(), repr=False, compare=False)
     """Those of which it holds a slot."""
@@ -98,13 +96,15 @@ class Delivery:
     failure_of: int | None = field(default=None, repr=False, compare=False)
     timeout: float | None = field(default=None, repr=False, compare=False)
     """That of its push."""
-    created: datetime | str | None = field(default=None, repr=False, compare=False)
-    """When it was pushed, as the driver reads a timestamp."""
     clock: Callable[[], float] = field(default=time.monotonic, repr=False, compare=False)
     """The monotonic clock of whoever has claimed it. All times above that are numbers are by this one."""
     findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
     """Its settlement stores them, if the job stays in the table."""
     stored_findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
+    created: datetime | str | None = field(default=None, repr=False, compare=False)
+    """When it was pushed, as the driver reads a timestamp."""
+    place: str | None = field(default=None, repr=False, compare=False)
+    """Where PostgreSQL has last been seen to keep its row."""
 
     @property
     def is_gated(self) -> bool:
