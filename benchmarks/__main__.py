@@ -26,7 +26,7 @@ from tests.support.servers import NAMES
 
 from .arena import OURS, Contestant, Entry, chosen, installable
 from .chart import draw
-from .environments import CannotInstall, git
+from .environments import commit, hardware
 from .figures import Figures
 from .growth import Growth
 from .idle import Sleeper, measure_idle
@@ -36,7 +36,7 @@ from .rounds import Sizes, run_rounds
 from .servers import BenchServers
 
 RESULTS = Path(__file__).parent / "results"
-WORKLOADS = ("W1", "W3", "W3t", "W4", "W5", "W6", "W7", "W8")
+WORKLOADS = ("W1", "W3", "W3t", "W4", "W5", "W6", "W8")
 PROC = Path("/proc/self/stat")  # where Linux counts the CPU time of a process
 ORDER = ("postgresql", "mysql", "mariadb", "sqlite")
 DISK = "each commit waits for the disk"
@@ -86,7 +86,7 @@ class Bench:
             contestants = [self.contestant(name, entry, finished) for entry in entries]
             run_rounds(name, contestants, self.sizes, self.figures)
         for entry in entries:
-            if entry.label == OURS:
+            if entry.label == OURS and "W5" in self.workloads:
                 self.grow(name, self.url(name, entry))
         if "W6" in self.workloads and PROC.exists():
             for entry in entries:
@@ -97,12 +97,9 @@ class Bench:
     def grow(self, name: str, url: str) -> None:
         growth = Growth(name, url, self.figures)
         try:
-            if "W5" in self.workloads:
-                growth.backlog(self.asked.rows)
-            if "W7" in self.workloads:
-                growth.held_open(self.asked.passing)
+            growth.backlog(self.asked.rows)
         except DBAPIError as error:  # as a full disk; what was measured before is not to be lost for it
-            print(f"\nthe rest of W5 and W7 is left out: {error.orig}")
+            print(f"\nthe rest of W5 is left out: {error.orig}")
         finally:
             growth.close()
 
@@ -132,21 +129,6 @@ class Bench:
         if server.instance is None:  # somebody's own server
             self.exit.callback(server.drop_database, database)
         return database.url
-
-
-def commit() -> str:
-    try:
-        return git("rev-parse", "--short", "HEAD") + (" with changes" if git("status", "--porcelain", "sqlqueue") else "")
-    except (CannotInstall, FileNotFoundError):
-        return "unknown"
-
-
-def hardware() -> str:
-    info = Path("/proc/cpuinfo")
-    lines = info.read_text().splitlines() if info.exists() else []
-    model = next((line.partition(":")[2].strip() for line in lines if line.startswith("model name")), platform.machine())
-    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
-    return f"{os.cpu_count()} cores ({model}), {memory:.0f} GiB of memory"
 
 
 def report_of(bench: Bench, database: str, asked: argparse.Namespace, took: float) -> dict[str, Any]:
@@ -184,7 +166,6 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--wakes", type=int, default=200, help="latency samples per round in W4 (default: %(default)s)")
     parser.add_argument("--mixed", type=int, default=2_000, help="jobs per round in W8 (default: %(default)s)")
     parser.add_argument("--rows", type=int, default=1_000_000, help="the large backlog of W5 (default: %(default)s)")
-    parser.add_argument("--passing", type=int, default=200_000, help="jobs that pass in W7 (default: %(default)s)")
     parser.add_argument("--silence", type=float, default=60, help="seconds of W6 (default: %(default)s)")
     parser.add_argument("--no-peers", action="store_true", help="neither install nor measure other queues")
     parser.add_argument("--no-fsync", action="store_true", help="private servers do not wait for the disk; nothing to quote")

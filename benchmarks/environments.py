@@ -4,6 +4,8 @@ A virtual environment for each peer: what it needs must not meet what we need.
 
 from __future__ import annotations
 
+import os
+import platform
 import shutil
 import subprocess
 import sys
@@ -58,6 +60,21 @@ def python_of(name: str) -> Path:
 
 def git(*arguments: str) -> str:
     return run(["git", "-C", str(HOME.parents[1]), *arguments]).strip()
+
+
+def commit() -> str:
+    try:
+        return git("rev-parse", "--short", "HEAD") + (" with changes" if git("status", "--porcelain", "sqlqueue") else "")
+    except (CannotInstall, FileNotFoundError):
+        return "unknown"
+
+
+def hardware() -> str:
+    info = Path("/proc/cpuinfo")
+    lines = info.read_text().splitlines() if info.exists() else []
+    model = next((line.partition(":")[2].strip() for line in lines if line.startswith("model name")), platform.machine())
+    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
+    return f"{os.cpu_count()} cores ({model}), {memory:.0f} GiB of memory"
 
 
 def source_of(commit: str) -> Path:

@@ -1,17 +1,12 @@
 """
-W5 and W7: what a claim costs when there are very many jobs, and when the database may not forget those that have gone.
+W5: what a claim costs when there are very many jobs.
 """
 
 from __future__ import annotations
 
 import statistics
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-
-import sqlalchemy as sa
-
-from sqlqueue import Worker
+from collections.abc import Callable
 
 from .arena import OURS
 from .contestants.by_hand import Driver, driver_for
@@ -44,19 +39,6 @@ class Growth:
             self.fill(count)
             self.measure(workload)
         self.figures.compare(self.database, f"W5 {rows:,} to {FEW:,}", many, few)
-        self.ours.clear()
-
-    def held_open(self, passing: int) -> None:
-        before, after = f"W7 claim of {GROUP}", f"W7 the same, {passing:,} dead before it"
-        self.ours.clear()
-        self.fill(FEW)
-        self.measure(before)
-        with snapshot(self.engine):
-            self.push(passing)
-            Worker(self.ours.queue, stop_when_empty=True).run()
-            self.push(FEW)
-            self.measure(after)
-        self.figures.compare(self.database, "W7 with the dead to without", after, before)
         self.ours.clear()
 
     def push(self, count: int) -> None:
@@ -99,16 +81,3 @@ class Growth:
 
 def claim_by_hand(driver: Driver) -> None:
     assert len(driver.claim(GROUP)) == GROUP
-
-
-@contextmanager
-def snapshot(engine: sa.Engine) -> Iterator[None]:
-    """A transaction of somebody else who looks at the data as it was, for as long as that takes."""
-    level = {} if engine.dialect.name == "sqlite" else {"isolation_level": "REPEATABLE READ"}
-    with engine.connect().execution_options(**level) as connection:
-        if engine.dialect.name == "sqlite":
-            connection.exec_driver_sql("BEGIN")
-        connection.exec_driver_sql("SELECT count(*) FROM bench_orders").scalar_one()
-        connection.exec_driver_sql("SELECT id FROM sqlqueue_jobs LIMIT 1").all()
-        yield
-        connection.rollback()

@@ -41,7 +41,6 @@ SECTIONS = {
     "Mixed durations": ("W8",),
     "A long queue": ("W5",),
     "Cost of an idle worker": ("W6",),
-    "A transaction that stays open": ("W7",),
 }
 
 

@@ -8,6 +8,7 @@ forks, so that no start of an interpreter is measured and no connection is share
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import os
 import random
@@ -23,6 +24,7 @@ from typing import Any
 from ..mix import RATE
 from ..stamps import Stamps
 
+LIMIT = 2  # of each key of limited jobs
 GRACE = 8.0  # seconds that a worker has to end after SIGTERM
 
 
@@ -78,6 +80,28 @@ class Contestant:
     def work_mixed(self, stamp: Callable[[int], None]) -> None:
         """Run jobs that sleep for `mix.duration` after their stamp, `mix.SLOTS` at once."""
         raise NotImplementedError
+
+    def work_sustained(self, stamp: Callable[[int], None]) -> None:
+        """Run jobs of the setting `kind`: plain, transactional, ordered or limited."""
+        raise NotImplementedError
+
+    @contextlib.contextmanager
+    def group_pusher(self) -> Iterator[Callable[[range], object]]:
+        """A function that pushes and commits jobs of that kind with these numbers. They take turns at so many `keys`."""
+        raise NotImplementedError
+
+    def push_sustained(self, stamp: Callable[[int], None]) -> None:
+        """Push `rate` jobs a second in so many `commits` until SIGTERM, and stamp each after its commit."""
+        rate, commits = self.settings["rate"], self.settings["commits"]
+        with self.group_pusher() as push:
+            began = time.monotonic()
+            for tick in itertools.count():
+                # At random within the tick, or two producers that begin together would be in each other's way every time.
+                time.sleep(max(began + (tick + random.random()) / commits - time.monotonic(), 0))
+                if numbers := range(tick * rate // commits, (tick + 1) * rate // commits):
+                    push(numbers)
+                    for number in numbers:
+                        stamp(number)
 
     def watch(self, flag: str, timeout: float) -> float:
         """

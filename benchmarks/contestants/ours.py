@@ -16,7 +16,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Queue, Worker
 
 from ..mix import SLOTS, sleeping
-from .base import Contestant, seconds_of, serve
+from .base import LIMIT, Contestant, seconds_of, serve
 from .orders import BUSINESS, place_orders
 
 COUNTS = struct.Struct("<qq")
@@ -117,6 +117,31 @@ class Ours(Contestant):
         self.stamp = sleeping(stamp)
         self.queue.configure(self.url)
         Worker(self.queue, concurrency=SLOTS).run()
+
+    def work_sustained(self, stamp: Callable[[int], None]) -> None:
+        queue, kind, keys = Queue(self.url), self.settings["kind"], self.settings["keys"]
+
+        def noop(number: int) -> None:
+            stamp(number)
+
+        def write(session: Session, number: int) -> None:
+            stamp(number)
+            session.execute(ORDER, {"note": "an order"})
+
+        limit = {"limit": LIMIT, "limit_key": lambda context: str(context.arguments["number"] % keys)} if kind == "limited" else {}
+        queue.job(name="noop", **limit)(write if kind == "transactional" else noop)
+        Worker(queue).run()
+
+    @contextlib.contextmanager
+    def group_pusher(self) -> Iterator[Callable[[range], object]]:
+        engine, keys = engine_for(self.url), self.settings["keys"]
+        jobs = [self.noop.options(ordered_by=f"key-{key}") for key in range(keys)] if self.settings["kind"] == "ordered" else [self.noop]
+
+        def push(numbers: range) -> None:
+            with engine.begin() as connection:
+                self.queue.push_many(connection, [jobs[number % len(jobs)].bind(number) for number in numbers])
+
+        yield push
 
     def work_writing(self, stamp: Callable[[int], None]) -> None:
         queue = Queue(self.url)

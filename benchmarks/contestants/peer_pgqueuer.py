@@ -17,7 +17,7 @@ from pgqueuer.db import AsyncpgDriver
 from pgqueuer.queries import Queries
 
 from ..mix import SLOTS, duration
-from .base import serve
+from .base import LIMIT, serve
 from .orders import place_orders_async
 from .peers import BUSINESS, ORDER, PostgreSQLPeer, chunks, run_fast, until_sigterm
 
@@ -79,6 +79,24 @@ class Pgqueuer(PostgreSQLPeer):
         queries = Queries(AsyncpgDriver(self._connection))
         yield lambda number: self._loop.run_until_complete(queries.enqueue("noop", str(number).encode()))
 
+    def entrypoints(self) -> dict[str, int]:
+        """With their limits. pgqueuer limits entrypoints, so each key is one."""
+        return {f"key-{key}": LIMIT for key in range(self.settings["keys"])} if self.settings.get("kind") == "limited" else {"noop": 0}
+
+    @contextlib.contextmanager
+    def group_pusher(self) -> Iterator[Callable[[range], object]]:
+        self.execute("SELECT 1")
+        queries, names = Queries(AsyncpgDriver(self._connection)), list(self.entrypoints())
+
+        def push(numbers: range) -> None:
+            payloads = [str(number).encode() for number in numbers]
+            self._loop.run_until_complete(queries.enqueue([names[number % len(names)] for number in numbers], payloads, [0] * len(numbers)))
+
+        yield push
+
+    def work_sustained(self, stamp: Callable[[int], None]) -> None:
+        self.work(stamp)
+
     def work_mixed(self, stamp: Callable[[int], None]) -> None:
         self.work(stamp, mixed=True)
 
@@ -89,12 +107,13 @@ class Pgqueuer(PostgreSQLPeer):
         async def run() -> None:
             worker = PgQueuer(AsyncpgDriver(await asyncpg.connect(self.url)))
 
-            @worker.entrypoint("noop")
             async def noop(job: Any) -> None:
                 stamp(int(job.payload))
                 if mixed:
                     await asyncio.sleep(duration(int(job.payload)))
 
+            for name, limit in self.entrypoints().items():
+                worker.entrypoint(name, concurrency_limit=limit)(noop)
             await until_sigterm(worker.shutdown.set)
             await worker.run(**limits)
 

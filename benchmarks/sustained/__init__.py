@@ -1,0 +1,3 @@
+"""
+A steady load on PostgreSQL, with a snapshot held in the middle.
+"""
