@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import os
 import re
+import signal
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
@@ -142,6 +143,8 @@ def measure(server: Server, pairs: Sequence[tuple[Entry, str]], load: Load) -> l
             check(run, load.keys)
             found = figures(run.samples, run.pushed.found, run.started.found, time.time(), (load.held_from, load.held_from + load.snapshot))
             results.append({"queue": run.label, "kind": run.kind, "machine_busy": busy} | found)
+        for contestant in (contestant for run in runs for contestant in (run.producer, run.worker)):
+            os.kill(contestant.pids[0], signal.SIGKILL)  # to let each worker stop in turn takes long on a busy machine
         return results
 
 
