@@ -74,6 +74,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
                 yield f"the index {index.name} is missing, so claims read the whole table", f"run: {statement}"
             return
         yield from database_of(engine.dialect).findings(connection, tables)
+        yield from database_of(engine.dialect).old_transactions(connection)
         moment: datetime = connection.execute(sa.select(now())).scalar_one()
         skew = datetime.now(UTC) - moment  # before the trial claim, which may wait for a lock
         yield from _examine_claims(connection, tables)

@@ -16,6 +16,7 @@ from .._admin.failed_queries import count_failed, group_failed
 from .._admin.job_queries import QueueStats, by_state, limited_stats, queue_stats
 from .._admin.search import MAX_ID
 from .._admin.workers import WorkerInfo
+from .._database import database_of
 from .._database.schema import Tables
 from .._finished.statistics import done_by_queue, period_of, read_history, read_job_stats
 from ..errors import OptionError
@@ -43,6 +44,7 @@ def _overview(view: View) -> Rendering:
         "title": "Overview",
         "live": True,
         **queues,
+        "old_transactions": view.read(lambda connection, _: list(database_of(connection.dialect).old_transactions(connection)))[:FEW],
         "workers": alive,
         "dead": len(workers) - len(alive),
         "failures": view.attempt("the recent failures", lambda: view.read(grouping), cached=True),

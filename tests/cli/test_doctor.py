@@ -15,10 +15,12 @@ from types import SimpleNamespace
 import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
+from starlette.testclient import TestClient
 
 from sqlqueue import Queue
 from sqlqueue.cli import doctor
 from sqlqueue.testing import Clock
+from sqlqueue.web import dashboard
 from tests.cli.test_cli import done, run
 from tests.support.internals import tables_of
 from tests.support.rows import put
@@ -56,7 +58,7 @@ def test_missing_and_old_tables_are_found(fresh_database: Database) -> None:
     with engine.begin() as connection:
         connection.exec_driver_sql("UPDATE sqlqueue_controls SET value = '0' WHERE name = 'schema_version'")
     engine.dispose()
-    assert "the tables have version 0, and this release needs 2" in findings(fresh_database)
+    assert "the tables have version 0, and this release needs 3" in findings(fresh_database)
 
 
 def test_a_missing_index_is_found_with_the_statement_that_creates_it(fresh_database: Database) -> None:
@@ -120,9 +122,12 @@ def test_a_clock_that_is_off_is_found(queue: Queue, database: Database, monkeypa
     assert "the clock of this host is 0 s " in findings(database)
 
 
+A_MINUTE_LATER = {"'1 minute'": "'0 minutes'", "INTERVAL 1 MINUTE": "INTERVAL -1 SECOND"}
+
+
 @contextmanager
 def as_if(changes: dict[str, str]) -> Iterator[None]:
-    """Change what is asked, where nobody can wait for ten minutes or change a server that other tests use."""
+    """Change what is asked, where nobody can wait for a minute or change a server that other tests use."""
 
     @sa.event.listens_for(Engine, "before_cursor_execute", retval=True)
     def change(connection: object, cursor: object, statement: str, parameters: object, *rest: object) -> tuple[str, object]:
@@ -138,9 +143,32 @@ def as_if(changes: dict[str, str]) -> Iterator[None]:
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
 def test_a_transaction_that_stays_open_is_found(queue: Queue, engine: Engine, database: Database) -> None:
-    with as_if({"'10 minutes'": "'0 minutes'", "INTERVAL 10 MINUTE": "INTERVAL 0 MINUTE"}), engine.connect() as connection:
+    page = TestClient(dashboard(queue, authorize=lambda request: "ann"))
+    with engine.connect() as connection:
         connection.execute(tables_of(queue).controls.insert().values(name="open", created_at=datetime.now(UTC)))
-        eventually(lambda: "a transaction has been open for 0 minutes" in run("doctor", "--url", database.url).output)
+        assert "has been open" not in page.get("/").text
+        with as_if(A_MINUTE_LATER):
+            eventually(lambda: "a transaction has been open for 0 min" in run("doctor", "--url", database.url).output)
+            assert "A transaction has been open for 0 min" in page.get("/").text
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ"])
+def test_a_reader_is_named_if_it_holds_a_snapshot(queue: Queue, engine: Engine, database: Database, level: str) -> None:
+    with as_if(A_MINUTE_LATER), engine.connect().execution_options(isolation_level=level) as connection:
+        pid = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar()
+        connection.exec_driver_sql("SET LOCAL application_name = backup")
+        said = run("doctor", "--url", database.url).output
+    advice = f"of backup has been open for 0 min: vacuum cannot remove old rows\n    end it: SELECT pg_terminate_backend({pid})"
+    assert (advice in said) == (level == "REPEATABLE READ")
+
+
+@pytest.mark.databases("postgresql")
+def test_the_snapshot_of_a_user_whose_times_are_hidden_is_named_by_its_age(queue: Queue, engine: Engine, database: Database) -> None:
+    hidden = {"xact_start": "NULL::timestamptz", "age > 10000": "age >= 0"}
+    with as_if(hidden), engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
+        connection.exec_driver_sql("SELECT 1")
+        assert "others have written: vacuum cannot remove old rows" in findings(database)
 
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")

@@ -309,6 +309,12 @@ class Database(ABC):
         """
         yield from ()
 
+    def old_transactions(self, connection: sa.Connection) -> Iterator[tuple[str, str]]:
+        """
+        As `findings`: the transactions that have kept the server from removing old rows for a minute.
+        """
+        yield from ()
+
     # --- rows by their keys -----------------------------------------------------------------------------------------------
 
     def among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:

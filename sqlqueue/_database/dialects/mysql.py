@@ -139,13 +139,15 @@ class MySQL(Database):
                 "transactions are serializable by default, so pushes wait for each other",
                 "set transaction_isolation to READ-COMMITTED, and choose the other level where you need it",
             )
+
+    def old_transactions(self, connection: sa.Connection) -> Iterator[tuple[str, str]]:
         there = "CONVERT_TZ(NOW(), @@session.time_zone, 'SYSTEM')"  # the view has the server's own time zone
         with suppress(DBAPIError):  # it needs the privilege PROCESS
             for thread, minutes in connection.exec_driver_sql(
                 f"SELECT trx_mysql_thread_id, TIMESTAMPDIFF(MINUTE, trx_started, {there}) FROM information_schema.innodb_trx"
-                f" WHERE trx_started < {there} - INTERVAL 10 MINUTE"
+                f" WHERE trx_started < {there} - INTERVAL 1 MINUTE"
             ):
-                yield f"a transaction has been open for {minutes} minutes: old rows cannot be removed", f"end it: KILL {thread}"
+                yield f"a transaction has been open for {minutes} min: old rows cannot be removed", f"end it: KILL {thread}"
 
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
         """

@@ -60,6 +60,7 @@ SETTINGS = {
     "jit": "off",
 }
 POOLED = "sqlqueue_pooled"
+OLD_SNAPSHOT = 10_000  # transactions since
 # The subquery hides the number of ids. If the planner sees that there are few, it plans each execution anew, which doubles its time.
 AMONG_IDS = "id = ANY(CAST((SELECT CAST(CAST(:ids AS text) AS bigint[])) AS bigint[]))"
 # Finds a row without an index. Each UPDATE moves it, and another row may get its place.
@@ -172,18 +173,6 @@ class PostgreSQL(Database):
                 "transactions are serializable by default, so pushes and transactional handlers often have to be repeated",
                 "set default_transaction_isolation to 'read committed', and choose the other level where you need it",
             )
-        long_ago, minutes_open = "now() - interval '10 minutes'", "EXTRACT(epoch FROM now() - xact_start)::int / 60"
-        for pid, minutes in connection.exec_driver_sql(
-            f"SELECT pid, {minutes_open} FROM pg_stat_activity WHERE datname = current_database() AND xact_start < {long_ago}"
-        ):
-            yield (
-                f"a transaction has been open for {minutes} minutes: old rows cannot be removed",
-                f"end it: SELECT pg_terminate_backend({pid})",
-            )
-        for (name,) in connection.exec_driver_sql(
-            f"SELECT gid FROM pg_prepared_xacts WHERE database = current_database() AND prepared < {long_ago}"
-        ):
-            yield f"the prepared transaction {name} is still open", f"COMMIT PREPARED '{name}' or ROLLBACK PREPARED '{name}'"
         jobs = table_name(connection, tables.jobs)
         many = "n_dead_tup > 100000 + 10 * n_live_tup"
         query = sa.text(f"SELECT n_dead_tup FROM pg_stat_all_tables WHERE relid = to_regclass(:jobs) AND {many}")
@@ -191,6 +180,27 @@ class PostgreSQL(Database):
             yield f"{dead:,} dead rows slow down every claim", f"run: VACUUM {jobs}"
         if connection.scalar(sa.text("SELECT reloptions IS NULL FROM pg_class WHERE oid = to_regclass(:jobs)"), {"jobs": jobs}):
             yield "the jobs table lacks its fillfactor and autovacuum settings", f"run: ALTER TABLE {jobs} SET ({POSTGRESQL_STORAGE})"
+
+    def old_transactions(self, connection: sa.Connection) -> Iterator[tuple[str, str]]:
+        long_ago = "now() - interval '1 minute'"
+        # A snapshot counts in this database, a write in any. Other users' times are hidden, but the age of their snapshots is not.
+        for pid, minutes, age, program in connection.exec_driver_sql(
+            f"""SELECT pid, EXTRACT(epoch FROM now() - xact_start)::int / 60, age, application_name
+            FROM pg_stat_activity, GREATEST(age(backend_xmin), age(backend_xid)) AS age
+            WHERE (backend_xid IS NOT NULL OR backend_xmin IS NOT NULL AND datname = current_database())
+                AND COALESCE(xact_start < {long_ago}, age > {OLD_SNAPSHOT}) AND leader_pid IS NULL AND usesysid IS NOT NULL
+                AND pid <> pg_backend_pid() AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
+            ORDER BY age DESC"""
+        ):
+            since = f"while {age:,} others have written" if minutes is None else f"for {minutes} min"
+            yield (
+                f"a transaction{f' of {program}' if program else ''} has been open {since}: vacuum cannot remove old rows",
+                f"end it: SELECT pg_terminate_backend({pid})",
+            )
+        for (name,) in connection.exec_driver_sql(
+            f"SELECT gid FROM pg_prepared_xacts WHERE database = current_database() AND prepared < {long_ago}"
+        ):
+            yield f"the prepared transaction {name} is still open", f"COMMIT PREPARED '{name}' or ROLLBACK PREPARED '{name}'"
 
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
         conditions = [wanted.is_due("statement_timestamp()"), *wanted.conditions("octet_length", AMONG_IDS)]
