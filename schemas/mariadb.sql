@@ -238,3 +238,5 @@ ALTER TABLE sqlqueue_jobs ADD COLUMN checkpoint LONGTEXT;
 SET lock_wait_timeout = DEFAULT;
 
 UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';
+
+UPDATE sqlqueue_controls SET value='3' WHERE sqlqueue_controls.name = 'schema_version';

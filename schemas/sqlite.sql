@@ -233,3 +233,5 @@ ALTER TABLE sqlqueue_jobs ADD COLUMN errors TEXT;
 ALTER TABLE sqlqueue_jobs ADD COLUMN checkpoint TEXT;
 
 UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';
+
+UPDATE sqlqueue_controls SET value='3' WHERE sqlqueue_controls.name = 'schema_version';

@@ -92,6 +92,7 @@ def render_sql(tables: Queue | Tables, dialect: str, *, after: int = 0, unversio
     tables = _tables(tables)
     script = io.StringIO()
     options = {"as_sql": True, "literal_binds": True, "output_buffer": script, "target_metadata": tables.metadata}
+    options["transactional_ddl"] = False  # the script has no BEGIN and COMMIT
     _upgrade(
         MigrationContext.configure(dialect=sa.make_url(OFFLINE_URLS[dialect]).get_dialect()(), opts=options), tables, after, unversioned
     )

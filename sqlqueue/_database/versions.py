@@ -1,5 +1,5 @@
 """
-Whether the tables have been migrated. This release also runs on version 1, without the features that need version 2.
+Whether the tables have been migrated. This release also runs on versions 1 and 2, without the features that need a later one.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from .. import migrations
 from ..errors import UnusableDatabase
 from .schema import JOB_COLUMNS_SINCE_V2, Tables, built_once
 
-__all__ = ["HOW_TO_MIGRATE", "existing_columns", "has_v2", "missing_job_columns", "require_v2", "table_version"]
+__all__ = ["HOW_TO_MIGRATE", "existing_columns", "has_v2", "has_v3", "missing_job_columns", "require_v2", "table_version"]
 
 HOW_TO_MIGRATE = "run «sqlqueue migrate», or in an Alembic project «sqlqueue install» and its upgrade"
 
@@ -22,10 +22,24 @@ def has_v2(connection: sa.Connection, tables: Tables) -> bool:
     """
     Only a yes is cached, so running processes notice a migration at once.
     """
-    migrated = _migrated_engines(tables)
+    migrated = _migrated_engines(tables, 2)
     # By the column that the migration adds last. A table would not do: `create_all` adds the new tables to version 1, but no columns.
     if connection.engine not in migrated and _has_column(connection, tables.jobs, JOB_COLUMNS_SINCE_V2[-1]):
         migrated.add(connection.engine)
+    return connection.engine in migrated
+
+
+def has_v3(connection: sa.Connection, tables: Tables) -> bool:
+    """
+    As `has_v2`, by the index that the migration changes last. On the other databases it changes nothing.
+    """
+    migrated = _migrated_engines(tables, 3)
+    if connection.engine not in migrated and has_v2(connection, tables):
+        is_partial = sa.text("SELECT indpred IS NOT NULL FROM pg_catalog.pg_index WHERE indexrelid = to_regclass(:name)")
+        parts = (connection.schema_for_object(tables.jobs), tables.ready_index)
+        name = ".".join(connection.dialect.identifier_preparer.quote(part) for part in parts if part)
+        if connection.dialect.name != "postgresql" or connection.scalar(is_partial, {"name": name}):
+            migrated.add(connection.engine)
     return connection.engine in migrated
 
 
@@ -61,7 +75,7 @@ def table_version(connection: sa.Connection, tables: Tables) -> int | None:
     schema = connection.schema_for_object(tables.jobs)
     version = migrations.find_version(connection, tables.jobs.name.removesuffix("jobs"), schema)
     if version is None and sa.inspect(connection).has_table(tables.history.name, schema):
-        return 2 if has_v2(connection, tables) else 1
+        return 3 if has_v3(connection, tables) else 2 if has_v2(connection, tables) else 1
     return version
 
 
@@ -82,5 +96,5 @@ def _has_column(connection: sa.Connection, table: sa.Table, column: str) -> bool
 
 
 @built_once
-def _migrated_engines(tables: Tables) -> WeakSet[sa.Engine]:
+def _migrated_engines(tables: Tables, version: int) -> WeakSet[sa.Engine]:
     return WeakSet()

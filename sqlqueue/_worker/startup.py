@@ -102,7 +102,7 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
     version = table_version(connection, tables)
     if version == 0:  # also after an interrupted upgrade, when all columns may be there
         raise UnusableDatabase(f"the tables are of another version: that of release 0.1; stop all of its processes and {HOW_TO_MIGRATE}")
-    if version == migrations.VERSION - 1:
+    if version is not None and version < migrations.VERSION:
         log.warning("the tables have version %d, the next release needs %d: %s", version, migrations.VERSION, HOW_TO_MIGRATE)
     else:
         for table in tables.all:

@@ -64,6 +64,8 @@ def _examine(queue: Queue) -> Iterator[Finding]:
             return
         if version == 1:
             yield "the tables have version 1: jobs run, but results, checkpoints and schedules.set need version 2", HOW_TO_MIGRATE
+        elif version == 2:
+            yield "the tables have version 2: jobs run, but version 3 keeps them fast on a busy database", HOW_TO_MIGRATE
         elif version is not None and version < migrations.VERSION:
             yield f"the tables have version {version}, and this release needs {migrations.VERSION}", HOW_TO_MIGRATE
             return

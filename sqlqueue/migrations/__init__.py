@@ -13,12 +13,12 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..errors import OptionError
-from . import v0, v1, v2
+from . import v0, v1, v2, v3
 from ._resumable import Resumable
 
 __all__ = ["VERSION", "downgrade", "find_version", "record_version", "recorded_version", "upgrade"]
 
-STEPS = (v1, v2)
+STEPS = (v1, v2, v3)
 VERSION = len(STEPS)
 """The newest version, which `_database/schema.py` describes."""
 
@@ -41,7 +41,7 @@ def upgrade(
         found = find_version(op.get_bind(), prefix, schema)
         after, unversioned = found or 0, found == 0
     assumed = [f"{prefix}{name}" for name in (*v0.TABLES, *v0.INDEXES)] if unversioned else []
-    resumable = Resumable(op, schema, assumed)
+    resumable = Resumable(op, schema, assumed, is_unused=unversioned or (op.get_context().as_sql and not after))
     for number, step in enumerate(_steps(after, version), after + 1):
         if number > 1:
             step.upgrade(resumable, prefix, schema)
@@ -78,7 +78,7 @@ def downgrade(
     """
     Undo `upgrade` with the same arguments. Without `after` or `unversioned` this drops the tables with all jobs.
     """
-    resumable = Resumable(op, schema)
+    resumable = Resumable(op, schema, is_unused=not after)
     for step in reversed(_steps(1 if unversioned else after, version)):
         step.downgrade(resumable, prefix, schema)
     if unversioned:

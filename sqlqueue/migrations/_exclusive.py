@@ -47,8 +47,19 @@ def exclusive_transaction(engine: sa.Engine, prefix: str, schema: str | None) ->
             if not tries:
                 _logger.warning("waiting for another process that migrates or has locked the database")
             time.sleep(PAUSE)
-        yield connection
-        connection.commit()
+        migrating = after_commit.enter_context(_beside(connection)) if engine.dialect.name == "postgresql" else connection
+        yield migrating
+        migrating.commit()
+
+
+def _beside(holder: sa.Connection) -> sa.Connection:
+    """
+    A second connection to migrate on: building an index commits, which would end the lock.
+    """
+    # This statement also ends the snapshot of the last one, which the build would wait for.
+    holder.exec_driver_sql("SET LOCAL idle_in_transaction_session_timeout = 0")
+    holder.detach()  # the pool may allow only one connection
+    return holder.engine.connect().execution_options(isolation_level="READ COMMITTED")
 
 
 def _lock_file(connection: sa.Connection, *, may_wait: bool) -> bool:

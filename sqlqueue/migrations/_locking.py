@@ -51,7 +51,7 @@ def _repeat(attempt: Callable[[], None], tables: Sequence[str]) -> None:
         try:
             return attempt()
         except sa.exc.DBAPIError as error:
-            if not _is_lock_error(error.orig):
+            if not is_lock_error(error.orig):
                 raise
         if time.monotonic() >= until:
             raise UnusableDatabase(f"{problem}: let it end, or stop workers with long transactional jobs, and migrate again")
@@ -93,7 +93,7 @@ def _try_on_mysql(connection: sa.Connection, alter: Callable[[], None]) -> None:
             connection.exec_driver_sql(f"SET lock_wait_timeout = {before}")
 
 
-def _is_lock_error(error: Any) -> bool:
+def is_lock_error(error: Any) -> bool:
     """
     A lock timeout or a deadlock. Migrations run on the application's driver, and each has the code in another place.
     """

@@ -22,9 +22,11 @@ class Resumable:
     Args:
         assumed: for `--sql`, which has no database to inspect: the names of the tables and indexes that exist. Without it nothing is
             skipped there.
+        is_unused: no process uses the tables, as they are being created or dropped.
     """
 
-    def __init__(self, op: Any, schema: str | None, assumed: Sequence[str] = ()) -> None:
+    def __init__(self, op: Any, schema: str | None, assumed: Sequence[str] = (), *, is_unused: bool = False) -> None:
+        self.is_unused = is_unused
         self._op = op
         self._schema = schema
         self._assumed = set(assumed)

@@ -153,7 +153,7 @@ def describe(url: str) -> list[str]:
 
 
 def run_script(url: str, script: str) -> None:
-    with connect(url).begin() as connection:
+    with connect(url).execution_options(isolation_level="AUTOCOMMIT").begin() as connection:
         for statement in script.split(";\n"):
             if statement.strip():
                 connection.exec_driver_sql(statement)
@@ -291,7 +291,7 @@ def test_a_second_run_says_so_and_writes_nothing(project: Project, tables: Table
 
 def test_a_reformatted_revision_is_still_found(project: Project, tables: Tables) -> None:
     path = write_revision(tables, project.directory).path
-    path.write_text(path.read_text().replace("upgrade(op, version=2", "upgrade(\n    op,\n    version = 2"))
+    path.write_text(path.read_text().replace("upgrade(op, version=3", "upgrade(\n    op,\n    version = 3"))
     assert not write_revision(tables, project.directory).is_new
 
 
@@ -315,7 +315,7 @@ def test_the_projects_own_template_and_file_names_are_used(project: Project, tab
     project.set_option("file_template", "%%(year)d-%%(slug)s_%%(rev)s")
     project.edit_template("def upgrade()", "# by the book\ndef upgrade()")
     path = write_revision(tables, project.directory).path
-    assert path.name[4:].startswith("-sqlqueue_tables_version_2_")
+    assert path.name[4:].startswith("-sqlqueue_tables_version_3_")
     assert "# by the book" in path.read_text()
 
 
@@ -562,12 +562,12 @@ def test_migrate_creates_the_tables_once(fresh_database: Database, tables: Table
     engine = connect(fresh_database.url)
     assert migrate(engine, tables) == 0
     assert difference(fresh_database.url, tables) == []
-    assert migrate(engine, tables) == 2
+    assert migrate(engine, tables) == 3
     with engine.begin() as connection:
         connection.execute(sa.delete(tables.controls))
         connection.execute(sa.insert(tables.keys), [{"key": key} for key in ("once:old", "once:/new", "once:both", "once:/both")])
     tables.history.drop(engine)
-    assert [migrate(engine, tables), migrate(engine, tables)] == [0, 2], "tables without a version are completed and taken over"
+    assert [migrate(engine, tables), migrate(engine, tables)] == [0, 3], "tables without a version are completed and taken over"
     assert difference(fresh_database.url, tables) == []
     with engine.connect() as connection:
         assert set(connection.scalars(sa.select(tables.keys.c.key))) == {"once:/old", "once:/new", "once:/both"}
@@ -613,8 +613,8 @@ def test_a_file_template_without_the_revision_never_overwrites_a_file(project: P
 
 def test_a_file_template_without_the_revision_is_followed_if_the_name_is_free(project: Project, tables: Tables) -> None:
     project.set_option("file_template", "%%(slug)s")
-    assert write_revision(tables, project.directory).path.name == "sqlqueue_tables_version_2.py"
-    assert list(project.files()) == ["sqlqueue_tables_version_2.py"]
+    assert write_revision(tables, project.directory).path.name == "sqlqueue_tables_version_3.py"
+    assert list(project.files()) == ["sqlqueue_tables_version_3.py"]
 
 
 @pytest.mark.parametrize(

@@ -60,7 +60,7 @@ from sqlqueue._database.dialects import mysql, postgresql, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.schema import INNODB, POSTGRESQL_STORAGE, Instant, Tables, build_tables
-from sqlqueue._database.versions import has_v2
+from sqlqueue._database.versions import has_v2, has_v3
 from sqlqueue._execution import timeouts
 from sqlqueue._execution.blocking_calls import MAX_THREADS, BlockingCalls
 from sqlqueue._execution.checkpoints import save_checkpoint
@@ -219,6 +219,7 @@ __all__ = [
     "from_json",
     "has_claimed",
     "has_v2",
+    "has_v3",
     "held",
     "is_failover",
     "job_source",

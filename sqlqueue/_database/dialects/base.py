@@ -465,9 +465,11 @@ def find_lanes_by_recursion(
         before = f"FROM {jobs} AS job WHERE job.queue < lane.queue ORDER BY job.queue DESC, job.priority DESC LIMIT 1"
         step = ", ".join(f"COALESCE((SELECT job.{name} {here}), (SELECT job.{name} {before}))" for name in ("queue", "priority"))
     else:
-        last = f"FROM {jobs} ORDER BY queue DESC, priority DESC LIMIT 1"
+        # Admits the partial index. PostgreSQL 17 would drop a plain IS NOT NULL, as the column has no NULLs.
+        any_queue = "length(job.queue) >= 0"
+        last = f"FROM {jobs} AS job WHERE {any_queue} ORDER BY queue DESC, priority DESC LIMIT 1"
         seeds = f"SELECT (SELECT queue {last}), (SELECT priority {last})"
-        before = f"""FROM {jobs} AS job WHERE (job.queue, job.priority) < (lane.queue, lane.priority)
+        before = f"""FROM {jobs} AS job WHERE (job.queue, job.priority) < (lane.queue, lane.priority) AND {any_queue}
             ORDER BY job.queue DESC, job.priority DESC LIMIT 1"""
         step = f"(SELECT job.queue {before}), (SELECT job.priority {before})"
     statement = f"""

@@ -80,7 +80,7 @@ class ClaimFilter:
         """
         if self.ids:
             yield among_ids or f"id IN ({', '.join(map(str, self.ids))})"
-            yield "SUBSTR(queue, 1) = :queue AND priority + 0 = :priority"  # so that no planner reads the lane's index instead
+            yield "COALESCE(queue, '') = :queue AND priority + 0 = :priority"  # so that no planner reads the lane's index instead
         else:
             yield "queue = :queue AND priority = :priority"
         if self.name is not None:

@@ -1,0 +1,113 @@
+"""
+Changes PostgreSQL's indexes without blocking reads or writes. Each change can be repeated after an interruption.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import sqlalchemy as sa
+
+from ..errors import UnusableDatabase
+from . import _locking
+
+IS_NEW = """
+    SELECT pg_relation_size(relation) = 0 FROM pg_locks
+    WHERE pid = pg_backend_pid() AND relation = to_regclass(:table) AND mode = 'AccessExclusiveLock'"""
+
+
+@contextmanager
+def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexes]:
+    """
+    Commits the migration's transaction, since CONCURRENTLY cannot run in one. That is not needed for a table that nobody else can use.
+    """
+    context, blocking, concurrent = op.get_context(), Indexes(op, table, schema, ""), Indexes(op, table, schema, " CONCURRENTLY")
+    if op.is_unused:
+        yield blocking
+    elif context.as_sql:
+        with context.autocommit_block():
+            yield concurrent
+    elif (connection := op.get_bind()).in_nested_transaction() or connection.scalar(sa.text(IS_NEW), {"table": blocking.table}):
+        yield blocking
+    else:
+        with _autocommit(connection), _waiting_for_transactions(connection):
+            yield concurrent
+
+
+@contextmanager
+def _autocommit(connection: sa.Connection) -> Iterator[None]:
+    """
+    Through the driver: Alembic's `autocommit_block` fails where env.py has begun the transaction itself.
+    """
+    driver: Any = connection.connection.dbapi_connection
+    before = driver.autocommit
+    driver.commit()
+    driver.autocommit = True
+    try:
+        yield
+    finally:
+        if not connection.invalidated:
+            driver.autocommit = before
+
+
+@contextmanager
+def _waiting_for_transactions(connection: sa.Connection) -> Iterator[None]:
+    """
+    A concurrent build waits for all older transactions, and holds nobody up meanwhile. A short `lock_timeout` would only make it fail.
+    """
+    before = connection.exec_driver_sql("SHOW lock_timeout").scalar_one()
+    has_timeout = before != "0"
+    if has_timeout:
+        connection.exec_driver_sql(f"SET lock_timeout = '{_locking.PATIENCE}s'")
+    try:
+        yield
+    except sa.exc.DBAPIError as error:
+        if not _locking.is_lock_error(error.orig):
+            raise
+        raise UnusableDatabase("an index cannot be built while an older transaction is open: let it end, and migrate again") from None
+    finally:
+        if has_timeout and not connection.invalidated:
+            connection.exec_driver_sql(f"SET lock_timeout = '{before}'")
+
+
+class Indexes:
+    """
+    The indexes of one table.
+    """
+
+    def __init__(self, op: Any, table: str, schema: str | None, concurrently: str) -> None:
+        self._op = op
+        self._schema = schema
+        self._concurrently = concurrently
+        self._quote = op.get_context().dialect.identifier_preparer.quote
+        self.table = self._qualified(table)
+
+    def create(self, name: str, definition: str) -> None:
+        if not self._exists(name, "indisvalid"):
+            if self._concurrently or self._exists(name, "true"):  # an interrupted build leaves an invalid index
+                self.drop(name)
+            self._op.execute(f"CREATE INDEX{self._concurrently} {self._quote(name)} ON {self.table} {definition}")
+
+    def replace(self, name: str, columns: str, where: str | None = None) -> None:
+        """
+        Make an index partial, or full again. The old one serves until the new one is complete.
+        """
+        new = f"{name}_new"
+        if not self._exists(name, f"indisvalid AND indpred IS {'NOT ' if where else ''}NULL"):
+            self.create(new, f"{columns} WHERE {where}" if where else columns)
+            self.drop(name)
+            self._op.execute(f"ALTER INDEX {self._qualified(new)} RENAME TO {self._quote(name)}")
+        elif self._exists(new, "true"):  # of an interrupted change in the other direction
+            self.drop(new)
+
+    def drop(self, name: str) -> None:
+        self._op.execute(f"DROP INDEX{self._concurrently} IF EXISTS {self._qualified(name)}")
+
+    def _exists(self, name: str, condition: str) -> bool:
+        query = sa.text(f"SELECT {condition} FROM pg_index WHERE indexrelid = to_regclass(:name)")
+        return not self._op.get_context().as_sql and bool(self._op.get_bind().scalar(query, {"name": self._qualified(name)}))
+
+    def _qualified(self, name: str) -> str:
+        return ".".join(self._quote(part) for part in (self._schema, name) if part)
