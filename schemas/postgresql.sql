@@ -243,8 +243,6 @@ SET lock_timeout = DEFAULT;
 
 UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';
 
-CREATE INDEX sqlqueue_jobs_lanes ON sqlqueue_jobs (queue, priority, available_at, (id + 0)) WITH (fillfactor = 80);
-
 CREATE INDEX sqlqueue_jobs_ready_new ON sqlqueue_jobs (queue, priority, available_at, id) WHERE queue IS NOT NULL;
 
 DROP INDEX IF EXISTS sqlqueue_jobs_ready;

@@ -380,16 +380,13 @@ def _record_version(controls: sa.Table, connection: sa.Connection, **_: Any) -> 
 def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:
     """
     Leave room for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every supported SQLAlchemy.
-
-    The index for release 0.3 is made here too: Alembic would expect one in the metadata on every database.
     """
     if connection.dialect.name != "postgresql":
         return
     quote, schema = connection.dialect.identifier_preparer.quote, connection.schema_for_object(jobs)
     table, index = (".".join(quote(part) for part in (schema, name) if part) for name in (jobs.name, f"{jobs.name}_pkey"))
     # IF EXISTS: the application's naming convention may have given the index another name.
-    storage = f"ALTER TABLE {table} SET ({POSTGRESQL_STORAGE})", f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)"
-    for statement in (*storage, f"CREATE INDEX {quote(f'{jobs.name}_lanes')} ON {table} {migrations.v3.LANES}"):
+    for statement in (f"ALTER TABLE {table} SET ({POSTGRESQL_STORAGE})", f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)"):
         connection.execute(sa.DDL(statement))  # type: ignore[no-untyped-call,unused-ignore]  # SQLAlchemy's
 
 

@@ -67,9 +67,8 @@ def record_finished(
         for rows in _portions(group, payloads):
             values = {"rows": json.dumps(rows), "state": status.value, "keep": microseconds(seconds)}
             database = database_of(connection.dialect)
-            connection.execute(
-                _recording(tables, database, database.plan_comment(), bool(place)), values | ({"place": place} if place else {})
-            )
+            where: dict[str, Any] = {"place": place} if place else {"ids": [row[0] for row in rows]}
+            connection.execute(_recording(tables, database, database.plan_comment(), bool(place)), values | where)
 
 
 def redacted(payload: Mapping[str, JSON], may_show: Callable[[str], bool]) -> dict[str, JSON]:
@@ -140,6 +139,6 @@ def _recording(tables: Tables, database: Database, plan_comment: str, at_place: 
         "expires_at": after(sa.bindparam("keep")),
     }
     source = sa.select(*(value.label(name) for name, value in values.items())).prefix_with(plan_comment)
-    source = source.where(sa.text(AT_PLACE)) if at_place else source
+    source = source.where(sa.text(AT_PLACE) if at_place else database.joined_among(jobs.id))
     # Ids start over when the jobs table is truncated. The record of the earlier job must not keep this one from ending.
     return database.replace_from(tables.finished, joined_by_id(source, listed, tables.jobs))

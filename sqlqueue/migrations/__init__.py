@@ -37,11 +37,12 @@ def upgrade(
         prefix: how the names of the tables begin, as given to `Queue`.
         schema: the schema that the tables are in, as given to `Queue`.
     """
+    is_new = not after
     if not op.get_context().as_sql:
         found = find_version(op.get_bind(), prefix, schema)
-        after, unversioned = found or 0, found == 0
+        after, unversioned, is_new = found or 0, found == 0, not sa.inspect(op.get_bind()).has_table(f"{prefix}jobs", schema)
     assumed = [f"{prefix}{name}" for name in (*v0.TABLES, *v0.INDEXES)] if unversioned else []
-    resumable = Resumable(op, schema, assumed, is_unused=unversioned or (op.get_context().as_sql and not after))
+    resumable = Resumable(op, schema, assumed, is_unused=unversioned or is_new)
     for number, step in enumerate(_steps(after, version), after + 1):
         if number > 1:
             step.upgrade(resumable, prefix, schema)

@@ -22,7 +22,7 @@ class Resumable:
     Args:
         assumed: for `--sql`, which has no database to inspect: the names of the tables and indexes that exist. Without it nothing is
             skipped there.
-        is_unused: no process uses the tables, as they are being created or dropped.
+        is_unused: no process uses the tables, as they are being created, dropped, or upgraded from release 0.1.
     """
 
     def __init__(self, op: Any, schema: str | None, assumed: Sequence[str] = (), *, is_unused: bool = False) -> None:

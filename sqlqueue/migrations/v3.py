@@ -12,9 +12,9 @@ from typing import Any
 from ._indexes import changing_indexes
 
 READY = "(queue, priority, available_at, id)"
-# Release 0.3 searches for lanes without a WHERE, so it needs a full index. Statements by id cannot use this one. It has the shape of
-# `jobs_ready`, because the planner would prefer a shallower tree and sort a whole lane for each claim.
-LANES = "(queue, priority, available_at, (id + 0)) WITH (fillfactor = 80)"
+# Release 0.3 searches for lanes without a WHERE, so it needs a full index. The expressions hide the other columns from the planner. They
+# give the tree the height of `jobs_ready`: claims would prefer a shallower one, and sort a whole lane.
+LANES = "(queue, priority, GREATEST(available_at), (id + 0)) WITH (fillfactor = 80)"
 
 
 def upgrade(op: Any, prefix: str, schema: str | None) -> None:
@@ -24,7 +24,8 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
     # Last, because it commits what came before.
     if op.get_context().dialect.name == "postgresql":
         with changing_indexes(op, f"{prefix}jobs", schema) as indexes:
-            indexes.create(f"{prefix}jobs_lanes", LANES)
+            if not op.is_unused:  # older workers may be running
+                indexes.create(f"{prefix}jobs_lanes", LANES)
             indexes.replace(f"{prefix}jobs_ready", READY, where="queue IS NOT NULL")
 
 

@@ -23,6 +23,8 @@ from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import NullPool
 
 from sqlqueue import Delivery, Queue, Reason
+from sqlqueue.install import migrate
+from tests.compatibility.backlog import HISTORIES, costly_statements
 from tests.support.internals import (
     DONE,
     UNTIL_STARTED,
@@ -380,6 +382,15 @@ def test_plans_that_were_made_at_an_empty_table_serve_a_backlog(queue: Queue, ob
     with listening(own_database(queue).engine, "commit", lambda connection: read.append(connection.exec_driver_sql(counters).scalar_one())):
         cycle(50)
     assert max(read) < 1500, read
+
+
+@pytest.mark.slow
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("history", HISTORIES)
+def test_no_statement_depends_on_what_the_last_analyze_saw(fresh_database: Database, history: str) -> None:
+    with Queue(fresh_database.url) as queue:
+        migrate(own_database(queue).engine, queue)
+    assert costly_statements(fresh_database.url, history) == {}
 
 
 @pytest.mark.databases("postgresql")

@@ -166,8 +166,7 @@ def test_ids_are_not_used_again(queue: Queue, engine: Engine) -> None:
 def test_every_index_has_the_name_that_the_prefix_gives_it(queue: Queue, engine: Engine) -> None:
     inspector = sa.inspect(engine)
     found = {index["name"] for table in tables_of(queue).all for index in inspector.get_indexes(table.name)}
-    assert ("sqlqueue_jobs_lanes" in found) == (engine.dialect.name == "postgresql")
-    assert found - {"sqlqueue_jobs_lanes"} == {
+    assert found == {
         "sqlqueue_jobs_ready",
         "sqlqueue_jobs_ordered",
         "sqlqueue_failed_jobs_failed_at",

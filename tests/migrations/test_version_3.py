@@ -20,6 +20,7 @@ from sqlqueue.install import InstallError, migrate, write_revision
 from tests.cli.test_cli import done
 from tests.migrations.test_install import ENV, Project, connect, describe, run_script, table_names, tables_of
 from tests.support.internals import has_v3, migration_locking
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import eventually
 
 
@@ -54,7 +55,7 @@ def assert_migrated(url):
     with connect(url).connect() as connection:
         assert has_v3(connection, tables_of())
     assert not url.startswith("postgresql") or ask(url, "SELECT bool_and(indisvalid) FROM pg_index")
-    indexes = [line for line in describe(url) if " INDEX " in line]
+    indexes = [line for line in describe(url) if " INDEX " in line and "jobs_lanes" not in line]
     Queue().metadata.drop_all(connect(url))
     Queue().metadata.create_all(connect(url))
     assert indexes == [line for line in describe(url) if " INDEX " in line]
@@ -90,6 +91,22 @@ def test_version_2_is_recognized_without_a_record(url):
     assert "the tables have version 2: jobs run" in CliRunner().invoke(main, ["doctor", "--url", url]).output
     assert done("migrate", "--url", url) == "upgraded the tables: version 3\n"
     assert_migrated(url)
+
+
+@pytest.mark.databases("postgresql")
+def test_doctor_says_when_to_drop_the_index_for_older_workers_and_when_to_make_it(url):
+    def follow_advice(problem):
+        said = CliRunner().invoke(main, ["doctor", "--url", url]).output
+        run_script(url, said.split(problem)[1].split("run: ")[1].splitlines()[0])
+        assert done("doctor", "--url", url) == "no problems found\n"
+
+    with Queue(url) as queue:
+        migrate(connect(url), queue)
+        assert done("doctor", "--url", url) == "no problems found\n"
+        with SteppedWorker(queue):
+            follow_advice("serves only workers before 0.4")
+            run_script(url, "UPDATE sqlqueue_workers SET version = '0.3.0'")
+            follow_advice("workers before 0.4 read the whole jobs table")
 
 
 def test_the_printed_sql_upgrades_version_2(url):

@@ -324,6 +324,12 @@ class Database(ABC):
         # Numbers are written into the statement: a parameter each takes longer than all that the server does with it.
         return column.in_(sa.bindparam("ids", expanding=True, literal_execute=isinstance(column.type, sa.BigInteger)))
 
+    def joined_among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
+        """
+        Repeats a join's condition as `among`, where the planner might otherwise read the whole table for the join.
+        """
+        return sa.true()
+
     def lock(self, query: Query, *, wait: bool = False) -> Query:
         """
         Lock the rows that a query finds. It passes over rows that others have locked, or waits for them.

@@ -22,9 +22,11 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.dml import ReturningInsert
 from sqlalchemy.sql.functions import FunctionElement
 
+from ...migrations.v3 import LANES
 from ..expressions import json_rows, on_conflict, rows_as_json
 from ..failover import follow_failovers
 from ..schema import EARLIEST, LATEST, POSTGRESQL_STORAGE, Query, Tables, built_for
+from ..versions import has_v3
 from .base import (
     CONNECT_TIMEOUT,
     LOCK_WAIT,
@@ -146,7 +148,8 @@ class PostgreSQL(Database):
         A comment that changes every 5 seconds.
 
         psycopg prepares what is sent often, and PostgreSQL keeps the plan. One that was made for an almost empty table reads a whole
-        backlog for each job until the next ANALYZE. A statement with another text is planned anew.
+        backlog for each job until the next ANALYZE. A statement with another text is planned anew. That plan scans the table, so no
+        index of version 3 prevents it.
         """
         return f"/* {time.monotonic() // 5:.0f} */ "
 
@@ -166,6 +169,9 @@ class PostgreSQL(Database):
         ids = sa.bindparam("ids", type_=_IdArray()) if isinstance(column.type, sa.BigInteger) else sa.bindparam("ids", type_=kind)
         return column == sa.any_(sa.cast(sa.select(sa.cast(ids, kind)).scalar_subquery(), kind))  # see AMONG_IDS
 
+    def joined_among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
+        return self.among(column)
+
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         level = connection.exec_driver_sql("SELECT reset_val FROM pg_settings WHERE name = 'default_transaction_isolation'").scalar()
         if level == "serializable":
@@ -180,6 +186,8 @@ class PostgreSQL(Database):
             yield f"{dead:,} dead rows slow down every claim", f"run: VACUUM {jobs}"
         if connection.scalar(sa.text("SELECT reloptions IS NULL FROM pg_class WHERE oid = to_regclass(:jobs)"), {"jobs": jobs}):
             yield "the jobs table lacks its fillfactor and autovacuum settings", f"run: ALTER TABLE {jobs} SET ({POSTGRESQL_STORAGE})"
+        if has_v3(connection, tables):
+            yield from _examine_lanes_index(connection, tables)
 
     def old_transactions(self, connection: sa.Connection) -> Iterator[tuple[str, str]]:
         long_ago = "now() - interval '1 minute'"
@@ -261,6 +269,21 @@ class PostgreSQL(Database):
     def wakes_by_push(self, connection: sa.Connection) -> bool:
         # A transaction that has notified cannot be prepared for a two-phase commit.
         return not isinstance(connection.get_transaction(), TwoPhaseTransaction)
+
+
+def _examine_lanes_index(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
+    """
+    Older workers need this index. It costs the others two writes for each job, and can mislead the planner.
+    """
+    name = f"{tables.jobs.name}_lanes"
+    index = table_name(connection, sa.Table(name, sa.MetaData(), schema=tables.jobs.schema))
+    exists = connection.scalar(sa.text("SELECT to_regclass(:index) IS NOT NULL"), {"index": index})
+    are_old = [version.startswith(("0.1.", "0.3.")) for version in connection.scalars(sa.select(tables.workers.c.version))]
+    if exists and are_old and not any(are_old):
+        yield f"the index {name} serves only workers before 0.4", f"once they are gone for good, run: DROP INDEX CONCURRENTLY {index}"
+    elif any(are_old) and not exists:
+        target = f"{connection.dialect.identifier_preparer.quote(name)} ON {table_name(connection, tables.jobs)}"
+        yield "workers before 0.4 read the whole jobs table to find its queues", f"run: CREATE INDEX CONCURRENTLY {target} {LANES}"
 
 
 @contextmanager
