@@ -206,8 +206,9 @@ def _expired(tables: Tables) -> Query:
         .limit(LOOKED_AT)
         .subquery("expired")
     )
-    holding = sa.and_(jobs.id == first.c.job_id, jobs.unique_key == first.c.key)
-    return sa.select(first.c.key, first.c.expires_at, jobs.id.is_not(None).label("held")).select_from(first.outerjoin(tables.jobs, holding))
+    # Not a join, for which PostgreSQL reads all jobs if it last counted none.
+    holder = sa.select(jobs.id).where(jobs.id == first.c.job_id, jobs.unique_key == first.c.key).scalar_subquery()
+    return sa.select(first.c.key, first.c.expires_at, holder.is_not(None).label("held"))
 
 
 @built_once

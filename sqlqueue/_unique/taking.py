@@ -136,7 +136,7 @@ def take_back_key(connection: sa.Connection, tables: Tables, key: str, job_id: i
     Return a key to a retried job, if `unique_for` has kept it for that job.
     """
     seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
-    if seen is None or seen.job_id != job_id or seen.present is not None:
+    if seen is None or seen.job_id != job_id or seen.waiting is not None:
         return False
     return connection.execute(_transferring(tables), {"taken": key, "old": job_id, "id": job_id, "owner": policy.mark}).rowcount == 1
 
@@ -217,7 +217,7 @@ def _read_key(connection: sa.Connection, tables: Tables, key: str, replacing: bo
     seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
     if seen is None:
         return None
-    owner = KeyOwner(key, seen.job_id, seen.present is not None, bool(seen.waiting), bool(seen.kept), seen.owner)
+    owner = KeyOwner(key, seen.job_id, seen.waiting is not None, bool(seen.waiting), bool(seen.kept), seen.owner)
     if not owner.present or owner.mark != UNTIL_STARTED or not database.locks_rows:
         return owner
     # The job must not start before the caller commits: it would not see what the caller has written, and this push, which should make it
@@ -239,7 +239,7 @@ def _read_locked(connection: sa.Connection, tables: Tables, key: str, replacing:
     if locked.job_id is None:  # a caller has committed in spite of an error between key and job
         return KeyOwner(key, kept=bool(locked.kept))
     seen = connection.execute(_look(tables), {"taken": key}).one_or_none()
-    gone = locked.owner == ENDED or (seen is not None and seen.job_id == locked.job_id and seen.present is None)
+    gone = locked.owner == ENDED or (seen is not None and seen.job_id == locked.job_id and seen.waiting is None)
     waiting = seen is None or seen.job_id != locked.job_id or bool(seen.waiting)
     return KeyOwner(key, locked.job_id, not gone, waiting, bool(locked.kept), locked.owner)
 
@@ -247,11 +247,10 @@ def _read_locked(connection: sa.Connection, tables: Tables, key: str, replacing:
 @built_once
 def _look(tables: Tables) -> Query:
     keys, jobs = tables.keys.c, tables.jobs.c
-    joined = tables.keys.outerjoin(tables.jobs, sa.and_(jobs.id == keys.job_id, jobs.unique_key == keys.key))
-    waiting = sa.and_(jobs.id.is_not(None), jobs.reserved_until.is_(None)).label("waiting")
+    # NULL if the job is gone. Not a join, for which PostgreSQL reads all jobs if it last counted none.
+    waiting = sa.select(jobs.reserved_until.is_(None)).where(jobs.id == keys.job_id, jobs.unique_key == keys.key).scalar_subquery()
     return (
-        sa.select(keys.job_id, keys.owner, jobs.id.label("present"), waiting, kept(tables))
-        .select_from(joined)
+        sa.select(keys.job_id, keys.owner, waiting.label("waiting"), kept(tables))
         .where(keys.key == sa.bindparam("taken"))
         .order_by(keys.job_id.desc())  # our own before the former owner's that an old snapshot still shows: see _own_key
         .limit(1)

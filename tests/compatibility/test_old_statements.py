@@ -10,8 +10,8 @@ from tests.compatibility.releases import TODAY
 
 pytestmark = [pytest.mark.compatibility, pytest.mark.databases("postgresql")]
 
-# No index helps these two, which read the whole table on version 2 as well: the copy of a kept job, and the claim of a successor.
-BEYOND_HELP = ("INSERT INTO sqlqueue_finished_jobs", "SUBSTR(queue, 1)")
+# No index helps these, which read the whole table on version 2 as well: two joins, and the claim of a successor.
+BEYOND_HELP = ("INSERT INTO sqlqueue_finished_jobs", "sqlqueue_keys LEFT OUTER JOIN", "SUBSTR(queue, 1)")
 
 
 @pytest.mark.parametrize("history", ["empty", "full, then empty", "vacuumed"])
