@@ -5,6 +5,7 @@ Completing jobs in the transaction of their handler. It runs on the application'
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import Any
 
 import sqlalchemy as sa
@@ -71,8 +72,9 @@ def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Reg
         StaleDelivery: a row is not its delivery's any more. Roll back.
     """
     database = database_of(connection.dialect)
-    with database.writing(connection), database.avoiding_scans(connection):
-        place = checked_place(connection, tables, deliveries[0]) if len(deliveries) == 1 else None
+    is_watched = database.remembers_reads(connection)
+    with database.writing(connection), database.avoiding_scans(connection) if is_watched else nullcontext():
+        place = checked_place(connection, tables, deliveries[0]) if is_watched and len(deliveries) == 1 else None
         match deliveries:
             case [only] if only.batch is None and not needs_row(registry, only):  # the usual job
                 _delete_own_row(connection, tables, only, place)

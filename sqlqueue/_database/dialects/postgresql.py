@@ -135,9 +135,11 @@ class PostgreSQL(Database):
         """
         Asked once for each connection and level that the driver knows of.
         """
-        level = getattr(connection.connection.dbapi_connection, "isolation_level", None)  # for asyncpg only the adapter knows it
-        level = level or getattr(driver_connection(connection), "isolation_level", None)
-        known: dict[Any, str] = connection.info.setdefault("sqlqueue_isolation_levels", {})
+        pooled = connection.connection
+        level = getattr(pooled.dbapi_connection, "isolation_level", None)  # for asyncpg only the adapter knows it
+        if level is None and connection.dialect.is_async:
+            level = getattr(driver_connection(connection), "isolation_level", None)
+        known: dict[Any, str] = pooled.info.setdefault("sqlqueue_isolation_levels", {})
         if level not in known:
             with self.writing(connection):
                 known[level] = connection.exec_driver_sql("SHOW transaction_isolation").scalar_one()
