@@ -11,7 +11,8 @@ import sqlalchemy as sa
 from .._database.controls import list_controls, paused_queues
 from .._database.schema import Tables
 from .._finished.recording import HIDDEN
-from .._waiting.limit_rows import LOCK, limit_waited_for, read_slots
+from .._waiting.limit_rows import LOCK, limit_waited_for, read_holders
+from .._waiting.turns import holder_of
 from .._workflows.nesting import stopped_batches
 from .records import JobRecord
 from .states import QUEUED
@@ -49,8 +50,7 @@ def explain(connection: sa.Connection, tables: Tables, row: sa.RowMapping, job: 
 def _job_ahead(connection: sa.Connection, tables: Tables, job: JobRecord) -> int | None:
     if job.ordered_by is None:
         return None
-    jobs, turns = tables.jobs.c, tables.turns.c
-    first: int | None = connection.scalar(sa.select(sa.func.abs(turns.job_id)).where(turns.key == job.ordered_by))
+    jobs, first = tables.jobs.c, holder_of(connection, tables, job.ordered_by)
     if not first:  # no worker has given out the turn yet
         first = connection.scalar(sa.select(sa.func.min(jobs.id)).where(jobs.ordered_by == job.ordered_by))
     return None if first == job.id else first
@@ -61,7 +61,7 @@ def _limit_reason(connection: sa.Connection, tables: Tables, limit: str, job: Jo
     The words, and the jobs that hold the slots.
     """
     size = connection.scalar(sa.select(tables.keys.c["count"]).where(tables.keys.c.key == limit + LOCK)) or 0
-    holders = sorted(slot.job_id for slot in read_slots(connection, tables, {limit: size}, lock=False) if slot.lease_runs)
+    holders = sorted(slot.job_id for slot in read_holders(connection, tables, {limit: size}) if slot.lease_runs)
     key = limit.partition("/")[2]
     # A key may hold the value of any argument.
     is_shown = key and not key.startswith("sha256:") and job.arguments is not None and HIDDEN not in job.arguments.values()

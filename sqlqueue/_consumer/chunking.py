@@ -137,7 +137,7 @@ class Chunker:
             rows = (self._leased[id].row for id in takewhile(self._leased.__contains__, others))
             return [row.id for row in takewhile(lambda row: not self._ends_run(one, row.headers, row.batch_id), rows)]
         kind: tuple[Any, ...] = (delivery.name, delivery.queue, delivery.priority)
-        line = read_line(self._transition.connection, self._transition.tables, key, count + 1)
+        line = read_line(self._transition.connection, self._transition.tables, key, self._transition.admission.floor(key), count + 1)
         for row in [row for row in line if row[0] != one.id][:count]:
             bytes_left -= row[4]
             if row[1:4] != kind or bytes_left < 0 or self._ends_run(one, row[5], row[6]):

@@ -6,9 +6,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from .._database import database_of
 from .._database.queue_database import QueueDatabase
 from .._lifecycle.follow_up import Stall, find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp
+from .._waiting.snapshots import watch_of
 from .lanes import LaneCache
 
 __all__ = ["Repairs"]
@@ -34,6 +36,17 @@ class Repairs:
 
     def find_stalls(self) -> set[Stall]:
         return self._database.read(lambda connection: find_stalls(connection, self._tables))
+
+    def watch(self) -> set[Stall]:
+        """
+        `find_stalls` for a worker, which calls it every second. While order keys or limits are in use, it also looks for an old snapshot.
+        """
+        stalls, engine = self.find_stalls(), self._database.engine
+        watch = watch_of(engine, self._tables)
+        was_on = watch.is_on
+        if database_of(engine.dialect).walks_dead_rows and (stalls or was_on or watch.has_seen_keys):
+            watch.look(self._database.write, self._tables)
+        return self.find_stalls() if watch.is_on and not was_on else stalls  # forwarded rows have counted as stalls
 
     def repair(self, stalls: Iterable[Stall] | None = None) -> bool:
         """

@@ -16,6 +16,7 @@ from .._database.schema import EARLIEST, LATEST, Query, Tables, built_once
 from .._jobs.findings import NO_FINDINGS
 from .._jobs.own_headers import FINDINGS_HEADER
 from .._unique.taking import KeyPolicy, own_keys, reserve_keys, take_back_key
+from .._waiting.admission import Admission
 from .._workflows.batches import erase_success
 from .._workflows.nesting import RETRIED, with_ancestors
 from .batches import rejoin_batches
@@ -54,6 +55,12 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) 
             connection.execute(sa.update(tables.keys).where(tables.keys.c.key == keys[old]).values(job_id=new))
     store_findings(connection, tables, {renumbered.get(row.id, row.id): NO_FINDINGS for row in rows if row.has_findings})
     connection.execute(database.delete_by_key(tables.failed), {"ids": [row.id for row in rows]})
+    if database.walks_dead_rows:  # an old id may lie below the floor of its order key
+        admission = Admission(connection, tables)
+        for row in rows:
+            if row.ordered_by is not None:
+                admission.retried(row.id, row.ordered_by)
+        admission.flush()
     wake_workers(connection, tables, {row.queue for row in rows})
     return len(rows)
 
@@ -95,6 +102,6 @@ def _new_deadline(row: sa.Row[Any]) -> datetime | None:
 
 @built_once
 def _locking(tables: Tables, database: Database) -> Query:
-    columns = (tables.failed.c[name] for name in ("id", "queue", "unique_key", "token", "deadline", "created_at", "batch_id"))
+    columns = (tables.failed.c[name] for name in ("id", "queue", "unique_key", "token", "deadline", "created_at", "batch_id", "ordered_by"))
     has_findings = tables.failed.c.headers.contains(FINDINGS_HEADER).label("has_findings")
     return database.lock_by_key(sa.select(*columns, has_findings, now().label("now")), tables.failed)

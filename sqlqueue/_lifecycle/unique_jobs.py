@@ -17,6 +17,7 @@ from .._jobs.job import BoundJob, Pushed
 from .._jobs.stored_keys import stored_key
 from .._jobs.workflows import STANDALONE, Membership
 from .._unique.taking import KeyOwner, KeyPolicy, find_owner, is_taken, own_keys, policy_columns, policy_values, transfer_key
+from .._waiting.turns import note_moved
 from .rows import RowKind, insert_job, new_row, row_values
 
 __all__ = ["insert_unique_job", "key_for"]
@@ -65,7 +66,7 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
     """
     assert owner.job_id is not None
     policy = KeyPolicy.of(job.options)
-    if owner.waiting and _lock_waiting(connection, tables, owner.job_id):
+    if owner.waiting and (waiting := _lock_waiting(connection, tables, owner.job_id)):
         kind, values = row_values(job, owner.key, STANDALONE)
         result = connection.execute(
             _update_waiting(tables, kind, wakes, missing_job_columns(connection, tables)), values | {"waiting": owner.job_id}
@@ -73,22 +74,25 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
         if result.first() is not None if wakes else result.rowcount == 1:
             if owner.mark != policy.mark:
                 transfer_key(connection, tables, owner, owner.job_id, policy)
+            if values.get("ordered_by") not in (None, *waiting):
+                note_moved(connection, tables, owner.job_id, values["ordered_by"])
             return Pushed(owner.job_id, created=False)
     id = insert_job(connection, tables, job, wakes, owner.key)
     transfer_key(connection, tables, owner, id, policy)
     return Pushed(id, created=True)
 
 
-def _lock_waiting(connection: sa.Connection, tables: Tables, id: int) -> bool:
+def _lock_waiting(connection: sa.Connection, tables: Tables, id: int) -> Sequence[str | None]:
     """
-    Lock a job if it still waits. A job whose lease has ended does not wait: its worker may yet complete it.
+    Lock a job if it still waits. A job whose lease has ended does not wait: its worker may yet complete it. Returns nothing if it does not
+    wait, otherwise its order key, as far as that was read.
 
     An UPDATE would wait for a claim that is under way. Then it would change nothing and still keep the row of the running job locked,
     and its lease could not be renewed before the caller commits. That is also why only jobs are locked that were seen waiting: with a
     snapshot of the caller's that is older than the claim, InnoDB can still lock a running one.
     """
     database = database_of(connection.dialect)
-    return not database.locks_rows or connection.execute(_waiting(tables), {"waiting": id}).first() is not None
+    return connection.scalars(_waiting(tables), {"waiting": id}).all() if database.locks_rows else [None]
 
 
 @built_once
@@ -100,7 +104,7 @@ def _insert_keyed(tables: Tables, kind: RowKind, wakes: bool, keeps: bool) -> An
 
 @built_once
 def _waiting(tables: Tables) -> Query:
-    return sa.select(tables.jobs.c.id).where(*_replaceable(tables)).with_for_update(skip_locked=True)
+    return sa.select(tables.jobs.c.ordered_by).where(*_replaceable(tables)).with_for_update(skip_locked=True)
 
 
 def _replaceable(tables: Tables) -> Sequence[sa.ColumnElement[bool]]:

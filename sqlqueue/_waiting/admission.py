@@ -51,6 +51,7 @@ class Admission:
         self._turns = Turns(connection, tables, cancelled)
         self._limits = Limits(connection, tables, cancelled)
         self._left = Keys()
+        self._lowest: dict[str, int] = {}
         self._settled: set[tuple[int, str]] = set()
         self._rows_exist = True
         self._blocked: defaultdict[str | None, list[int]] = defaultdict(list)
@@ -77,6 +78,16 @@ class Admission:
             self.recheck(Keys(limits={waited_for}))
             self._limits.remove_waiter(waited_for, priority, id)
 
+    def retried(self, id: int, ordered_by: str) -> None:
+        """
+        A job has come back into the table under its old id.
+        """
+        self._note_id(id, ordered_by)
+        self.recheck(Keys(order={ordered_by}))
+
+    def _note_id(self, id: int, ordered_by: str) -> None:
+        self._lowest[ordered_by] = min(id, self._lowest.get(ordered_by, id))
+
     def recheck(self, keys: Keys) -> None:
         """
         These keys may have room. That is always safe: the tables decide.
@@ -94,9 +105,13 @@ class Admission:
         for limit in {*limits, *(limit for delivery in claimed for limit in delivery.limits)}:
             sizes[limit.key] = max(limit.size, sizes.get(limit.key, 0))
         exist = self._rows_exist and not claimed and sizes.keys() == left.limits
-        wanted = {delivery.ordered_by for delivery in claimed if delivery.ordered_by is not None}
+        wanted = set()
+        for delivery in claimed:
+            if delivery.ordered_by is not None:
+                wanted.add(delivery.ordered_by)
+                self._note_id(delivery.id, delivery.ordered_by)
         if wanted or left.order:
-            self._turns.lock(wanted, left.order, settled={id for id, _ in self._settled}, exist=exist)
+            self._turns.lock(wanted, left.order, lowest=self._lowest, settled={id for id, _ in self._settled}, exist=exist)
         if sizes:
             self._limits.lock(sizes, settled=self._settled, exist=exist)
 
@@ -134,6 +149,12 @@ class Admission:
 
     def had_waiters(self, key: str) -> bool:
         return self._turns.had_waiters(key)
+
+    def floor(self, key: str) -> int:
+        """
+        No job of this locked order key has a lower id.
+        """
+        return self._turns.floor(key)
 
     def admit(self, delivery: Delivery) -> None:
         """

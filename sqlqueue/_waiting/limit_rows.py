@@ -5,6 +5,8 @@ The rows of a concurrency limit in the table of keys, and the statements about t
 - `<key>/0`, `<key>/1`, … are its taken slots, each with the id and token of a lease.
 - `<key>/wait/<rank>` is a parked job.
 
+While a limit is forwarded, the journal has its slots, and for its lock a rank below which no job waits.
+
 Release 0.2 uses the same slots and wakes the same waiters, so a limit holds during a rolling deploy.
 """
 
@@ -17,10 +19,12 @@ import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, now
 from .._database.schema import FAR, Query, Tables, built_once
+from .journal import FORWARDED, Journal, lease_runs
 from .parking import is_parked
 
 __all__ = [
     "HAS_WAITING",
+    "KIND",
     "LOCK",
     "SUFFIX_LENGTH",
     "has_lease",
@@ -28,6 +32,8 @@ __all__ = [
     "limit_waited_for",
     "limits_in_use",
     "locking_limits",
+    "rank_of",
+    "read_holders",
     "read_slots",
     "read_waiters",
     "waiter_key",
@@ -36,6 +42,7 @@ __all__ = [
 LOCK, HAS_WAITING = "/lock", "has-waiting"
 SUFFIX_LENGTH = 26  # the most characters that follow the key of a limit
 MAX_LISTED_SLOTS = 64
+KIND = "limit"  # in the journal
 KINDS = ("limit:", "overlap:")
 
 
@@ -54,12 +61,16 @@ def waiter_key(limit: str, priority: object, id: int) -> str:
     return f"{limit}/wait/{rank * 10**17 + id:020d}"
 
 
+def rank_of(waiter: str) -> int:
+    return int(waiter[-20:])
+
+
 def limits_in_use(tables: Tables) -> Query:
     """
     Their lock rows, found through the index: no other key expires as late.
     """
     keys = tables.keys.c
-    return sa.select(keys.key, keys["count"].label("size"), keys.owner).where(keys.expires_at > FAR, keys.key.like(f"%{LOCK}"))
+    return sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id).where(keys.expires_at > FAR, keys.key.like(f"%{LOCK}"))
 
 
 def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool) -> Iterator[sa.Row[Any]]:
@@ -68,6 +79,15 @@ def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, in
     """
     for keys in in_groups([key for limit, size in sizes.items() for key in _slot_keys(connection, tables, limit, size)]):
         yield from connection.execute(_slots(tables, database_of(connection.dialect), lock), {"ids": keys}).all()
+
+
+def read_holders(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int]) -> list[Any]:
+    """
+    `read_slots` without locks, and with the journal's entries in place of forwarded slots.
+    """
+    slots, journal = list(read_slots(connection, tables, sizes, lock=False)), Journal(connection, tables, KIND)
+    journal.read(slot.key for slot in slots if slot.job_id == FORWARDED)
+    return [journal[slot.key] if slot.job_id == FORWARDED else slot for slot in slots]
 
 
 def _slot_keys(connection: sa.Connection, tables: Tables, limit: str, size: int) -> list[str]:
@@ -96,27 +116,29 @@ def has_lease_ended(connection: sa.Connection, tables: Tables, id: int) -> bool:
     return connection.execute(database_of(connection.dialect).lock(query)).first() is not None
 
 
-def read_waiters(connection: sa.Connection, tables: Tables, limit: str, count: int, after: str | None = None) -> Sequence[sa.Row[Any]]:
+def read_waiters(
+    connection: sa.Connection, tables: Tables, limit: str, count: int, *, floor: int, after: str | None = None
+) -> Sequence[sa.Row[Any]]:
     """
-    The first waiters of a limit. `waits_for` is the limit that the job is really parked for: it may have been replaced or deleted.
+    The first waiters of a limit from this rank on. `waits_for` is the limit that the job is really parked for: it may have been replaced or
+    deleted.
     """
     prefix = f"{limit}/wait/"
-    values = {"prefix": prefix, "after": after or prefix + "0" * 20, "last": prefix + "9" * 20, "count": count}
+    values = {"prefix": prefix, "after": after or f"{prefix}{max(floor - 1, 0):020d}", "last": prefix + "9" * 20, "count": count}
     return connection.execute(_waiters(tables), values).all()
 
 
 @built_once
 def locking_limits(tables: Tables, database: Database) -> Query:
     keys = tables.keys.c
-    return database.lock_by_key(sa.select(keys.key, keys["count"].label("size"), keys.owner, now().label("now")), tables.keys, wait=True)
+    query = sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id, now().label("now"))
+    return database.lock_by_key(query, tables.keys, wait=True)
 
 
 @built_once
 def _slots(tables: Tables, database: Database, lock: bool) -> Query:
-    jobs, keys = tables.jobs.c, tables.keys.c
-    is_holder = (jobs.id == keys.job_id, jobs.reserved_token == keys.owner, jobs.reserved_until.is_not(None))
-    lease_runs = sa.select(jobs.available_at > now()).where(*is_holder).scalar_subquery()
-    query = sa.select(keys.key, keys.job_id, keys.owner, (keys.expires_at <= now()).label("has_expired"), lease_runs.label("lease_runs"))
+    keys = tables.keys.c
+    query = sa.select(keys.key, keys.job_id, keys.owner, (keys.expires_at <= now()).label("has_expired"), lease_runs(tables, tables.keys))
     return database.lock_by_key(query, tables.keys, wait=True) if lock else query.where(database.among(keys.key))
 
 

@@ -16,19 +16,41 @@ import sqlalchemy as sa
 from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, lock_or_insert
 from .._database.schema import Tables
 from .._jobs.delivery import Delivery, Limit
-from .limit_rows import HAS_WAITING, LOCK, has_lease_ended, limits_in_use, locking_limits, read_slots, read_waiters, waiter_key
+from .journal import FORWARDED, IDLE, OWNER, Entry, Journal
+from .limit_rows import (
+    HAS_WAITING,
+    KIND,
+    LOCK,
+    has_lease_ended,
+    limits_in_use,
+    locking_limits,
+    rank_of,
+    read_holders,
+    read_slots,
+    read_waiters,
+    waiter_key,
+)
 from .parking import PARKED
+from .snapshots import watch_of
 
 __all__ = ["Limits", "stalled_limits"]
+
+SLOT_COLUMNS = ("key", "job_id", "owner", "expires_at")
 
 
 @dataclass(slots=True)
 class _Usage:
     stored: sa.Row[Any]
     size: int
-    has_waiting: bool
+    floor: int | None
+    """No waiter has a lower rank. None if there are no waiters."""
+    forwards: bool = False
+    """The limit is to be in the journal."""
     holders: dict[int, tuple[int, str]] = field(default_factory=dict)
     """Leases by the numbers of their slots."""
+    forwarded: set[int] = field(default_factory=set)
+    """The slots that were found forwarded."""
+    new_slots: dict[int, Entry] = field(default_factory=dict)
     new_waiters: list[dict[str, Any]] = field(default_factory=list)
 
 
@@ -46,7 +68,7 @@ class Limits:
         self._database = database_of(connection.dialect)
         self._cancelled = cancelled
         self._usage: dict[str, _Usage] = {}
-        self._new_slots: list[dict[str, Any]] = []
+        self._journal = Journal(connection, tables, KIND)
         self._obsolete: set[str] = set()
         """Rows to delete."""
         self._offered: dict[int, str] = {}
@@ -65,19 +87,34 @@ class Limits:
         widths = {}
         for row in lock_or_insert(self._connection, self._tables.keys, locking_limits(self._tables, self._database), new, exist=exist):
             key = row.key.removesuffix(LOCK)
-            self._usage[key] = _Usage(row, sizes[key] or row.size, row.owner == HAS_WAITING)
+            self._usage[key] = _Usage(row, sizes[key] or row.size, 0 if row.owner == HAS_WAITING else None)
             widths[key] = max(sizes[key], row.size)  # a deploy may have lowered it
         cancelled = cache(self._cancelled)
         # Locked as well, because release 0.2 takes slots without locking the limit.
-        for slot in list(read_slots(self._connection, self._tables, widths, lock=True)):
-            key, _, number = slot.key.rpartition("/")
+        slots = list(read_slots(self._connection, self._tables, widths, lock=True))
+        self._journal.read(row.key for row in (*slots, *(self._usage[key].stored for key in widths)) if row.job_id == FORWARDED)
+        for row in slots:
+            key, _, number = row.key.rpartition("/")
+            slot: Any = row
+            if row.job_id == FORWARDED:
+                slot = self._journal[row.key]
+                self._usage[key].forwarded.add(int(number))
             if (slot.job_id, slot.owner) not in settled and self._is_held(slot, cancelled):
                 self._usage[key].holders[int(number)] = slot.job_id, slot.owner
-            else:
+            elif slot is row:
                 self._obsolete.add(slot.key)
+        for key in widths:
+            self._choose_form(self._usage[key])
 
-    def _is_held(self, slot: sa.Row[Any], cancelled: Callable[[], Set[tuple[int, str]]]) -> bool:
-        if slot.has_expired:
+    def _choose_form(self, usage: _Usage) -> None:
+        entry = self._journal[usage.stored.key] if usage.stored.job_id == FORWARDED else None
+        was_lowered = max(usage.forwarded, default=0) >= usage.size
+        usage.forwards = watch_of(self._connection.engine, self._tables).forwards(usage.stored.key, entry) and not was_lowered
+        if entry is not None and usage.forwards:
+            usage.floor = None if entry.owner is None else int(entry.owner)
+
+    def _is_held(self, slot: Any, cancelled: Callable[[], Set[tuple[int, str]]]) -> bool:
+        if slot.has_expired or slot.job_id is None:
             return False
         if slot.lease_runs is None:
             return (slot.job_id, slot.owner) in cancelled()
@@ -95,7 +132,7 @@ class Limits:
         usage.holders[number] = delivery.id, delivery.token
         usage.size = max(usage.size, limit.size)
         expires_at = usage.stored.now + timedelta(seconds=limit.expire_after)
-        self._new_slots.append({"key": f"{limit.key}/{number}", "job_id": delivery.id, "owner": delivery.token, "expires_at": expires_at})
+        usage.new_slots[number] = Entry(f"{limit.key}/{number}", delivery.id, delivery.token, expires_at)
 
     def add_waiter(self, key: str, delivery: Delivery) -> None:
         self._usage[key].new_waiters.append({"key": waiter_key(key, delivery.priority, delivery.id), "job_id": delivery.id})
@@ -112,17 +149,17 @@ class Limits:
         """
         found: dict[int, str] = {}
         for key, usage in self._usage.items():
-            if usage.has_waiting and (free := usage.size - len(usage.holders)) > 0:
-                ids = self._first_waiters(key, max(free, at_least))
-                usage.has_waiting = bool(ids)
+            if usage.floor is not None and (free := usage.size - len(usage.holders)) > 0:
+                ids = self._first_waiters(key, max(free, at_least), usage.floor)
+                usage.floor = rank_of(self._offered[ids[0]]) if ids else None
                 found |= dict.fromkeys(ids, key)
         return found
 
-    def _first_waiters(self, key: str, count: int) -> list[int]:
+    def _first_waiters(self, key: str, count: int, floor: int) -> list[int]:
         ids: list[int] = []
         page, after = count, None
         while True:
-            rows = read_waiters(self._connection, self._tables, key, page, after)
+            rows = read_waiters(self._connection, self._tables, key, page, floor=floor, after=after)
             for row in rows:
                 if row.key != waiter_key(row.waits_for, row.priority, row.job_id):
                     self._obsolete.add(row.key)
@@ -140,33 +177,74 @@ class Limits:
         """
         table = self._tables.keys
         self._obsolete.update(self._offered[id] for id in woken if id in self._offered)
-        changed = []
+        changed, slots = [], []
         for key, usage in self._usage.items():
-            owner = HAS_WAITING if usage.has_waiting or usage.new_waiters else None
+            slots += self._forward(key, usage) if usage.forwards else self._restore(key, usage)
+            owner = HAS_WAITING if usage.floor is not None or usage.new_waiters or usage.forwards else None
+            mark = FORWARDED if usage.forwards else None
             size = max(usage.size, max(usage.holders, default=0) + 1)
             if owner is None and not usage.holders:
                 self._obsolete.add(key + LOCK)
-            elif (owner, size) != (usage.stored.owner, usage.stored.size):
-                changed.append({"key": key + LOCK, "owner": owner, "count": size})
+            elif (owner, size, mark) != (usage.stored.owner, usage.stored.size, usage.stored.job_id):
+                changed.append({"key": key + LOCK, "owner": owner, "count": size, "job_id": mark})
         for keys in in_groups(sorted(self._obsolete)):
             self._connection.execute(self._database.delete_by_key(table), {"ids": keys})
         if changed:
-            self._database.insert_missing(self._connection, table, changed, update=("owner", "count"))
-        if self._new_slots:  # if release 0.2 has taken one meanwhile, this fails, and the transaction is repeated
-            self._database.insert_all(self._connection, table, self._new_slots)
+            self._database.insert_missing(self._connection, table, changed, update=("owner", "count", "job_id"))
+        if slots:  # if release 0.2 has taken one meanwhile, this fails, and the transaction is repeated
+            self._database.insert_all(self._connection, table, [{name: getattr(slot, name) for name in SLOT_COLUMNS} for slot in slots])
         if waiters := [row for usage in self._usage.values() for row in usage.new_waiters]:
             self._database.insert_missing(self._connection, table, waiters)
+        self._journal.flush()
+
+    def _forward(self, key: str, usage: _Usage) -> list[Entry]:
+        """
+        Put the changes of a limit into the journal. Returns the slots to insert.
+        """
+        journal = self._journal
+        for number in usage.forwarded - usage.holders.keys():
+            if journal[f"{key}/{number}"].job_id is not None:
+                journal.put(f"{key}/{number}", None, None)
+        for slot in usage.new_slots.values():
+            journal.put(slot.key, slot.job_id, slot.owner, slot.expires_at)
+        ranks = [rank_of(row["key"]) for row in usage.new_waiters] + ([] if usage.floor is None else [usage.floor])
+        floor = str(min(ranks)) if ranks else None
+        if usage.stored.job_id != FORWARDED or floor != journal[key + LOCK].owner or journal[key + LOCK].age > IDLE / 3:
+            journal.put(key + LOCK, None, floor)
+        return [Entry(slot.key, FORWARDED, OWNER) for number, slot in usage.new_slots.items() if number not in usage.forwarded]
+
+    def _restore(self, key: str, usage: _Usage) -> list[Entry]:
+        """
+        Take a limit out of the journal, if it is there. Returns the slots to insert.
+        """
+        if usage.stored.job_id == FORWARDED:
+            self._journal.drop(key + LOCK)
+        forwarded = {number: self._journal[f"{key}/{number}"] for number in usage.forwarded}
+        for slot in forwarded.values():
+            self._obsolete.add(slot.key)
+            self._journal.drop(slot.key)
+        return [slot for number, slot in (forwarded | usage.new_slots).items() if number in usage.holders]
 
 
 def stalled_limits(connection: sa.Connection, tables: Tables, cancelled: Set[tuple[int, str]]) -> dict[str, int]:
     """
-    The limits that have waiters and a free slot, or nobody at all, each with its first waiter's id or 0. Takes no locks.
+    The limits that have waiters and a free slot, or nobody at all, each with its first waiter's id or 0. Also forwarded ones that are
+    due to be restored. Takes no locks.
     """
     limits = {row.key.removesuffix(LOCK): row for row in connection.execute(limits_in_use(tables))}
+    journal, is_on = Journal(connection, tables, KIND), watch_of(connection.engine, tables).is_on
+    forwarded = [key for key, row in limits.items() if row.job_id == FORWARDED]
+    journal.read(key + LOCK for key in forwarded if is_on)
+    idle = [key for key in forwarded if not is_on or journal[key + LOCK].is_idle]
+    floors = {key: journal[key + LOCK].owner for key in set(forwarded).difference(idle)}
+    limits = {key: row for key, row in limits.items() if row.job_id != FORWARDED or floors.get(key) is not None}
     held = Counter(
         slot.key.rpartition("/")[0]
-        for slot in read_slots(connection, tables, {key: row.size for key, row in limits.items()}, lock=False)
+        for slot in read_holders(connection, tables, {key: row.size for key, row in limits.items()})
         if not slot.has_expired and (slot.lease_runs or (slot.job_id, slot.owner) in cancelled)
     )
     stalled = [key for key, row in limits.items() if held[key] < (row.size if row.owner == HAS_WAITING else 1)]
-    return {key: next((row.job_id for row in read_waiters(connection, tables, key, 1)), 0) for key in stalled[:MAX_IDS_PER_STATEMENT]}
+    found = dict.fromkeys(idle[:MAX_IDS_PER_STATEMENT], FORWARDED)
+    for key in stalled[:MAX_IDS_PER_STATEMENT]:
+        found[key] = next((row.job_id for row in read_waiters(connection, tables, key, 1, floor=int(floors.get(key) or 0))), 0)
+    return found

@@ -11,18 +11,18 @@ import sqlalchemy as sa
 
 from .._database import MAX_IDS_PER_STATEMENT, Database, by_ordered_index, database_of, in_groups, now
 from .._database.schema import Query, Tables, built_once
-from .turns import in_line
+from .turns import from_floor, in_line
 
 __all__ = ["lock_backlog", "read_line", "read_lines"]
 
 MAX_ROWS = 2000
 
 
-def read_line(connection: sa.Connection, tables: Tables, key: str, count: int) -> Sequence[Any]:
+def read_line(connection: sa.Connection, tables: Tables, key: str, floor: int, count: int) -> Sequence[Any]:
     """
-    The first jobs of a key: id, name, queue, priority, the length of the payload, the headers and the batch.
+    The first jobs of a key, from its floor on: id, name, queue, priority, the length of the payload, the headers and the batch.
     """
-    return connection.execute(_line(tables), {"key": key, "count": count}).all()
+    return connection.execute(_line(tables, floor > 0), {"key": key, "floor": floor, "count": count}).all()
 
 
 def read_lines(connection: sa.Connection, tables: Tables, keys: Set[str], last_id: int) -> dict[str, list[int]]:
@@ -47,11 +47,12 @@ def lock_backlog(connection: sa.Connection, tables: Tables, keys: Set[str], firs
 
 
 @built_once
-def _line(tables: Tables) -> Query:
+def _line(tables: Tables, has_floor: bool) -> Query:
     jobs = tables.jobs.c
     query = sa.select(jobs.id, jobs.name, jobs.queue, jobs.priority, sa.func.length(jobs.payload), jobs.headers, jobs.batch_id)
-    query = query.where(jobs.ordered_by == sa.bindparam("key"), in_line(tables))
-    return by_ordered_index(query.order_by(jobs.id).limit(sa.bindparam("count", type_=sa.Integer())), tables)
+    key, floor = sa.bindparam("key", type_=jobs.ordered_by.type), sa.bindparam("floor", type_=sa.BigInteger())
+    query = from_floor(query, tables, key, floor) if has_floor else query.where(jobs.ordered_by == key).order_by(jobs.id)
+    return by_ordered_index(query.where(in_line(tables)).limit(sa.bindparam("count", type_=sa.Integer())), tables)
 
 
 @built_once

@@ -33,7 +33,7 @@ class Repairer:
         Returns the seconds until the next run, if the search was slow.
         """
         began = self._clock()
-        self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in self._repairs.find_stalls()}
+        self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in self._repairs.watch()}
         pause = min((self._clock() - began) / MAX_SHARE, MAX_PAUSE)
         if self._repairs.repair([stall for stall, seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]):
             self._wake()

@@ -136,5 +136,7 @@ def is_retained(model: Model, system: System, table: str, row: dict[str, object]
         return row["name"] in (*system.initial_controls, "copied_from", "last_batch_id") or str(row["name"]).startswith(
             ("cancel:", "stopping:")
         )
+    if table == "keys" and str(row["key"]).startswith("journal:"):  # the note of a job that was replaced into another order key
+        return True
     # A DELETE by hand leaves the row of the job's unique key. The key is free, and the next push takes the row over.
     return table == "keys" and row["job_id"] in model.deleted and str(row["key"]).startswith("unique:")

@@ -89,6 +89,7 @@ from sqlqueue._telemetry.event_bus import Listeners
 from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
+from sqlqueue._waiting import journal, snapshots
 from sqlqueue._waiting.admission import acquire_slot
 from sqlqueue._worker import Summary, change_listener, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
@@ -223,6 +224,7 @@ __all__ = [
     "held",
     "is_failover",
     "job_source",
+    "journal",
     "judge",
     "kind_of",
     "lanes",
@@ -262,6 +264,7 @@ __all__ = [
     "settle_policy",
     "shorten_lock_waits",
     "shutdown_policy",
+    "snapshots",
     "start",
     "steering",
     "store_jobs",

@@ -165,6 +165,8 @@ class Database(ABC):
     """One statement can write a job and its unique key: `insert_with_key`."""
     reuses_ids: ClassVar[bool] = False
     """The id of the newest row is used again once it is deleted, except in the jobs table."""
+    walks_dead_rows: ClassVar[bool] = False
+    """A lookup reads every version of its row that an old snapshot keeps alive."""
     has_old_snapshots: ClassVar[bool] = False
     """A plain SELECT can be older than a locking one in the same transaction, at the level that applications use."""
 
@@ -314,6 +316,18 @@ class Database(ABC):
         As `findings`: the transactions that have kept the server from removing old rows for a minute.
         """
         yield from ()
+
+    def oldest_snapshot(self, connection: sa.Connection) -> tuple[int, int]:
+        """
+        The number of the oldest transaction whose dead rows have to be kept, and that of the next one, where `walks_dead_rows`.
+        """
+        return 0, 0
+
+    def writers(self, connection: sa.Connection, table: sa.Table) -> set[str | None]:
+        """
+        Identifies the open transactions that write to a table, where `walks_dead_rows`. None stands for any that cannot be identified.
+        """
+        return {None}
 
     # --- rows by their keys -----------------------------------------------------------------------------------------------
 

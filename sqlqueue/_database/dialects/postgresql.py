@@ -78,6 +78,7 @@ class PostgreSQL(Database):
     driver = package = "psycopg"
     poll_max = 1.0
     writes_with_key = True
+    walks_dead_rows = True
     tls_example = "sslmode=verify-full&sslrootcert=/path/to/ca.pem"
 
     def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -239,6 +240,23 @@ class PostgreSQL(Database):
             )
             SELECT array_agg(id) AS ids FROM deleted"""  # one row is read much faster than 500
         return connection.scalar(text(statement, "ids"), {"ids": _id_array(ids), "token": token}) or []
+
+    def oldest_snapshot(self, connection: sa.Connection) -> tuple[int, int]:
+        # Every role may read these columns. Our own snapshot reaches back to the oldest open write, also a prepared one.
+        statement = """
+            SELECT max(age(held)), CAST(CAST(pg_snapshot_xmax(pg_current_snapshot()) AS text) AS bigint) FROM (
+                SELECT backend_xmin AS held FROM pg_stat_activity WHERE datname = current_database() OR datname IS NULL
+                UNION ALL SELECT xmin FROM pg_replication_slots
+            ) AS snapshots"""
+        age, following = connection.execute(text(statement)).one()
+        return following - (age or 0), following
+
+    def writers(self, connection: sa.Connection, table: sa.Table) -> set[str | None]:
+        statement = """
+            SELECT CASE WHEN pid IS NOT NULL THEN virtualtransaction END FROM pg_locks
+            WHERE relation = to_regclass(:table) AND mode = 'RowExclusiveLock'
+                AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"""
+        return set(connection.scalars(text(statement), {"table": table_name(connection, table)}))
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         next_at = _readable("first.available_at")

@@ -1,0 +1,145 @@
+"""
+Where the state of busy order keys and limits is kept while PostgreSQL holds an old snapshot.
+
+Vacuum cannot remove old row versions then, and a lookup reads every version of its row. So a busy row is *forwarded*: it is still locked,
+but no longer written. Each change inserts an entry with a higher number into the table of keys and deletes the one before. A descending
+index scan finds the newest at once.
+
+A forwarded row always says that jobs wait, and release 0.3 takes it for held. See `snapshots.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime, timedelta
+from hashlib import blake2b
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from .._database import database_of, in_groups, json_rows, now, rows_as_json
+from .._database.schema import EARLIEST, Query, Tables, built_once
+
+__all__ = ["FORWARDED", "IDLE", "ONE", "OWNER", "Entry", "Journal", "has_prefix", "lease_runs", "name_of", "prefix_of"]
+
+FORWARDED, OWNER = -(2**62), "journal"
+"""The job id of a forwarded row, and the token of a forwarded slot."""
+ONE = sa.literal_column("1", sa.Integer())  # with a parameter as its LIMIT, PostgreSQL plans each execution anew
+IDLE = 60.0  # seconds without a change after which a key returns to its own row
+KEPT = timedelta(days=1)  # an entry that nobody has deleted
+DIGITS = 18
+MICROSECOND = timedelta(microseconds=1)
+
+
+class Entry(NamedTuple):
+    """
+    The value of a forwarded row, under that row's key. It is empty and infinitely old if the journal has none.
+    """
+
+    key: str
+    job_id: int | None = None
+    owner: str | None = None
+    expires_at: datetime | None = None
+    has_expired: bool = False
+    lease_runs: bool | None = None
+    age: float = float("inf")
+
+    @property
+    def is_idle(self) -> bool:
+        return self.age > IDLE
+
+
+class Journal:
+    """
+    The entries that one transaction reads and writes. To write one, it has to lock the key and then read the entry.
+    """
+
+    def __init__(self, connection: sa.Connection, tables: Tables, kind: str) -> None:
+        self._connection = connection
+        self._tables = tables
+        self._database = database_of(connection.dialect)
+        self._kind = kind
+        self._entries: dict[str, Entry] = {}
+        self._numbers: dict[str, int] = {}
+        self._changes: dict[str, Entry | None] = {}
+        self._now = EARLIEST
+
+    def __getitem__(self, key: str) -> Entry:
+        return self._entries[key]
+
+    def read(self, keys: Iterable[str]) -> None:
+        missing = {prefix_of(self._kind, key): key for key in keys if key not in self._entries}
+        self._entries |= {key: Entry(key) for key in missing.values()}
+        # Other databases have forwarded rows only from a copy, during which nothing ran.
+        for group in in_groups(list(missing)) if self._database.walks_dead_rows else ():
+            listed = rows_as_json(self._connection.dialect, self._tables.keys, {"key": group})
+            rows = self._connection.execute(_newest(self._tables), {"rows": listed}).all()
+            self._now = rows[0].now
+            for name, *values, _ in rows:
+                if name is not None:
+                    key, number = missing[name[:-DIGITS]], int(name[-DIGITS:])
+                    self._numbers[key] = number
+                    self._entries[key] = Entry(key, *values)._replace(age=(self._moment - number) / 1e6)
+
+    def put(self, key: str, job_id: int | None, owner: str | None, expires_at: datetime | None = None) -> None:
+        self._changes[key] = Entry(key, job_id, owner, expires_at)
+
+    def drop(self, key: str) -> None:
+        self._changes[key] = None
+
+    def flush(self) -> None:
+        self.read(self._changes)  # of a row that is forwarded only now, release 0.3 may have left an entry behind
+        table = self._tables.keys
+        for names in in_groups([self._name(key, self._numbers[key]) for key in self._changes.keys() & self._numbers.keys()]):
+            self._connection.execute(self._database.delete_by_key(table), {"ids": names})
+        rows = [
+            {
+                "key": self._name(key, max(self._moment, self._numbers.get(key, 0) + 1)),
+                "job_id": entry.job_id,
+                "owner": entry.owner,
+                "expires_at": entry.expires_at or self._now + KEPT,
+            }
+            for key, entry in self._changes.items()
+            if entry is not None
+        ]
+        if rows:
+            self._database.insert_all(self._connection, table, rows)
+
+    @property
+    def _moment(self) -> int:
+        return (self._now - EARLIEST) // MICROSECOND
+
+    def _name(self, key: str, number: int) -> str:
+        return name_of(self._kind, key, number)
+
+
+def prefix_of(kind: str, key: str) -> str:
+    """
+    A fixed number of digits, so that the entries of a key are one range in every collation.
+    """
+    return f"{OWNER}:{int.from_bytes(blake2b(f'{kind}:{key}'.encode(), digest_size=16).digest()):039d}"
+
+
+def name_of(kind: str, key: str, number: int) -> str:
+    return f"{prefix_of(kind, key)}{number:0{DIGITS}d}"
+
+
+def has_prefix(tables: Tables, prefix: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
+    return tables.keys.c.key.between(prefix + "0" * DIGITS, prefix + "9" * DIGITS)
+
+
+def lease_runs(tables: Tables, slot: sa.FromClause) -> sa.Label[bool]:
+    """
+    Whether the lease in a row of the table of keys has time left. NULL if its job has been settled or claimed again.
+    """
+    jobs = tables.jobs.c
+    is_holder = (jobs.id == slot.c.job_id, jobs.reserved_token == slot.c.owner, jobs.reserved_until.is_not(None))
+    return sa.select(jobs.available_at > now()).where(*is_holder).scalar_subquery().label("lease_runs")
+
+
+@built_once
+def _newest(tables: Tables) -> Query:
+    keys, listed = tables.keys.c, json_rows({"key": tables.keys.c.key.type})
+    entry = sa.select(tables.keys).where(has_prefix(tables, listed.c.key)).order_by(keys.key.desc()).limit(ONE).lateral("entry")
+    values = entry.c.job_id, entry.c.owner, entry.c.expires_at, entry.c.expires_at <= now(), lease_runs(tables, entry)
+    return sa.select(entry.c.key, *values, now().label("now")).select_from(listed.outerjoin(entry, sa.true()))

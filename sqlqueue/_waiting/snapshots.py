@@ -1,0 +1,118 @@
+"""
+Notices an old snapshot on PostgreSQL, and decides which keys use the journal meanwhile.
+
+Release 0.3 cannot read the journal, so it is not used while such a worker is alive. One that has only just started is stopped by the
+*fence*: leases of cancelled jobs, under the id that forwarded rows name. It parks its jobs until the rows are restored or the fence ends.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import Counter, deque
+from weakref import WeakKeyDictionary
+
+import sqlalchemy as sa
+
+from .._database import after, database_of
+from .._database.connections.transactions import Run
+from .._database.schema import Tables, built_once
+from .cancelled import keep_lease
+from .journal import FORWARDED, OWNER, Entry
+
+__all__ = ["SnapshotWatch", "watch_of"]
+
+OLD, LOOKS = 200, 3  # a snapshot is old after so many transactions, and so many looks
+BUSY = 4  # transactions of this process that lock a key, between two renewals of the fence
+FENCE_SECONDS, RENEW_EVERY = 900.0, 60.0
+ALIVE_FOR = 60 * 1_000_000  # microseconds after a heartbeat
+
+
+class SnapshotWatch:
+    """
+    What one process knows. Unless a worker calls `look` regularly, it restores each forwarded row that it locks.
+    """
+
+    def __init__(self) -> None:
+        self.horizon = 0
+        """No open or later transaction pushes a job with a lower id."""
+        self.has_seen_keys = False
+        """Since the last look."""
+        self._highest = 0
+        self._awaited: tuple[int, set[str | None]] | None = None
+        """The next horizon, and the transactions that have to end first."""
+        self._looks: deque[int] = deque(maxlen=LOOKS)
+        """The number of the next transaction at each."""
+        self._fenced_at = -math.inf
+        self._uses: Counter[str] = Counter()
+
+    @property
+    def is_on(self) -> bool:
+        return time.monotonic() - self._fenced_at < 2 * RENEW_EVERY
+
+    def forwards(self, key: str, entry: Entry | None) -> bool:
+        """
+        Whether a key that has just been locked belongs in the journal. `entry` is None unless it is there already.
+        """
+        self.has_seen_keys = True
+        if not self.is_on:
+            return False
+        if entry is not None:
+            return not entry.is_idle
+        self._uses[key] += 1
+        return self._uses[key] >= BUSY
+
+    def note_claimed(self, id: int) -> None:
+        self._highest = max(self._highest, id)
+
+    def look(self, write: Run, tables: Tables) -> None:
+        """
+        Use the journal for as long as there is an old snapshot.
+        """
+        self.has_seen_keys = False
+        oldest, following = write(lambda connection: database_of(connection.dialect).oldest_snapshot(connection))
+        is_old = bool(self._looks) and oldest < min(self._looks[0], following - OLD)
+        self._looks.append(following)
+        if not is_old or write(lambda connection: _has_earlier_release(connection, tables)):
+            self._fenced_at, self._uses = -math.inf, Counter()
+            self.horizon, self._highest, self._awaited = 0, 0, None  # after a failover, ids may be lower than they were
+            return
+        if (began := time.monotonic()) - self._fenced_at > RENEW_EVERY:
+            write(lambda connection: _renew_fence(connection, tables))
+            self._fenced_at, self._uses = began, Counter()
+        self._raise_horizon(write, tables)
+
+    def _raise_horizon(self, write: Run, tables: Tables) -> None:
+        """
+        A push locks the table before it draws an id. So each id below a claimed one is committed, or belongs to one of today's writers.
+        """
+        highest, awaited = self._highest, self._awaited
+        writers = write(lambda connection: database_of(connection.dialect).writers(connection, tables.jobs))
+        if not writers:
+            self.horizon, self._awaited = highest, None
+        elif None in writers:  # a prepared transaction, which may be any of those that were awaited
+            return
+        elif awaited is None or not awaited[1] & writers:
+            self.horizon, self._awaited = awaited[0] if awaited else self.horizon, (highest, writers)
+
+
+def watch_of(engine: sa.Engine, tables: Tables) -> SnapshotWatch:
+    watches = _watches(tables)
+    return watches.get(engine) or watches.setdefault(engine, SnapshotWatch())
+
+
+@built_once
+def _watches(tables: Tables) -> WeakKeyDictionary[sa.Engine, SnapshotWatch]:
+    return WeakKeyDictionary()
+
+
+def _has_earlier_release(connection: sa.Connection, tables: Tables) -> bool:
+    workers = tables.workers.c
+    is_alive = workers.heartbeat > after(sa.literal(-ALIVE_FOR, sa.BigInteger()))
+    is_earlier = sa.func.substr(workers.version, 1, 4).in_(("0.2.", "0.3."))
+    return bool(connection.scalar(sa.select(sa.exists().where(is_alive, is_earlier))))
+
+
+def _renew_fence(connection: sa.Connection, tables: Tables) -> None:
+    for id in (FORWARDED, -FORWARDED):  # a slot names its holder as it is, a turn negated
+        keep_lease(connection, tables, (id, OWNER), FENCE_SECONDS)

@@ -1,0 +1,37 @@
+"""
+An old snapshot on PostgreSQL, under which busy order keys and limits move into the journal.
+"""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+
+import sqlalchemy as sa
+
+from tests.support.internals import consumer_of, journal, own_database, snapshots, tables_of
+
+
+@contextmanager
+def old_snapshot(url):
+    engine = sa.create_engine(url, poolclass=sa.NullPool)
+    with engine.connect().execution_options(isolation_level="REPEATABLE READ") as report:
+        report.exec_driver_sql("SELECT 1")
+        with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+            connection.exec_driver_sql(
+                f"DO $$ BEGIN FOR n IN 0..{snapshots.OLD} LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
+            )
+        yield
+
+
+def look(queue):
+    """What a busy worker does every second, but without the repair."""
+    snapshots.watch_of(own_database(queue).engine, tables_of(queue)).has_seen_keys = True
+    return consumer_of(queue).repairs.watch()
+
+
+def forwarded(observer, queue):
+    """The keys of the rows that are forwarded."""
+    tables = tables_of(queue)
+    with observer.connect() as connection:
+        queries = (sa.select(table.c.key).where(table.c.job_id == journal.FORWARDED) for table in (tables.turns, tables.keys))
+        return [key for query in queries for key in connection.scalars(query)]
