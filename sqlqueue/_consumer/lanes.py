@@ -177,6 +177,16 @@ class LaneCache:
         for known in list(self._known.values()):
             known.is_outdated = True
 
+    def rewind(self, queue: str, priority: int, due: datetime) -> None:
+        """
+        Lower the low-water marks for a job that is back at its old position. Under an old snapshot the next search may be seconds away.
+        """
+        for known in list(self._known.values()):
+            for lane in (one for one in (*known.lanes, *known.emptied) if (one.queue, one.priority) == (queue, priority)):
+                for prefetch in (False, True):
+                    if (mark := known.mark(lane, prefetch)) is not None:
+                        known.low_water_marks[lane, prefetch] = min(mark, (due, 0))
+
     def search(self, connection: sa.Connection, queues: Sequence[str]) -> KnownLanes:
         """
         Search for the lanes of these queues, and remember them.

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import sqlalchemy as sa
 
@@ -106,7 +106,7 @@ class OutcomeWriter:
         if handover is not None:
             claims[-1].report(self._listeners)
         results.batches = work.batches
-        results.has_woken = self._repairs.follow_up(FollowUp(keys=work.keys, has_woken=work.has_woken or results.has_woken))
+        results.has_woken = self._repairs.follow_up(replace(work, batches=set(), has_woken=work.has_woken or results.has_woken))
         for one, _ in group if maybe_applied else ():
             if one.id not in results.blocked:
                 maybe_applied.pop((one.id, one.token), None)

@@ -30,6 +30,9 @@ class Repairs:
         """
         Returns whether more jobs may be due now. Errors are logged.
         """
+        if work.unparked and database_of(self._database.engine.dialect).walks_dead_rows:
+            for job in work.unparked:
+                self._lanes.rewind(job.queue, job.priority, job.due_at)
         if has_changed := follow_up(self._database.write, self._tables, work):
             self._lanes.invalidate()
         return has_changed

@@ -49,7 +49,7 @@ def follow_up(write: Run, tables: Tables, work: FollowUp) -> bool:
     def hand_on(connection: sa.Connection) -> bool:
         admission = Admission(connection, tables)
         admission.recheck(work.keys)
-        return admission.flush(work.wake_at_least)[0] > 0
+        return bool(admission.flush(work.wake_at_least)[0])
 
     has_changed = work.has_woken
     if work.keys:

@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -46,6 +47,8 @@ class FollowUp:
     """Some jobs are back at their old positions in the queue, or are new in a lane that may not be known."""
     wake_at_least: int = 0
     """So many waiters of each limit that has a free slot."""
+    unparked: Sequence[sa.Row[Any]] = ()
+    """The `queue`, `priority` and `due_at` of each."""
 
 
 def needs_row(registry: Registry, delivery: Delivery) -> bool:
@@ -125,7 +128,7 @@ class Transition:
 
     def finish(self) -> FollowUp:
         woken, keys = self.admission.flush()
-        return FollowUp(self._batches, keys, woken > 0 or self._has_pushed)
+        return FollowUp(self._batches, keys, bool(woken) or self._has_pushed, unparked=woken)
 
     def _read_links(self, endings: list[Ending]) -> tuple[list[Ending], dict[int, Workflow]]:
         """

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -173,9 +174,9 @@ class Admission:
     def leased(self, ids: Iterable[int]) -> None:
         self._leased.update(ids)
 
-    def flush(self, wake_at_least: int = 0) -> tuple[int, Keys]:
+    def flush(self, wake_at_least: int = 0) -> tuple[list[sa.Row[Any]], Keys]:
         """
-        Write everything. Returns how many jobs were unparked, and the keys whose next job is locked by another transaction.
+        Write everything. Returns the jobs that were unparked, and the keys whose next job is locked by another transaction.
 
         Args:
             wake_at_least: so many waiters of each limit that has a free slot.
@@ -186,8 +187,10 @@ class Admission:
         park(self._connection, self._tables, self._blocked)
         mark_abandoned(self._connection, self._tables, self._abandoned)
         self._turns.flush()
-        self._limits.flush(woken | self._leased)
-        return len(woken), Keys({by_turn[id] for id in skipped & by_turn.keys()}, {by_limit[id] for id in skipped & by_limit.keys()})
+        self._limits.flush(woken.keys() | self._leased)
+        return list(woken.values()), Keys(
+            {by_turn[id] for id in skipped & by_turn.keys()}, {by_limit[id] for id in skipped & by_limit.keys()}
+        )
 
 
 def acquire_slot(connection: sa.Connection, tables: Tables, delivery: Delivery, limit: Limit) -> bool:

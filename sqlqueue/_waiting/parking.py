@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -44,21 +45,22 @@ def mark_abandoned(connection: sa.Connection, tables: Tables, ids: Iterable[int]
         connection.execute(sa.update(tables.jobs).where(chosen).values(reserved_token=ABANDONED), {"ids": group})
 
 
-def unpark(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> tuple[set[int], set[int]]:
+def unpark(connection: sa.Connection, tables: Tables, ids: Iterable[int]) -> tuple[dict[int, sa.Row[Any]], set[int]]:
     """
-    Return parked jobs to their old positions in the queue. Returns their ids, and those of rows that another transaction has locked.
+    Return parked jobs to their old positions in the queue. Returns their `queue`, `priority` and `due_at` by id, and the ids of rows
+    that another transaction has locked.
     """
     database = database_of(connection.dialect)
-    woken: dict[int, str] = {}
+    woken: dict[int, sa.Row[Any]] = {}
     skipped = set(ids)
     for group in in_groups(sorted(skipped)):
         rows = connection.execute(_locking(tables, database), {"ids": group}).all()
         skipped -= {row.id for row in rows}
-        if parked := {row.id: row.queue for row in rows if row.is_parked}:
+        if parked := {row.id: row for row in rows if row.is_parked}:
             connection.execute(_unparking(tables, database), {"ids": list(parked)})
             woken |= parked
-    wake_workers(connection, tables, woken.values())
-    return set(woken), skipped
+    wake_workers(connection, tables, [row.queue for row in woken.values()])
+    return woken, skipped
 
 
 @built_once
@@ -79,7 +81,10 @@ def _parking(tables: Tables, database: Database) -> sa.Update:
 
 @built_once
 def _locking(tables: Tables, database: Database) -> Query:
-    return database.lock_by_key(sa.select(tables.jobs.c.id, tables.jobs.c.queue, is_parked(tables).label("is_parked")), tables.jobs)
+    jobs = tables.jobs.c
+    return database.lock_by_key(
+        sa.select(jobs.id, jobs.queue, jobs.priority, jobs.due_at, is_parked(tables).label("is_parked")), tables.jobs
+    )
 
 
 @built_once
