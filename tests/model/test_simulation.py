@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.model.simulation.tables import Tables
-from tests.model.simulation.world import World
+from tests.model.simulation.world import OLD_SNAPSHOT_SEEDS, World
 from tests.support.servers import Database
 
 SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
@@ -64,6 +64,12 @@ def test_workers_keep_the_guarantees_in_all_situations_that_the_simulation_is_fo
         if seed in seeds or not all(reached[situation] for situation in expected):
             reached += simulate(seed).history.reached
     assert [situation for situation in expected if not reached[situation]] == []
+
+
+@pytest.mark.nightly
+@pytest.mark.databases("postgresql")
+def test_workers_keep_the_guarantees_under_an_old_snapshot(simulate):
+    assert sum(simulate(seed).history.reached["journal"] for seed in OLD_SNAPSHOT_SEEDS[:20])
 
 
 @pytest.mark.slow

@@ -21,9 +21,9 @@ from tests.support.workers import expire, push
 pytestmark = pytest.mark.databases("postgresql")
 one_at_a_time = pytest.mark.parametrize("options", [{"ordered_by": "key"}, {"limit": 1}], ids=["turn", "slot"])
 
-# The entries that index scans have returned, dead ones included. The search for lanes is not the subject here.
+# The entries that index scans have returned, dead ones included. Those of the lanes are not the subject here.
 ENTRIES_READ = """
-    SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid)) FROM pg_stat_user_indexes WHERE indexrelname NOT LIKE '%%ready%%'"""
+    SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid)) FROM pg_stat_user_indexes WHERE indexrelname !~ 'ready|lanes'"""
 
 
 def claim(queue, name="default"):

@@ -27,7 +27,7 @@ from tests.model.simulation.tables import Tables
 from tests.model.simulation.wakeups import Notifications
 from tests.model.simulation.workers import Worker
 from tests.model.simulation.workloads import WORKLOADS
-from tests.support.internals import database_of, faults, relay_sender, relay_throttle, transactions
+from tests.support.internals import database_of, faults, relay_sender, relay_throttle, snapshots, transactions
 
 SECONDS = 6.0
 """For which work is pushed, and faults strike."""
@@ -35,11 +35,14 @@ AUDIT_EVERY = 0.1
 MAX_QUEUED = 150
 """Producers wait while there are more jobs."""
 PATIENCE = 300.0
+OLD_SNAPSHOT_SEEDS = range(2000, 3000)
+"""And every other one of the new seeds. It matters on PostgreSQL only."""
 
 
 class World:
     def __init__(self, tables: Tables, seed: int) -> None:
         self.tables = tables
+        self._has_old_snapshot = seed in OLD_SNAPSHOT_SEEDS or (seed >= 2**16 and seed % 2 == 1)
         self.random = random = Random(seed)
         self.scheduler = Scheduler(Random(random.random()))
         self.history = History()
@@ -99,10 +102,17 @@ class World:
         patch.setattr(relay_throttle, "MAX_WAIT", 0)
         patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
         patch.setattr("random.random", Random(self.random.random()).random)
+        patch.setattr(snapshots, "BUSY", 1)
+        patch.setattr(type(database_of(self.tables.dialect)), "oldest_snapshot", lambda *arguments: self._oldest_snapshot())
         if self.notifications.are_sent:
             kind = type(database_of(self.tables.dialect))
             listen = kind.listen
             patch.setattr(kind, "listen", lambda *arguments: self.notifications.wrap(listen(*arguments)))
+
+    def _oldest_snapshot(self) -> tuple[int, int]:
+        """Only pretended: what matters is that workers move keys into the journal, and out of it while jobs still run."""
+        following = int((self.scheduler.now + 1) * 1e6)
+        return 0 if self._has_old_snapshot and self.scheduler.now < 1.5 * SECONDS else following, following
 
     def new_application(self) -> Application:
         self._stack.callback((application := Application(self)).close)
@@ -139,6 +149,8 @@ class World:
         for number in count(1):
             self.scheduler.sleep(AUDIT_EVERY)
             audits.audit(self)
+            if self._has_old_snapshot:
+                self.history.reached["journal"] += any(row.key.startswith("journal:") for row in self.tables.all_of("keys"))
             if number % 10 == 0 and self.scheduler.now < 2 * SECONDS:
                 audits.check_batches(self)
 
