@@ -65,17 +65,19 @@ def prepare(connection, history):
 def metering(connection):
     """The statements that touch many more buffers than their rows need, with the highest number."""
     relations = connection.exec_driver_sql("SELECT oid FROM pg_class WHERE starts_with(relname, 'sqlqueue_')").scalars()
-    counters, costly = COUNTERS % ",".join(map(str, relations)), {}
+    counters, costly, searches = COUNTERS % ",".join(map(str, relations)), {}, []
 
-    def before(connection, cursor, statement, parameters, *_):
-        if "WITH RECURSIVE lane" in statement:  # the first search to meet a dead row pays for it, whatever its plan
-            cursor.connection.execute(statement, parameters)
+    def before(connection, cursor, *_):
         connection.info["counters"] = cursor.connection.execute(counters).fetchone()
 
     def after(connection, cursor, statement, parameters, *_):
         buffers, written = (
             int(new - old) for new, old in zip(cursor.connection.execute(counters).fetchone(), connection.info["counters"], strict=True)
         )
+        if "WITH RECURSIVE lane" in statement:  # only the first: later ones pass over dead rows, whatever their plan
+            if searches:
+                return
+            searches.append(statement)
         asked = max(len(parameters), str(parameters.get("ids")).count(",")) if isinstance(parameters, dict) else 0
         if buffers > 50 + 30 * max(written, asked, cursor.rowcount):
             statement = " ".join(statement.split())
