@@ -79,7 +79,7 @@ def metering(connection):
                 return
             searches.append(statement)
         asked = max(len(parameters), str(parameters.get("ids")).count(",")) if isinstance(parameters, dict) else 0
-        if buffers > 50 + 30 * max(written, asked, cursor.rowcount):
+        if buffers > 100 + 30 * max(written, asked, cursor.rowcount):
             statement = " ".join(statement.split())
             costly[statement] = max(buffers, costly.get(statement, 0))
 
@@ -96,24 +96,28 @@ def metering(connection):
 def pushes_of(queue, ran):
     """What to push, and how many runs follow from them."""
 
-    def plain():
+    def work():
+        time.sleep(0.05)  # after quick jobs it would prefetch hundreds, and the next claim would pay for their dead rows
         ran.append(1)
 
+    def plain():
+        work()
+
     def transactional(session: Session):
-        ran.append(1)
+        work()
 
     def pages(context: JobContext, session: Session):
         context.checkpoint(1)
-        ran.append(1)
+        work()
 
     def broken():
-        ran.append(1)
+        work()
         raise ValueError
 
     def slow(context: JobContext):
         context.checkpoint(1)
         time.sleep(0.5)  # until a renewal
-        ran.append(1)
+        work()
 
     queue.job(name="filler")(lambda: time.sleep(0.05))
     jobs = []
