@@ -122,6 +122,8 @@ def measure(server: Server, pairs: Sequence[tuple[Entry, str]], load: Load) -> l
         for start in (Run.start_worker, Run.start_producer):
             for run in runs:
                 start(run)
+        for run in runs:
+            run.worker.wait_for(run.started, load.rate)
         time.sleep(WARM_UP)
         print(f"{load.rate} jobs a second each. Backlog and buffers a job of: {'; '.join(f'{run.label}, {run.kind}' for run in runs)}")
         began, (idle, total) = time.monotonic(), machine_ticks()
