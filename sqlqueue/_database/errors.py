@@ -7,6 +7,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import Any
 
+from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import DBAPIError, InterfaceError, InternalError, OperationalError, SQLAlchemyError
 from sqlalchemy.exc import TimeoutError as PoolTimeout
 
@@ -17,10 +18,12 @@ __all__ = [
     "ErrorKind",
     "first_line",
     "is_failover",
+    "is_lack_of_connection",
     "is_serialization_failure",
     "is_temporary",
     "kind_of",
     "may_be_of_one_row",
+    "note_failed_connect",
 ]
 
 DATABASE_ERRORS = (DBAPIError, PoolTimeout)
@@ -164,6 +167,27 @@ def is_temporary(error: BaseException) -> bool:
     if hasattr(error, "sqlstate"):
         error = DBAPIError(None, None, error)
     return isinstance(error, DATABASE_ERRORS) and kind_of(error).is_transient
+
+
+def note_failed_connect(context: ExceptionContext) -> None:
+    """
+    For `handle_error`. Later on, an error at login cannot be told from a lost COMMIT: libpq gives neither a code.
+    """
+    if context.connection is None and context.sqlalchemy_exception is not None:
+        vars(context.sqlalchemy_exception)["sqlqueue_at_connect"] = True
+
+
+def is_lack_of_connection(error: BaseException) -> bool:
+    """
+    Whether a server has too many connections, or an engine that the queue knows cannot connect at present.
+    """
+    if issubclass(type(error), DBAPIError):
+        wrapped: Any = error
+        if "sqlqueue_at_connect" in vars(wrapped):
+            return kind_of(wrapped).is_transient
+        number, state = _codes(wrapped.orig)
+        return wrapped.statement is None and (state == "53300" or number in (1040, 1203, 1226))
+    return getattr(type(error), "sqlstate", None) == "53300"  # asyncpg's own, which SQLAlchemy may not have wrapped
 
 
 def is_failover(error: BaseException | None) -> bool:

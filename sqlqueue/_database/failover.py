@@ -10,7 +10,7 @@ from weakref import WeakSet
 
 from sqlalchemy.engine import Engine, ExceptionContext, Transaction
 
-from .errors import is_failover
+from .errors import is_failover, note_failed_connect
 from .listening import listen_once
 
 __all__ = ["failover_during", "follow_failovers"]
@@ -34,6 +34,7 @@ def failover_during(transaction: Transaction | None) -> bool:
 
 
 def _disconnect_after_failover(context: ExceptionContext) -> None:
+    note_failed_connect(context)
     connection = context.connection
     if connection is None or connection.get_execution_options().get("postgresql_readonly"):
         return

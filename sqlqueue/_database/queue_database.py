@@ -97,6 +97,14 @@ class QueueDatabase:
         if isinstance(self._async_source, OwnAsyncEngines):
             self._async_source.close()
 
+    def shrink_pools(self) -> None:
+        """
+        Close the queue's own connections that have been unused for a while. Async pools do that by themselves.
+        """
+        if self._transactions is not None and self._producer is not None:
+            self._transactions.shrink()
+            self._producer.shrink()
+
     def _set_source(self, engine: str | URL | Engine | AsyncEngine) -> None:
         self.source = source = _source(engine)
         self._async_source = OwnAsyncEngines(engine) if isinstance(engine, str | URL) else None if isinstance(engine, Engine) else engine

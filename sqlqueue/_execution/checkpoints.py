@@ -7,14 +7,18 @@ query before its handler starts. Reading on first use would block the event loop
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable
 from functools import partial
 from typing import Any, NoReturn
 
 import sqlalchemy as sa
+from sqlalchemy.exc import DBAPIError
 
 from .._arguments.serialization import from_json, to_json
 from .._database import after, database_of, is_temporary
 from .._database.dialects.postgresql import PLACE
+from .._database.errors import is_lack_of_connection
 from .._database.expressions import microseconds
 from .._database.schema import Tables, built_once
 from .._database.versions import has_v2, require_v2
@@ -26,6 +30,8 @@ from .._runs.handler_run import HandlerRun
 from ..errors import StaleDelivery
 
 __all__ = ["Halted", "load_cursor", "raise_if_halted", "save_checkpoint"]
+
+CONNECT_PAUSE = 0.5
 
 
 class Halted(BaseException):
@@ -71,12 +77,11 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
     Raises:
         Halted: the handler must not go on.
     """
-    assert run.host.store is not None
     if run.halted_by is not None:
         raise Halted
     attempt = _attempt_after(run, cursor)
     try:
-        (run.commit_page or run.host.store.write)(partial(_write, run, cursor, attempt))
+        (run.commit_page or partial(_write_when_connected, run))(partial(_write, run, cursor, attempt))
     except StaleDelivery:
         run.held.mark_lost("another worker holds it, or it is gone")
         _halt(run, Release())
@@ -92,6 +97,22 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
     run.host.report_state()
     if run.held.lost or run.host.is_stopping:
         _halt(run, Release())
+
+
+def _write_when_connected(run: HandlerRun, operation: Callable[[sa.Connection, Tables], None]) -> None:
+    """
+    A child process may have no connection, while its worker has one and renews the lease. To wait saves the work since the last checkpoint.
+    """
+    assert run.host.store is not None
+    until = time.monotonic() + run.delivery.lease_seconds
+    while True:
+        try:
+            return run.host.store.write(operation)
+        except DBAPIError as error:
+            may_wait = run.host.is_child and not (run.held.lost or run.host.is_stopping) and time.monotonic() < until
+            if not (may_wait and is_lack_of_connection(error)):
+                raise
+        time.sleep(CONNECT_PAUSE)
 
 
 def _halt(run: HandlerRun, cause: Exception) -> NoReturn:

@@ -17,6 +17,7 @@ from weakref import WeakSet
 
 from sqlalchemy.pool import AsyncAdaptedQueuePool, Pool
 
+from .._database.connections.pools import AsyncShrinkingPool, copy_pool
 from .greenlets import await_only, can_await, greenlet_spawn
 
 __all__ = ["has_separate_pools", "use_separate_pools"]
@@ -51,7 +52,7 @@ class LoopPools:
     def copy_of(self, pool: Pool) -> Pool:
         copies = _copies(pool)
         if self not in copies:
-            copies[self] = copy = pool.recreate()
+            copies[self] = copy = copy_pool(pool, AsyncShrinkingPool)
             _copies(copy)[self] = copy  # a pool also calls its own methods
             self._originals.add(pool)
         return copies[self]

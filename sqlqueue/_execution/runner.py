@@ -20,12 +20,14 @@ from sqlalchemy import Pool, event
 from .._arguments.serialization import to_json
 from .._database.connections import zope
 from .._database.connections.invalidation import release_locks
+from .._database.errors import is_lack_of_connection
 from .._database.queue_database import QueueDatabase
 from .._finished.recording import encode_result
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import CallNext, Layer, context_of, make_current
-from .._jobs.failure import forget_variables, shortened
+from .._jobs.failure import chain, forget_variables, shortened
 from .._jobs.faults import blame
+from .._jobs.findings import Fault
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
 from .._jobs.own_headers import CHECKPOINT_HEADER
@@ -159,7 +161,7 @@ class _Call:
         self._deliveries = [delivery]
         self._watch: Watch | None = None
         self._trace: tracing.RunTrace | None = None
-        self._is_sensitive = self._has_raised = False
+        self._is_sensitive = self._has_begun = self._has_raised = False
         self._is_committed = False
         """The transaction of a transactional handler has completed the job."""
         self._is_refused = False
@@ -216,6 +218,7 @@ class _Call:
     def _begin(self) -> None:
         run = self._run
         self._refuse_unless(all(map(HeldJob.begin, run.members)) if run.members else run.held.begin())
+        self._has_begun = True
         for delivery in self._deliveries:
             delivery.note_start()
         run.host.report_state()
@@ -259,6 +262,7 @@ class _Call:
             return self._checked(watch.run(handler))
         except BaseException as error:
             self._has_raised = not issubclass(type(error), Discard)
+            self._excuse_lack_of_connection(error)
             raise_if_halted(run, error)
             raise
 
@@ -271,6 +275,7 @@ class _Call:
             return self._checked(await watch.run(handler()))
         except BaseException as error:
             self._has_raised = not issubclass(type(error), Discard | asyncio.CancelledError)
+            self._excuse_lack_of_connection(error)
             raise_if_halted(self._run, error)
             raise
 
@@ -303,15 +308,27 @@ class _Call:
         complete = partial(complete_in_handler, tables=self._database.tables, registry=self._registry, deliveries=self._deliveries)
         try:
             result = in_session(self._database, self._run, kind, work, complete)
-        except BaseException:
+        except BaseException as error:
             if self._run.has_advanced:  # a long job may meet any number of conflicts
                 self._delivery.learn(free_retries=0)
             self._run.fault = blame(self._registry, self._deliveries, self._run.fault)  # before middleware judges the error
+            self._excuse_lack_of_connection(error)
             raise
         finally:  # not before: listeners of the session may enqueue at its last flush
             sessions_of(self._run).handler = None
         self._is_committed = True
         return result
+
+    def _excuse_lack_of_connection(self, error: BaseException) -> bool:
+        """
+        Returns whether that has caused the error. Called before middleware judges the handler's error, and again for the middleware's own.
+        """
+        run, is_lacking = self._run, any(map(is_lack_of_connection, chain(error)))
+        if is_lacking and run.fault not in (Fault.CONFLICT, Fault.FAILOVER):
+            if run.has_advanced:
+                self._delivery.learn(free_retries=0)
+            run.fault = blame(self._registry, self._deliveries, Fault.NO_CONNECTION) if self._has_begun else Fault.QUEUE
+        return is_lacking
 
     def _note_end(self) -> None:
         """
@@ -368,10 +385,11 @@ class _Call:
         if self._caught is not None:
             self._caught(cause_of(error))
         is_handlers = self._has_raised and self._run.halted_by is None  # a failed checkpoint is not its error
+        is_lacking = self._excuse_lack_of_connection(error)
         outcome = judge_error(
             self._registry, self._deliveries, error, self._run.fault, is_handlers=is_handlers, is_sensitive=self._is_sensitive
         )
-        outcome, error = replace(outcome, timed_out=self._timed_out), cause_of(error)
+        outcome, error = replace(outcome, timed_out=self._timed_out, lacked_connection=is_lacking), cause_of(error)
         if self._trace is not None:
             # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.
             is_own = len(self._deliveries) == 1 and not self._run.held.lost

@@ -21,8 +21,14 @@ MAX_FREE_RETRIES = 10
 """A handler can cause a conflict or a failover's error every time, for example with a READ ONLY transaction."""
 DATABASE_DELAY = 1.0
 CONFLICT_BACKOFF = Exponential(base=0.1, cap=2, jitter=0.75)
+CONNECT_BACKOFF = Exponential(base=1, cap=60, jitter=0)
 MIN_REFUSED_DELAY, MAX_REFUSED_DELAY = 0.25, 15.0
-WAIT_REASONS = {Fault.UNKNOWN: "failed call of its chunk", Fault.CONFLICT: "conflict with another transaction", Fault.FAILOVER: "failover"}
+WAIT_REASONS = {
+    Fault.UNKNOWN: "failed call of its chunk",
+    Fault.CONFLICT: "conflict with another transaction",
+    Fault.FAILOVER: "failover",
+    Fault.NO_CONNECTION: "lack of connections",
+}
 
 
 def fault_of(jobs: int) -> Fault:
@@ -38,7 +44,7 @@ def blame(registry: Registry, deliveries: Sequence[Delivery], cause: Fault | Non
     Decide whose fault the error of one call was.
 
     Args:
-        cause: a conflict or a failover, if the error came from one.
+        cause: a conflict, a failover or a lack of connections, if the error came from one.
     """
     if cause is None or not all(_may_retry_for_free(registry, one, cause) for one in deliveries):
         return fault_of(len(deliveries))
@@ -48,7 +54,7 @@ def blame(registry: Registry, deliveries: Sequence[Delivery], cause: Fault | Non
 def _may_retry_for_free(registry: Registry, delivery: Delivery, cause: Fault) -> bool:
     starts_once = delivery.max_attempts == 1 or registry.code(delivery.name).on_worker_lost == "fail"
     # A handler may have effects outside its transaction. After a failover even these jobs run again, as the manual promises.
-    return delivery.findings.free_retries < MAX_FREE_RETRIES and not (starts_once and cause is Fault.CONFLICT)
+    return delivery.findings.free_retries < MAX_FREE_RETRIES and not (starts_once and cause is not Fault.FAILOVER)
 
 
 def use_attempt(registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool, delay: float | None = None) -> Outcome:
@@ -81,7 +87,7 @@ def retry_for_free(
         delay = DATABASE_DELAY
     elif delay is None:
         count = max(one.findings.free_retries for one in deliveries)
-        delay = delay_after(registry.backoff(deliveries[0].name), count)
+        delay = delay_after(CONNECT_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(deliveries[0].name), count)
         delay = min(delay, CONFLICT_BACKOFF(count)) if fault is Fault.CONFLICT else delay
     delays = [0.0 if one.expires_within(delay) else delay for one in deliveries]  # no job misses its deadline for another's fault
     return [

@@ -21,11 +21,13 @@ class Fault(Enum):
     """The database has rolled back the handler's transaction in favour of another."""
     FAILOVER = auto()
     """The server of the handler's transaction is no longer the primary."""
+    NO_CONNECTION = auto()
+    """The handler has started, and then could not open a connection."""
     QUEUE = auto()
     """The queue could not start the handler."""
 
 
-EXCUSED = (Fault.CONFLICT, Fault.FAILOVER)
+EXCUSED = (Fault.CONFLICT, Fault.FAILOVER, Fault.NO_CONNECTION, Fault.QUEUE)
 """The handler's error is retried for free, whatever it is."""
 
 

@@ -119,6 +119,8 @@ class Outcome:
     """The delay of a `Retry`, which holds for all jobs of a chunk."""
     is_reported: bool = False
     """The run has sent its failure to an error tracker."""
+    lacked_connection: bool = False
+    """The run could not connect to the database."""
 
 
 DONE = Outcome(Status.DONE)

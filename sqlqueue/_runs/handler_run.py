@@ -94,7 +94,7 @@ class HandlerRun:
     saw_lost: bool = False
     """The handler has asked whether the lease is lost, and the last answer was yes."""
     fault: Fault | None = None
-    """Whose fault it was that the handler's transaction was rolled back."""
+    """Whose fault it was that the handler's transaction was rolled back, or that the run got no connection."""
     shielded: Callable[[Callable[..., Any]], Callable[..., Any]] = lambda call: call
     """Keeps a timeout from interrupting a call half-way, on a connection that the worker uses next."""
 

@@ -13,6 +13,7 @@ from .._admin.workers import set_asleep
 from .._consumer.job_source import JobSource
 from .._consumer.requests import ClaimRequest
 from .._database import CannotListen, Listener, database_of, first_line
+from .._database.connections.pools import outside_the_pool
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
 from .._telemetry.logs import log
@@ -58,7 +59,8 @@ class ChangeListener:
             with self._outages.asking():
                 if self._watch is None:
                     engine, tables = self._database.engine, self._database.tables
-                    self._watch = database_of(engine.dialect).listen(engine, tables, self._settings.queues, self.wakeup.socket)
+                    with outside_the_pool():
+                        self._watch = database_of(engine.dialect).listen(engine, tables, self._settings.queues, self.wakeup.socket)
                 if self._watch is None:  # where only polls help, they always will
                     self._retry_at = math.inf
                 self._register(is_idle=True)
@@ -74,6 +76,15 @@ class ChangeListener:
             self._register(is_idle=False)
         except Exception as error:
             self._lose(error)
+
+    def give_way(self) -> None:
+        """
+        Close the connection if claims or jobs could not get one: the server may have no other, and polls find jobs too.
+        """
+        is_needed, self._outages.lacks_connections = self._outages.lacks_connections, False
+        if is_needed and self._watch is not None and self._watch.connection is not None:
+            self.stop_listening()
+            self._lose(ConnectionError("its connection is needed for jobs"))
 
     def wait(self, seconds: float, *, for_pushes: bool) -> bool:
         """

@@ -91,6 +91,7 @@ class Claimer:
 
     def _claim(self, began: float, claim: Claim, load: Load) -> None:
         settings, listener = self._settings, self._listener
+        listener.give_way()
         request = self._intake.begin_claim(claim.free, claim.prefetch, best_effort=True, max_jobs=load.jobs_left)
         try:
             with self._outages.asking():

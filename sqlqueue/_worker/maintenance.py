@@ -1,5 +1,5 @@
 """
-Periodic work: the worker's heartbeat, expired keys, and the rows of workers that were killed.
+Periodic work: the worker's heartbeat, unused connections, expired keys, and the rows of workers that were killed.
 """
 
 from __future__ import annotations
@@ -74,6 +74,7 @@ class Maintenance:
         """
         Say that the worker is alive, and what it runs. If others took it for dead, it registers again.
         """
+        self._database.shrink_pools()
         settings = self._settings
         started = sorted((held.started, held.label) for held in self._in_flight.running() if held.started is not None)
         running = dict(label for _, label in started[:MAX_LISTED])

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 
 from .._database import ErrorKind, first_line, kind_of
 from .._database.advice import unusable
+from .._database.errors import is_lack_of_connection
 from .._telemetry.logs import log
 from ..errors import UnusableDatabase
 
@@ -30,6 +31,8 @@ class OutageMonitor:
         """Seconds that a database may be away before the worker ends; infinite for a worker inside another program."""
         self.trouble: str | None = None
         """What keeps the worker from working at present, and what to do about it."""
+        self.lacks_connections = False
+        """The worker or a job could not connect. The listener resets it."""
         self._failing_since: float | None = None
         self._answered = self._clock()
         self._asking: dict[object, float] = {}
@@ -65,6 +68,7 @@ class OutageMonitor:
             UnusableDatabase: to try again does not help, or no statement has succeeded for too long.
         """
         now = self._clock()
+        self.lacks_connections |= is_lack_of_connection(error)
         if isinstance(error, UnusableDatabase):
             kind, verdict = ErrorKind.UNSUPPORTED, UnusableDatabase(*error.args)
         else:

@@ -170,6 +170,7 @@ class Settler:
         self._reporter.finish(group, results, problem)
         following = len([one for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits])
         has_failures = Status.FAILED in [outcome.status for _, outcome in settlements]
+        self._outages.lacks_connections |= True in [outcome.lacked_connection for _, outcome in settlements]
         self._has_freed_jobs |= following > len(results.successors) or results.has_released or (has_failures and results.has_woken)
         self._settled = Settled(0, following > 0, bool(results.batches) or self._settled.has_members, has_failures)
         return [held for held in group if held.delivery.id in results.blocked]

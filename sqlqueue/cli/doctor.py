@@ -17,6 +17,7 @@ from sqlalchemy.schema import CreateIndex
 from .. import migrations
 from .._consumer.server_check import find_obstacle
 from .._database import ErrorKind, database_of, first_line, kind_of, now, schema_of
+from .._database.connections.limits import connection_limit
 from .._database.schema import Tables
 from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._queue import Queue, parts_of
@@ -31,6 +32,7 @@ MOST_SKEW = timedelta(seconds=5)
 LEFT_FOR = timedelta(minutes=5)
 COUNTED_TO = 10_000
 CONCURRENCY, PATIENCE = 10, 3.0
+WORKER_CONNECTIONS, OLD_WORKER_CONNECTIONS = 4, 6  # of a busy worker, without its handlers. Before 0.4 its pool kept five
 
 Finding = tuple[str, str]
 """What is wrong, and what to do."""
@@ -89,6 +91,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
     source = parts_of(queue).database.source
     if isinstance(source, sa.Engine) and isinstance(source.pool, sa.QueuePool) and not source.dialect.is_async:
         yield from _examine_pool(source)
+    yield from _examine_connections(queue)
     yield from _examine_jobs(queue, moment)
     yield from _examine_schedules(queue)
 
@@ -130,6 +133,30 @@ def _examine_pool(engine: sa.Engine) -> Iterator[Finding]:
         yield (
             f"your engine gives {plural(count, 'connection')} at once, and a worker runs {CONCURRENCY} jobs: transactional ones wait",
             f"use create_engine(…, pool_size={CONCURRENCY}), or sqlqueue work --concurrency {count}",
+        )
+
+
+def _examine_connections(queue: Queue) -> Iterator[Finding]:
+    """
+    The table of workers does not say how many transactional handlers each may run, so this assumes the default concurrency.
+    """
+    workers, registry = [worker for worker in queue.workers() if worker.alive], parts_of(queue).registry
+    if not workers or (found := parts_of(queue).database.read(connection_limit)) is None:
+        return
+    with user_code("imports"):
+        registry.load()
+    need = 0
+    for worker in workers:
+        is_transactional = setting("app") is None or any(job.signature.session_type for job in registry.jobs(worker.queues))
+        need += (
+            OLD_WORKER_CONNECTIONS if worker.version.startswith(("0.2.", "0.3.")) else WORKER_CONNECTIONS
+        ) + CONCURRENCY * is_transactional
+    limit, name = found
+    if need > limit:
+        unless = "" if setting("app") else " with transactional jobs"
+        yield (
+            f"{plural(len(workers), 'worker')} may need {need} connections{unless} at concurrency {CONCURRENCY}, and {name} allows {limit}",
+            "raise that limit, run fewer workers or jobs at once, or connect the workers and this command through a pooler",
         )
 
 

@@ -54,7 +54,7 @@ from sqlqueue._database import (
 )
 from sqlqueue._database import Database as ServerKind
 from sqlqueue._database.connections import engines as database_engines
-from sqlqueue._database.connections import transactions
+from sqlqueue._database.connections import pools, transactions
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
@@ -246,6 +246,7 @@ __all__ = [
     "own_database",
     "parsing",
     "parts_of",
+    "pools",
     "quarantine_of",
     "register_worker",
     "registry_of",

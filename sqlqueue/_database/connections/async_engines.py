@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from sqlalchemy import Dialect, event, util
 from sqlalchemy.engine import URL, Engine
-from sqlalchemy.pool import AsyncAdaptedQueuePool, QueuePool
+from sqlalchemy.pool import QueuePool
 
 from ...errors import NotConfigured
 from ..dialects.base import CONNECT_TIMEOUT
@@ -21,6 +21,7 @@ from ..failover import follow_failovers
 from .awaiting import await_only
 from .connecting import connect_to_url
 from .engines import PRODUCER_WAIT, consumer_url, database_of, read_url
+from .pools import AsyncShrinkingPool
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
@@ -87,7 +88,7 @@ async def _hold_engine(url: URL) -> AsyncIterator[AsyncEngine]:
 
     if url.get_backend_name() == "sqlite":
         url = url.set(query={"timeout": str(PRODUCER_WAIT), **url.query})
-    engine = create_async_engine(url, poolclass=AsyncAdaptedQueuePool, pool_size=10, max_overflow=5, pool_pre_ping=True)
+    engine = create_async_engine(url, poolclass=AsyncShrinkingPool, pool_size=10, max_overflow=5, pool_pre_ping=True)
     follow_failovers(engine.sync_engine)
     if engine.driver == "psycopg":
         connect_to_url(engine.sync_engine, database_of(engine.dialect))

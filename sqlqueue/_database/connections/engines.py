@@ -23,9 +23,10 @@ from ..dialects.base import Database, Untranslatable
 from ..dialects.mysql import MySQL
 from ..dialects.postgresql import PostgreSQL, prepare_nothing_behind_a_pooler
 from ..dialects.sqlite import SQLite
-from ..errors import ErrorKind, kind_of
+from ..errors import ErrorKind, kind_of, note_failed_connect
 from ..failover import follow_failovers
 from .connecting import connect_like, connect_through, connect_to_url
+from .pools import SharingPool, ShrinkingPool, copy_pool
 
 __all__ = [
     "PRODUCER_WAIT",
@@ -126,8 +127,10 @@ def consumer_engine(source: URL | Engine) -> Engine:
     database = _usable(url)
     options: dict[str, Any] = {"hide_parameters": True, "execution_options": _inherited_options(source)}
     if isinstance(source, Engine) and source.driver == url.get_driver_name() and not source.dialect.is_async and not _shares(source.pool):
-        options["pool"] = pool = source.pool.recreate()
+        options["pool"] = pool = copy_pool(source.pool, SharingPool) if database.locks_rows else source.pool.recreate()
         event.listen(pool, "connect", _end_transaction)
+    elif database.locks_rows:
+        options["poolclass"] = SharingPool
     if database.locks_rows:
         options["isolation_level"] = "READ COMMITTED"
     engine = sa.create_engine(url, **options)
@@ -147,8 +150,11 @@ def producer_engine(source: URL | Engine) -> Engine:
     url = consumer_url(source if isinstance(source, URL) else source.url)
     database = _usable(url)
     arguments = {} if database.locks_rows or "timeout" in url.query else {"timeout": PRODUCER_WAIT}
+    options = {"poolclass": ShrinkingPool} if database.locks_rows else {}
     # The handlers of a worker's ten slots take turns: a smaller pool would close and open connections all the time.
-    engine = sa.create_engine(url, pool_size=10, max_overflow=5, connect_args=arguments, execution_options=_inherited_options(source))
+    engine = sa.create_engine(
+        url, pool_size=10, max_overflow=5, connect_args=arguments, execution_options=_inherited_options(source), **options
+    )
     _set_up_connecting(engine, database, source)
     if database.locks_rows:
         _ping_after_a_pause(engine)
@@ -206,6 +212,7 @@ def _shares(pool: Pool) -> bool:
 
 
 def _leave_a_server_that_refuses(context: sa.engine.ExceptionContext) -> None:
+    note_failed_connect(context)
     # After a failover the next connection may lead to a server that writes. The existing connections still lead to the old one.
     if isinstance(context.sqlalchemy_exception, DBAPIError) and kind_of(context.sqlalchemy_exception) is ErrorKind.UNAVAILABLE:
         context.is_disconnect = True

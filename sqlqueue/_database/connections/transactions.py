@@ -19,6 +19,7 @@ from sqlalchemy.pool import QueuePool
 
 from ...errors import UnusableDatabase
 from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, database_of, follow_failovers, is_failover, kind_of
+from .pools import ShrinkingPool
 
 __all__ = ["TRIES", "OwnEngine", "Run", "Transactions"]
 
@@ -68,6 +69,10 @@ class OwnEngine:
         """
         if self._engine is not None:
             self._engine.dispose()
+
+    def shrink(self) -> None:
+        if self._engine is not None and isinstance(pool := self._engine.pool, ShrinkingPool):
+            pool.shrink()
 
     # --- around a fork
     #
@@ -123,7 +128,7 @@ class Transactions:
 
     def __init__(self, source: URL | Engine) -> None:
         self._own = OwnEngine(lambda: consumer_engine(source))
-        self.close = self._own.close
+        self.close, self.shrink = self._own.close, self._own.shrink
         if isinstance(source, Engine):
             follow_failovers(source)
 

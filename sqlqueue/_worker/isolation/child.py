@@ -52,7 +52,7 @@ def serve(loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | 
     with queue, in_main_thread(SimpleQueue()), closing(HandlerLoop(lifespan=app.registry.lifespan)) as loop, contextlib.suppress(EOFError):
         channel.send(Loaded())
         while True:
-            link.finish(_finished(_run(app, link.next_run(), timeouts, loop), max_memory))
+            link.finish(_finished(_run(app, link.next_run(app.database.shrink_pools), timeouts, loop), max_memory))
 
 
 def _run(app: Application, run: HandlerRun, timeouts: Timeouts, loop: HandlerLoop) -> Outcome:

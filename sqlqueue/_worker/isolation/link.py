@@ -8,6 +8,7 @@ import math
 import os
 import threading
 import time
+from collections.abc import Callable
 
 from ..._execution.checkpoints import save_checkpoint
 from ..._execution.timeouts import Timeouts, Watch
@@ -20,7 +21,7 @@ from .messages import AskLease, Finished, Run, RunState
 
 __all__ = ["ReportedTimeouts", "WorkerLink"]
 
-SYNC_SECONDS = 0.1
+SYNC_SECONDS, IDLE_SECONDS = 0.1, 2.0
 
 
 class WorkerLink(Host):
@@ -45,12 +46,14 @@ class WorkerLink(Host):
         self._is_busy = threading.Event()
         threading.Thread(target=self._sync, name="sqlqueue-sync", daemon=True).start()
 
-    def next_run(self) -> HandlerRun:
+    def next_run(self, while_idle: Callable[[], object]) -> HandlerRun:
         """
         Raises:
             EOFError: there are no more.
         """
-        run: Run = self._channel.receive()
+        run: Run | None
+        while (run := self._channel.receive(IDLE_SECONDS)) is None:
+            while_idle()
         held = HeldJob(Delivery(*run.delivery), run.confirmed)
         self.is_stopping, self._progress_interval = False, 0.0 if run.wants_all_progress else SYNC_SECONDS
         self._timeout_at, self._next_progress = math.inf, 0.0
