@@ -105,6 +105,12 @@ class QueueDatabase:
             self._transactions.shrink()
             self._producer.shrink()
 
+    def make_room(self) -> None:
+        """
+        Run the queue's transactions on one connection for a while, because handlers get none.
+        """
+        self._configured().make_room()
+
     def _set_source(self, engine: str | URL | Engine | AsyncEngine) -> None:
         self.source = source = _source(engine)
         self._async_source = OwnAsyncEngines(engine) if isinstance(engine, str | URL) else None if isinstance(engine, Engine) else engine

@@ -79,10 +79,13 @@ class ChangeListener:
 
     def give_way(self) -> None:
         """
-        Close the connection if claims or jobs could not get one: the server may have no other, and polls find jobs too.
+        If claims or jobs could not connect, close the connections that the worker can do without. Polls find jobs too.
         """
-        is_needed, self._outages.lacks_connections = self._outages.lacks_connections, False
-        if is_needed and self._watch is not None and self._watch.connection is not None:
+        if not self._outages.lacks_connections:
+            return
+        self._outages.lacks_connections = False
+        self._database.make_room()
+        if self._watch is not None and self._watch.connection is not None:
             self.stop_listening()
             self._lose(ConnectionError("its connection is needed for jobs"))
 

@@ -192,6 +192,24 @@ def test_a_worker_does_its_jobs_on_the_fewest_connections(account, queue, observ
     assert not failures(observer, queue)
 
 
+def test_a_worker_gives_its_spare_connections_to_a_handler(account, queue, observer, monkeypatch):
+    monkeypatch.setattr(pools, "MAX_IDLE", 1000)
+    account.limit(4)  # MySQL and MariaDB count only connections that were opened under a limit
+    own = account.queue()
+
+    @own.job(name="a")
+    def write(session: Session): ...
+
+    push_named(queue, "a", max_attempts=1)
+    with SteppedWorker(own) as worker:
+        with own_database(own).engine.connect(), own_database(own).engine.connect():
+            pass
+        with account.full():
+            worker.advance(2)
+            eventually(lambda: (make_due(observer, queue), worker.advance(2), worker.counts["done"])[2])
+    assert worker.counts["retrying"] >= 1
+
+
 def test_a_refused_renewal_waits_for_the_connection_that_the_worker_has(account, queue, observer):
     own, gate = account.queue(), Gate()
     own.job(name="a")(gate.pass_through)

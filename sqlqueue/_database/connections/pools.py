@@ -27,6 +27,7 @@ __all__ = ["AsyncShrinkingPool", "SharingPool", "ShrinkingPool", "copy_pool", "o
 
 MAX_IDLE = 20.0  # seconds after which an unused connection is closed
 FULL_PAUSE, FULL_WAIT, FULL_POLL = 1.0, 2.0, 0.002  # after a refusal: between two connects, until the caller gets the error, between polls
+ROOM_SECONDS = 10.0
 MAX_SHARE_WAIT, MAX_WAITS_PER_SECOND = 0.1, 5
 
 _is_outside = contextvars.ContextVar("sqlqueue_outside_the_pool", default=False)
@@ -69,6 +70,17 @@ class ShrinkingPool(QueuePool):
                 if now - self._used_at.setdefault(record, now) >= MAX_IDLE:
                     record.close()
 
+    def make_room(self) -> None:
+        """
+        Do with one connection for a while, so that another pool can open one.
+        """
+        self._full_until = time.monotonic() + ROOM_SECONDS
+        stack: Any = self._pool
+        with stack.mutex:
+            for record in list(stack.queue):
+                if len(self._open()) > 1:
+                    record.close()
+
     def _open(self) -> list[ConnectionPoolEntry]:
         return [record for record in list(self._used_at) if record.dbapi_connection is not None]
 
@@ -76,9 +88,9 @@ class ShrinkingPool(QueuePool):
         """
         After a refusal, callers line up for the open connections. Otherwise a busy thread would take its own back at once.
         """
-        if time.monotonic() < self._full_until:
+        if (now := time.monotonic()) < self._full_until:
             with self._line:
-                while time.monotonic() < self._full_until and (records := self._open()):
+                while time.monotonic() < min(self._full_until, now + FULL_PAUSE) and (records := self._open()):
                     if not all(record.in_use for record in records):
                         return super().connect()
                     time.sleep(FULL_POLL)

@@ -139,6 +139,10 @@ class Transactions:
         """
         return self._own.get()
 
+    def make_room(self) -> None:
+        if isinstance(pool := self.engine.pool, ShrinkingPool):
+            pool.make_room()
+
     def read(self, operation: Callable[[sa.Connection], T]) -> T:
         """
         Run a function in a transaction that only reads.
