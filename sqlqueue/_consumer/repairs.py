@@ -5,8 +5,9 @@ Follows up on commits, and repairs what nobody has followed up.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 
-from .._database import database_of
+from .._database import DATABASE_ERRORS, database_of
 from .._database.queue_database import QueueDatabase
 from .._lifecycle.follow_up import Stall, find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp
@@ -48,7 +49,8 @@ class Repairs:
         watch = watch_of(engine, self._tables)
         was_on = watch.is_on
         if database_of(engine.dialect).walks_dead_rows and (stalls or was_on or watch.has_seen_keys):
-            watch.look(self._database.write, self._tables)
+            with suppress(*DATABASE_ERRORS):  # the role may be denied the server's views. The repair has to go on, and the journal ends
+                watch.look(self._database.write, self._tables)
         return self.find_stalls() if watch.is_on and not was_on else stalls  # forwarded rows have counted as stalls
 
     def repair(self, stalls: Iterable[Stall] | None = None) -> bool:

@@ -13,7 +13,16 @@ from .. import migrations
 from ..errors import UnusableDatabase
 from .schema import JOB_COLUMNS_SINCE_V2, Tables, built_once
 
-__all__ = ["HOW_TO_MIGRATE", "existing_columns", "has_v2", "has_v3", "missing_job_columns", "require_v2", "table_version"]
+__all__ = [
+    "HOW_TO_MIGRATE",
+    "existing_columns",
+    "has_v2",
+    "has_v3",
+    "missing_job_columns",
+    "require_v2",
+    "serves_older_releases",
+    "table_version",
+]
 
 HOW_TO_MIGRATE = "run «sqlqueue migrate», or in an Alembic project «sqlqueue install» and its upgrade"
 
@@ -36,11 +45,26 @@ def has_v3(connection: sa.Connection, tables: Tables) -> bool:
     migrated = _migrated_engines(tables, 3)
     if connection.engine not in migrated and has_v2(connection, tables):
         is_partial = sa.text("SELECT indpred IS NOT NULL FROM pg_catalog.pg_index WHERE indexrelid = to_regclass(:name)")
-        parts = (connection.schema_for_object(tables.jobs), tables.ready_index)
-        name = ".".join(connection.dialect.identifier_preparer.quote(part) for part in parts if part)
-        if connection.dialect.name != "postgresql" or connection.scalar(is_partial, {"name": name}):
+        if connection.dialect.name != "postgresql" or connection.scalar(
+            is_partial, {"name": _quoted(connection, tables, tables.ready_index)}
+        ):
             migrated.add(connection.engine)
     return connection.engine in migrated
+
+
+def serves_older_releases(connection: sa.Connection, tables: Tables) -> bool:
+    """
+    On PostgreSQL: whether processes before 0.4 may still use the tables. An operator says that they are gone by dropping their index.
+    """
+    exists = sa.text("SELECT to_regclass(:name) IS NOT NULL")
+    return not has_v3(connection, tables) or bool(
+        connection.scalar(exists, {"name": _quoted(connection, tables, f"{tables.jobs.name}_lanes")})
+    )
+
+
+def _quoted(connection: sa.Connection, tables: Tables, index: str) -> str:
+    parts = (connection.schema_for_object(tables.jobs), index)
+    return ".".join(connection.dialect.identifier_preparer.quote(part) for part in parts if part)
 
 
 def require_v2(connection: sa.Connection, tables: Tables, feature: str) -> None:

@@ -144,7 +144,8 @@ class Admission:
         """
         if not self._blocked_keys:
             return 0
-        ids = lock_backlog(self._connection, self._tables, self._blocked_keys, min(self._blocked[None]), self._turns.holders())
+        first = max(min(self._blocked[None]), *map(self._turns.floor, self._blocked_keys))  # only its claim finds a job below a floor
+        ids = lock_backlog(self._connection, self._tables, self._blocked_keys, first, self._turns.holders())
         self._blocked[None] += ids
         return len(ids)
 

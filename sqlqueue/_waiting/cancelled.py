@@ -14,6 +14,7 @@ import sqlalchemy as sa
 from .._database import database_of, in_groups, now
 from .._database.controls import set_control
 from .._database.schema import Query, Tables, built_once
+from .journal import OWNER
 
 __all__ = ["cancelled_leases", "delete_ended_leases", "end_cancelled_leases", "keep_lease", "renew_cancelled_leases"]
 
@@ -45,7 +46,11 @@ def cancelled_leases(connection: sa.Connection, tables: Tables) -> set[tuple[int
 
 
 def delete_ended_leases(connection: sa.Connection, tables: Tables) -> None:
-    end_cancelled_leases(connection, tables, [lease for lease, left in _seconds_left(connection, tables).items() if left <= 0])
+    """
+    Not the journal's fence, which a worker may be renewing at this moment.
+    """
+    ended = [(id, token) for (id, token), left in _seconds_left(connection, tables).items() if left <= 0 and token != OWNER]
+    end_cancelled_leases(connection, tables, ended)
 
 
 def _seconds_left(connection: sa.Connection, tables: Tables) -> dict[tuple[int, str], float]:

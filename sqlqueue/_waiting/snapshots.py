@@ -1,8 +1,9 @@
 """
 Notices an old snapshot on PostgreSQL, and decides which keys use the journal meanwhile.
 
-Release 0.3 cannot read the journal, so it is not used while such a worker is alive. One that has only just started is stopped by the
-*fence*: leases of cancelled jobs, under the id that forwarded rows name. It parks its jobs until the rows are restored or the fence ends.
+Release 0.3 cannot read the journal, and its producers do not lower floors. So upgraded tables use it only once an operator has said that
+such processes are gone. If a worker of 0.3 comes back all the same, the journal ends. Until that is noticed, the *fence* stops it: leases
+of cancelled jobs, under the id that forwarded rows name. It parks its jobs until the rows are restored or the fence ends.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ import sqlalchemy as sa
 from .._database import after, database_of
 from .._database.connections.transactions import Run
 from .._database.schema import Tables, built_once
+from .._database.versions import serves_older_releases
 from .cancelled import keep_lease
 from .journal import FORWARDED, OWNER, Entry
 
@@ -110,7 +112,7 @@ def _has_earlier_release(connection: sa.Connection, tables: Tables) -> bool:
     workers = tables.workers.c
     is_alive = workers.heartbeat > after(sa.literal(-ALIVE_FOR, sa.BigInteger()))
     is_earlier = sa.func.substr(workers.version, 1, 4).in_(("0.2.", "0.3."))
-    return bool(connection.scalar(sa.select(sa.exists().where(is_alive, is_earlier))))
+    return serves_older_releases(connection, tables) or bool(connection.scalar(sa.select(sa.exists().where(is_alive, is_earlier))))
 
 
 def _renew_fence(connection: sa.Connection, tables: Tables) -> None:

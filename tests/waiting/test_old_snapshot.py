@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from sqlqueue import Queue
 from sqlqueue.testing import Clock
-from tests.support.internals import claim_as_worker, consumer_of, find_limits, journal, own_database, registry_of, tables_of
+from tests.support.internals import claim_as_worker, consumer_of, database_of, find_limits, journal, own_database, registry_of, tables_of
 from tests.support.old_snapshot import forwarded, look, old_snapshot
 from tests.support.rows import keys_in
 from tests.support.stepped import SteppedWorker
@@ -58,6 +58,15 @@ def snapshot(database):
     with ExitStack() as stack:
         stack.enter_context(old_snapshot(database.url))
         yield stack
+
+
+@pytest.fixture
+def upgraded(observer):
+    """The tables may still be used by release 0.3."""
+    with observer.connect() as connection:
+        connection.exec_driver_sql("CREATE INDEX sqlqueue_jobs_lanes ON sqlqueue_jobs (queue, priority)")
+        yield
+        connection.exec_driver_sql("DROP INDEX sqlqueue_jobs_lanes")
 
 
 @pytest.fixture
@@ -192,8 +201,8 @@ def test_a_worker_finds_the_waiters_of_a_holder_that_was_deleted_by_hand(queue, 
 
 
 @one_at_a_time
-@pytest.mark.parametrize("reason", ["the snapshot ends", "the key is idle", "release 0.3 starts"])
-def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, busy, snapshot, monkeypatch, options, reason):
+@pytest.mark.parametrize("reason", ["the snapshot ends", "the key is idle", "release 0.3 starts", "it is switched off"])
+def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, busy, snapshot, monkeypatch, request, options, reason):
     busy(**options)
     pushed = push(queue, "job", 3)
     running = claim(queue)
@@ -202,6 +211,8 @@ def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, b
             snapshot.close()
         elif reason == "the key is idle":
             monkeypatch.setattr(journal, "IDLE", 0)
+        elif reason == "it is switched off":
+            request.getfixturevalue("upgraded")
         else:
             with observer.connect() as connection:
                 connection.execute(sa.update(tables_of(queue).workers).values(version="0.3.0"))
@@ -224,3 +235,25 @@ def test_a_process_without_a_worker_keeps_to_what_the_journal_says(queue, databa
         other.job(name="job", **options)(lambda: None)
         assert claim(other) == []
     assert finish(queue, running) == pushed
+
+
+@one_at_a_time
+def test_upgraded_tables_keep_the_form_that_an_older_producer_can_use(queue, observer, upgraded, snapshot, options):
+    queue.job(name="job", **options)(lambda: None)
+    pass_jobs(queue)
+    assert not forwarded(observer, queue)
+
+
+def test_a_worker_that_may_not_look_for_snapshots_still_repairs(queue, observer, monkeypatch):
+    def denied(self, connection):
+        connection.exec_driver_sql("SELECT 1 / 0")
+
+    monkeypatch.setattr(type(database_of(observer.dialect)), "oldest_snapshot", denied)
+    queue.job(name="job", ordered_by="key")(lambda: None)
+    push(queue, "job", 2)
+    (running,), jobs = claim(queue), tables_of(queue).jobs
+    with observer.connect() as connection:
+        connection.execute(sa.delete(jobs).where(jobs.c.id == running.id))
+    with SteppedWorker(queue) as worker:
+        worker.advance(3.5)
+    assert worker.counts == {"done": 1}

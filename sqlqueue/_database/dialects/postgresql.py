@@ -26,7 +26,7 @@ from ...migrations.v3 import LANES
 from ..expressions import json_rows, on_conflict, rows_as_json
 from ..failover import follow_failovers
 from ..schema import EARLIEST, LATEST, POSTGRESQL_STORAGE, Query, Tables, built_for
-from ..versions import has_v3
+from ..versions import has_v3, serves_older_releases
 from .base import (
     CONNECT_TIMEOUT,
     LOCK_WAIT,
@@ -245,7 +245,8 @@ class PostgreSQL(Database):
         # Every role may read these columns. Our own snapshot reaches back to the oldest open write, also a prepared one.
         statement = """
             SELECT max(age(held)), CAST(CAST(pg_snapshot_xmax(pg_current_snapshot()) AS text) AS bigint) FROM (
-                SELECT backend_xmin AS held FROM pg_stat_activity WHERE datname = current_database() OR datname IS NULL
+                SELECT backend_xmin AS held FROM pg_stat_activity
+                WHERE (datname = current_database() OR datname IS NULL) AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
                 UNION ALL SELECT xmin FROM pg_replication_slots
             ) AS snapshots"""
         age, following = connection.execute(text(statement)).one()
@@ -293,14 +294,17 @@ class PostgreSQL(Database):
 
 def _examine_lanes_index(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
     """
-    Older workers need this index. It costs the others two writes for each job, and can mislead the planner.
+    Older workers need this index. It costs the others two writes for each job, can mislead the planner, and keeps the journal off.
     """
     name = f"{tables.jobs.name}_lanes"
     index = table_name(connection, sa.Table(name, sa.MetaData(), schema=tables.jobs.schema))
-    exists = connection.scalar(sa.text("SELECT to_regclass(:index) IS NOT NULL"), {"index": index})
+    exists = serves_older_releases(connection, tables)
     are_old = [version.startswith(("0.1.", "0.3.")) for version in connection.scalars(sa.select(tables.workers.c.version))]
     if exists and are_old and not any(are_old):
-        yield f"the index {name} serves only workers before 0.4", f"once they are gone for good, run: DROP INDEX CONCURRENTLY {index}"
+        yield (
+            f"the index {name} serves only workers before 0.4, and while it exists, long transactions slow down order keys and limits",
+            f"once all older workers and producers are gone for good, run: DROP INDEX CONCURRENTLY {index}",
+        )
     elif any(are_old) and not exists:
         target = f"{connection.dialect.identifier_preparer.quote(name)} ON {table_name(connection, tables.jobs)}"
         yield "workers before 0.4 read the whole jobs table to find its queues", f"run: CREATE INDEX CONCURRENTLY {target} {LANES}"
