@@ -107,7 +107,7 @@ class JobSource:
             claims.append(claim := Claim(transition, request, self._clock, lookahead))
             enough = known is not None and claim.take_from(known, lanes)
             if may_search and not enough:
-                found = self._lanes.search(connection, request.queues)
+                found = self._lanes.search(connection, request.queues, best_effort=request.best_effort)
                 claim.take_from(found, self._lanes.open(found.due()))
             claim.admit()
             return transition.finish()
@@ -183,7 +183,7 @@ class JobSource:
         if not self._lanes.open([Lane(*lane)]):
             return []
         known = self._lanes.get(request.queues)
-        place = next((one for one in known.lanes if (one.queue, one.priority) == lane), None) if known else None
+        place = known.find(*lane) if known else None
         mark = known.mark(place, True) if known and place else None
         lease = Lease(secrets.token_hex(16), request.worker, request.lease, self._clock(), self._clock)
         wanted = ClaimFilter(

@@ -1,8 +1,8 @@
 """
 The lanes that a search has found, remembered for a while.
 
-On PostgreSQL rows that are gone stay in the way as long as any transaction anywhere may still see them. Then a search passes over all of
-them. So searches take at most a tenth of the time, and claims go on in the known lanes meanwhile.
+Rows that are gone stay in the way as long as any transaction anywhere may still see them, and a complete search passes over all of them.
+So a worker makes few of those, and probes the recent part of the known lanes in between.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database.schema import Tables
+from .._database.schema import Tables, in_utc
+from .lane_probes import probe_lanes
 from .leases import Lane, find_lanes
 
 __all__ = ["KnownLanes", "LaneCache"]
@@ -23,6 +24,9 @@ __all__ = ["KnownLanes", "LaneCache"]
 REMEMBERED, LONGEST_REMEMBERED = 0.5, 10.0  # seconds for which a busy worker can miss a new, more urgent lane
 SHARE = 10  # a search may follow after ten times as long as the last one took
 CHEAP_SEARCH = 0.002  # seconds. Shorter ones are not worth saving.
+COMPLETE_SHARE = 100  # likewise for a complete search, while probes can stand in for it
+MAX_PROBED = 20  # lanes and named queues
+TICK, LOOK_BACK = 0.25, 2.0  # seconds. See `probe_starts`
 SLOW_PREFETCH = 0.02
 LATE_COMMIT = timedelta(seconds=1)  # a job may become visible so much later than it was due
 FEW = 5
@@ -55,6 +59,8 @@ class KnownLanes:
     """
     is_outdated: bool = False
     """Jobs were returned to positions before the low-water marks."""
+    complete_at: float = -math.inf
+    """When the last complete search began."""
     _back_at: float | None = None
 
     @property
@@ -84,7 +90,26 @@ class KnownLanes:
         The lanes in which rows are due, and a few others in which there may be something by now.
         """
         age = self.age
-        return [lane for place, lane in enumerate(self.lanes) if lane.due_in <= age or place < FEW] + self.emptied
+        return [lane for place, lane in enumerate(self.lanes) if lane.due_in <= age or place < FEW] + self.emptied[:FEW]
+
+    def find(self, queue: str, priority: int) -> Lane | None:
+        return next((lane for lane in (*self.lanes, *self.emptied) if (lane.queue, lane.priority) == (queue, priority)), None)
+
+    def probe_starts(self, now: float) -> dict[Lane, datetime]:
+        """
+        From which due time on each lane has to be read again.
+
+        A job is committed some time after it was due. So each tick looks back 4 s, every second one 8 s, every fourth one 16 s, and so on:
+        a late job waits for a small part of its delay, and the cost grows with the logarithm of the snapshot's age.
+        """
+        if self.moment is None:
+            return {}
+        level = min((int(now / TICK) ^ int(self.searched_at / TICK)).bit_length(), 20)
+        since = self.moment - (timedelta(seconds=LOOK_BACK * 2**level) if level else LATE_COMMIT)
+        starts = {lane: min(since, in_utc(lane.first)) if lane.due_in <= 0 else since for lane in (*self.lanes, *self.emptied)}
+        for (lane, _), (due, _) in list(self.low_water_marks.items()):
+            starts[lane] = min(starts.get(lane, since), in_utc(due))
+        return starts
 
     def note_prefetch(self, lane: Lane, began: float) -> None:
         """
@@ -138,6 +163,8 @@ class LaneCache:
         self._paused: frozenset[str] = frozenset()
         self._known: dict[tuple[str, ...], KnownLanes] = {}
         self._last_took = 0.0
+        self._complete_took = self._probe_took = (0.0, 0.0)
+        """Of the last two searches of each kind."""
 
     def __len__(self) -> int:
         return len(self._known)
@@ -182,27 +209,46 @@ class LaneCache:
         Lower the low-water marks for a job that is back at its old position. Under an old snapshot the next search may be seconds away.
         """
         for known in list(self._known.values()):
-            for lane in (one for one in (*known.lanes, *known.emptied) if (one.queue, one.priority) == (queue, priority)):
+            if lane := known.find(queue, priority):
                 for prefetch in (False, True):
                     if (mark := known.mark(lane, prefetch)) is not None:
                         known.low_water_marks[lane, prefetch] = min(mark, (due, 0))
 
-    def search(self, connection: sa.Connection, queues: Sequence[str]) -> KnownLanes:
+    def search(self, connection: sa.Connection, queues: Sequence[str], *, best_effort: bool = False) -> KnownLanes:
         """
-        Search for the lanes of these queues, and remember them.
+        Search for the lanes of these queues, and remember them. With `best_effort` it may miss rows that have been due for long.
         """
-        began = self._clock()
-        lanes = find_lanes(connection, self._tables, queues)
+        began, before = self._clock(), self.get(queues)
+        if best_effort and before and (lanes := self._probe(connection, queues, before)) is not None:
+            complete_at = before.complete_at
+        else:
+            lanes, complete_at = find_lanes(connection, self._tables, queues), began
+            self._complete_took = self._complete_took[1], self._clock() - began
         took_before, self._last_took = self._last_took, self._clock() - began
         found = KnownLanes(self._clock, began, min(took_before, self._last_took), lanes, lanes[0].searched if lanes else None)
-        if before := self.get(queues):
+        found.complete_at = complete_at
+        if before:
             found.no_prefetch = {lane: until for lane, until in before.no_prefetch.items() if until > began}
             names = {(lane.queue, lane.priority) for lane in lanes}
             emptied = (lane for lane in (*before.lanes, *before.emptied) if (lane.queue, lane.priority) not in names)
-            found.emptied = [replace(lane, due_in=math.inf) for lane in emptied][:FEW]
+            found.emptied = [replace(lane, due_in=math.inf) for lane in emptied][: max(MAX_PROBED - len(lanes), FEW)]
             if found.moment is None and before.moment is not None:
                 found.moment = before.moment + timedelta(seconds=began - before.searched_at)
         if len(self._known) >= SELECTIONS:  # somebody asks for other queues each time
             self._known.clear()
         self._known[tuple(queues)] = found
         return found
+
+    def _probe(self, connection: sa.Connection, queues: Sequence[str], known: KnownLanes) -> list[Lane] | None:
+        """
+        Returns None if a complete search is cheap, due or needed.
+        """
+        began = self._clock()
+        saving = min(self._complete_took) - min(self._probe_took)  # a slow network delays both
+        if saving <= CHEAP_SEARCH or began - known.complete_at >= COMPLETE_SHARE * saving:
+            return None
+        if not (starts := known.probe_starts(began)) or max(len(starts), len(queues)) > MAX_PROBED:
+            return None
+        lanes = probe_lanes(connection, self._tables, queues, starts)
+        self._probe_took = self._probe_took[1], self._clock() - began
+        return lanes

@@ -1,0 +1,69 @@
+"""
+Reads only the recent part of known lanes, where a complete search would pass over all dead rows that an old snapshot keeps.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database import after, by_ready_index, now
+from .._database.expressions import microseconds
+from .._database.schema import Instant, Query, Tables, built_once
+from .leases import Lane
+
+__all__ = ["probe_lanes"]
+
+# Seconds. Beyond lie the dead versions of all rows that were leased within the length of a lease.
+HORIZON = 1.0
+
+
+def probe_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str], starts: Mapping[Lane, datetime]) -> list[Lane] | None:
+    """
+    `find_lanes` for these lanes, each from a due time on. Returns None if the queues have another lane.
+
+    A lane without a row up to the horizon counts as due there.
+    """
+    lanes = sorted(starts, key=lambda lane: (lane.queue, lane.priority))
+    statement = _probing(tables, tuple(queues), tuple((lane.queue, lane.priority) for lane in lanes))
+    row = connection.execute(statement, {f"start_{number}": starts[lane] for number, lane in enumerate(lanes)}).one()
+    searched, horizon, has_others, *firsts = row
+    if has_others:
+        return None
+    found = [
+        Lane(lane.queue, lane.priority, first or horizon, ((first or horizon) - searched).total_seconds(), lane.rank, searched)
+        for lane, first in zip(lanes, firsts, strict=True)
+    ]
+    return sorted(found, key=lambda lane: (lane.precedence, lane.first))
+
+
+@built_once
+def _probing(tables: Tables, queues: tuple[str, ...], lanes: tuple[tuple[str, int], ...]) -> Query:
+    jobs, horizon = tables.jobs.c, after(sa.literal(microseconds(HORIZON), sa.BigInteger()))
+
+    def first(column: sa.Column[Any], *conditions: sa.ColumnElement[bool]) -> sa.ScalarSelect[Any]:
+        query = sa.select(column).where(*conditions).order_by(jobs.queue, jobs.priority, jobs.available_at)
+        return by_ready_index(query.limit(sa.literal_column("1")), tables).scalar_subquery()
+
+    known = sorted({queue for queue, _ in lanes})
+    gaps = [] if queues else [(*gap, jobs.queue.not_in(known)) for gap in _gaps(jobs.queue, known)]
+    for name in queues or known:
+        gaps += [(jobs.queue == name, *gap) for gap in _gaps(jobs.priority, [priority for queue, priority in lanes if queue == name])]
+    firsts = (
+        first(jobs.available_at, jobs.queue == queue, jobs.priority == priority, jobs.available_at.between(start, horizon))
+        for number, (queue, priority) in enumerate(lanes)
+        for start in [sa.bindparam(f"start_{number}", type_=Instant())]
+    )
+    return sa.select(now(), horizon, sa.or_(*(first(jobs.id, *gap).is_not(None) for gap in gaps)), *firsts)
+
+
+def _gaps(column: sa.Column[Any], values: Sequence[Any]) -> Iterator[list[sa.ColumnElement[bool]]]:
+    """
+    The ranges before, between and after these values. They cover all others, also where the server sorts in another order.
+    """
+    for low, high in itertools.pairwise([None, *values, None]):
+        yield ([] if low is None else [column > low]) + ([] if high is None else [column < high])
