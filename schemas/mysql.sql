@@ -239,4 +239,20 @@ SET lock_wait_timeout = DEFAULT;
 
 UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';
 
+SET lock_wait_timeout = 1;
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN fair_key VARCHAR(276) CHARACTER SET ascii COLLATE ascii_bin;
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN fair_key VARCHAR(276) CHARACTER SET ascii COLLATE ascii_bin;
+
+ALTER TABLE sqlqueue_finished_jobs ADD COLUMN fair_key VARCHAR(276) CHARACTER SET ascii COLLATE ascii_bin;
+
+SET lock_wait_timeout = DEFAULT;
+
+SET lock_wait_timeout = 1;
+
+CREATE INDEX sqlqueue_jobs_fair ON sqlqueue_jobs (fair_key, available_at, id);
+
+SET lock_wait_timeout = DEFAULT;
+
 UPDATE sqlqueue_controls SET value='3' WHERE sqlqueue_controls.name = 'schema_version';

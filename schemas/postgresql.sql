@@ -243,6 +243,18 @@ SET lock_timeout = DEFAULT;
 
 UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';
 
+SET lock_timeout = '250ms';
+
+ALTER TABLE sqlqueue_jobs ADD COLUMN fair_key VARCHAR(276) COLLATE "C";
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN fair_key VARCHAR(276) COLLATE "C";
+
+ALTER TABLE sqlqueue_finished_jobs ADD COLUMN fair_key VARCHAR(276) COLLATE "C";
+
+SET lock_timeout = DEFAULT;
+
+CREATE INDEX sqlqueue_jobs_fair ON sqlqueue_jobs (fair_key, available_at, id) WHERE fair_key IS NOT NULL;
+
 CREATE INDEX sqlqueue_jobs_ready_new ON sqlqueue_jobs (queue, priority, available_at, id) WHERE queue IS NOT NULL;
 
 DROP INDEX IF EXISTS sqlqueue_jobs_ready;

@@ -234,4 +234,12 @@ ALTER TABLE sqlqueue_jobs ADD COLUMN checkpoint TEXT;
 
 UPDATE sqlqueue_controls SET value='2' WHERE sqlqueue_controls.name = 'schema_version';
 
+ALTER TABLE sqlqueue_jobs ADD COLUMN fair_key VARCHAR(276);
+
+ALTER TABLE sqlqueue_failed_jobs ADD COLUMN fair_key VARCHAR(276);
+
+ALTER TABLE sqlqueue_finished_jobs ADD COLUMN fair_key VARCHAR(276);
+
+CREATE INDEX sqlqueue_jobs_fair ON sqlqueue_jobs (fair_key, available_at, id) WHERE fair_key IS NOT NULL;
+
 UPDATE sqlqueue_controls SET value='3' WHERE sqlqueue_controls.name = 'schema_version';

@@ -17,7 +17,7 @@ from .._database.controls import RESTART, list_controls, set_control
 from .._database.dialects.id_counters import last_id, raise_last_id
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
-from .._database.versions import existing_columns, require_v2
+from .._database.versions import existing_columns, has_v3, require_v2, require_v3
 from .._workflows.batches import LAST_BATCH_ID
 from ..errors import SqlQueueError
 from .workers import list_workers
@@ -50,6 +50,8 @@ def copy_queue(source: QueueDatabase, target: QueueDatabase, tables: Tables, tel
     copied = source.read(lambda connection: _data_columns(connection, tables))
     if tables.finished in copied:
         target.read(lambda connection: require_v2(connection, tables, "the target"))
+    if source.read(partial(has_v3, tables=tables)):
+        target.read(lambda connection: require_v3(connection, tables, "the target"))
     target.write(lambda connection: _begin(connection, tables, hashlib.sha256(str(source.engine.url).encode()).hexdigest()))
     wanted, done = {table: source.read(partial(_count, table=table)) for table in copied}, 0
     for table, columns in copied.items():

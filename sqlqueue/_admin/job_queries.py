@@ -87,6 +87,7 @@ class JobInfo:
     headers: Mapping[str, str] = field(repr=False)
     followed_by: tuple[str, ...]
     """The names of the jobs that follow in its chain."""
+    fair_by: str | None = None
 
 
 def info_of(row: sa.RowMapping, record: JobRecord) -> JobInfo:

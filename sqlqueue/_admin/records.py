@@ -20,6 +20,7 @@ from .._finished.attempts import AttemptError, read_errors
 from .._finished.recording import redacted
 from .._jobs.own_headers import without_own_headers
 from .._jobs.registry import Registry
+from .._jobs.stored_keys import fair_key_in
 from .._jobs.workflows import jobs_in, unpack
 from .._runs.held_job import Progress
 from .._workflows.nesting import RETRIED
@@ -77,6 +78,7 @@ class JobRecord:
     """Everything that keeps it from running, in words for people. Only `Queue.lookup` fills this in."""
     blocked_by: int | None = None
     """The job that has the turn of its `ordered_by` key, or a slot of its limit. Only `Queue.lookup` fills this in."""
+    fair_by: str | None = None
 
     @property
     def seconds(self) -> float | None:
@@ -147,6 +149,7 @@ def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
         available_at=None if available_at is None or available_at > FAR else available_at,
         started_at=start_of(row),
         finished_at=row.get("finished_at") or row.get("failed_at"),
+        fair_by=fair_key_in(row.get("fair_key")),
         batch=row["batch_id"],
         worker=worker,
         progress=_progress(row.get("progress")),

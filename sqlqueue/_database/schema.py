@@ -30,6 +30,7 @@ __all__ = [
     "FAR",
     "INNODB",
     "JOB_COLUMNS_SINCE_V2",
+    "JOB_COLUMNS_SINCE_V3",
     "LATEST",
     "NAME_LENGTH",
     "POSTGRESQL_STORAGE",
@@ -56,8 +57,11 @@ INNODB = ("mysql", "mariadb")
 NAME_LENGTH = 190  # what older InnoDB can index in utf8mb4; ours are ASCII, yet a job's name should fit wherever it is copied to
 QUEUE_LENGTH = 80
 TOKEN_LENGTH = 64
+FAIR_KEY_LENGTH = QUEUE_LENGTH + len("/-100/") + NAME_LENGTH
 JOB_COLUMNS_SINCE_V2 = ("errors", "checkpoint")
 """Of jobs and failed jobs. Ask `has_v2` before naming them in a statement."""
+JOB_COLUMNS_SINCE_V3 = ("fair_key",)
+"""Also of finished jobs. Ask `has_v3`."""
 
 EARLIEST = datetime(1000, 1, 2, tzinfo=UTC)  # MySQL and MariaDB know no year before 1000
 LATEST = datetime.max.replace(tzinfo=UTC)
@@ -202,6 +206,7 @@ class Tables:
     stored_schedules: sa.Table
     ready_index: str
     ordered_index: str
+    fair_index: str
     built: dict[Callable[..., Any], Callable[..., Any]] = field(default_factory=dict, repr=False)
     """What `built_once` has built for them."""
 
@@ -271,13 +276,13 @@ def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: st
         _check_name("schema", schema, 63)
         if not schema:
             raise OptionError("schema must not be empty: leave it out for the database's default")
-    ready, ordered = f"{prefix}jobs_ready", f"{prefix}jobs_ordered"
+    ready, ordered, fair = f"{prefix}jobs_ready", f"{prefix}jobs_ordered", f"{prefix}jobs_fair"
     jobs = _table(
         metadata,
         f"{prefix}jobs",
         schema,
         _job_columns(),
-        [(ready, READY_COLUMNS), (ordered, ("ordered_by", "id"))],
+        [(ready, READY_COLUMNS), (ordered, ("ordered_by", "id")), (fair, ("fair_key", "available_at", "id"))],
         sqlite_autoincrement=True,
     )
     if not sa.event.contains(jobs, "after_create", _set_storage):
@@ -330,6 +335,7 @@ def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: st
         ),
         ready_index=ready,
         ordered_index=ordered,
+        fair_index=fair,
     )
 
 
@@ -358,7 +364,7 @@ def _table(
         options |= {f"{database}_engine": "InnoDB", f"{database}_charset": "utf8mb4", f"{database}_collate": "utf8mb4_bin"}
     table = sa.Table(name, metadata, *columns, schema=schema, **options)
     for index_name, index_columns in indexes:
-        # PostgreSQL and SQLite can leave rows out of an index. So jobs without a batch or an order have no entry there.
+        # PostgreSQL and SQLite can leave rows out of an index. So jobs without a batch or a key have no entry there.
         rare = table.c[index_columns[0]] if table.c[index_columns[0]].nullable else None
         partial: dict[str, Any] = {} if rare is None else dict.fromkeys(("postgresql_where", "sqlite_where"), rare.is_not(None))
         if index_columns is READY_COLUMNS:  # true for all rows, but statements by id do not imply it: see version 3 of the tables
@@ -408,6 +414,13 @@ def _id() -> sa.BigInteger:
     return sa.BigInteger().with_variant(sa.Integer(), "sqlite")
 
 
+def _fair_key() -> sa.Column[Any]:
+    """
+    `queue/priority/key`. Compared byte for byte on PostgreSQL too, so that the keys of a lane are one range of the index.
+    """
+    return sa.Column("fair_key", _ascii(FAIR_KEY_LENGTH).with_variant(sa.String(FAIR_KEY_LENGTH, collation="C"), "postgresql"))
+
+
 def _described_job() -> list[sa.Column[Any]]:
     """
     The columns that describe a job. Both tables of jobs have them.
@@ -441,6 +454,7 @@ def _job_columns() -> list[sa.Column[Any]]:
         sa.Column("last_error", _text()),
         sa.Column("progress", _text()),
         *(sa.Column(name, _text()) for name in JOB_COLUMNS_SINCE_V2),
+        _fair_key(),
     ]
 
 
@@ -456,6 +470,7 @@ def _failed_columns() -> list[sa.Column[Any]]:
         sa.Column("worker", _ascii(NAME_LENGTH)),
         sa.Column("failed_at", _instant(), nullable=False),
         *(sa.Column(name, _text()) for name in JOB_COLUMNS_SINCE_V2),
+        _fair_key(),
     ]
 
 
@@ -482,6 +497,7 @@ def _finished_columns() -> list[sa.Column[Any]]:
         sa.Column("started_at", _instant()),
         sa.Column("finished_at", _instant(), nullable=False),
         sa.Column("expires_at", _instant(), nullable=False),
+        _fair_key(),
     ]
 
 

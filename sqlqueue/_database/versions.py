@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from .. import migrations
 from ..errors import UnusableDatabase
-from .schema import JOB_COLUMNS_SINCE_V2, Tables, built_once
+from .schema import JOB_COLUMNS_SINCE_V2, JOB_COLUMNS_SINCE_V3, Tables, built_once
 
 __all__ = [
     "HOW_TO_MIGRATE",
@@ -20,6 +20,7 @@ __all__ = [
     "has_v3",
     "missing_job_columns",
     "require_v2",
+    "require_v3",
     "serves_older_releases",
     "table_version",
 ]
@@ -40,16 +41,25 @@ def has_v2(connection: sa.Connection, tables: Tables) -> bool:
 
 def has_v3(connection: sa.Connection, tables: Tables) -> bool:
     """
-    As `has_v2`, by the index that the migration changes last. On the other databases it changes nothing.
+    As `has_v2`, by the index that the migration makes last.
     """
     migrated = _migrated_engines(tables, 3)
-    if connection.engine not in migrated and has_v2(connection, tables):
-        is_partial = sa.text("SELECT indpred IS NOT NULL FROM pg_catalog.pg_index WHERE indexrelid = to_regclass(:name)")
-        if connection.dialect.name != "postgresql" or connection.scalar(
-            is_partial, {"name": _quoted(connection, tables, tables.ready_index)}
-        ):
-            migrated.add(connection.engine)
+    if connection.engine not in migrated and has_v2(connection, tables) and _has_last_index(connection, tables):
+        migrated.add(connection.engine)
     return connection.engine in migrated
+
+
+def _has_last_index(connection: sa.Connection, tables: Tables) -> bool:
+    values = {"table": tables.jobs.name, "schema": connection.schema_for_object(tables.jobs), "index": tables.fair_index}
+    if connection.dialect.name == "postgresql":
+        source = "pg_catalog.pg_index WHERE indexrelid = to_regclass(:index) AND indpred IS NOT NULL"
+        values = {"index": _quoted(connection, tables, tables.ready_index)}
+    elif connection.dialect.name == "sqlite":
+        source = "pragma_index_list(:table, COALESCE(:schema, 'main')) WHERE name = :index"
+    else:
+        source = "information_schema.statistics WHERE table_schema = COALESCE(:schema, DATABASE()) AND table_name = :table"
+        source += " AND index_name = :index"
+    return bool(connection.execute(sa.text(f"SELECT 1 FROM {source}"), values).all())
 
 
 def serves_older_releases(connection: sa.Connection, tables: Tables) -> bool:
@@ -76,11 +86,18 @@ def require_v2(connection: sa.Connection, tables: Tables, feature: str) -> None:
         raise UnusableDatabase(f"{feature} needs version 2 of the tables: {HOW_TO_MIGRATE}")
 
 
+def require_v3(connection: sa.Connection, tables: Tables, feature: str) -> None:
+    if not has_v3(connection, tables):
+        raise UnusableDatabase(f"{feature} needs version 3 of the tables: {HOW_TO_MIGRATE}")
+
+
 def missing_job_columns(connection: sa.Connection, tables: Tables) -> tuple[str, ...]:
     """
     The columns of jobs and failed jobs that this database does not have yet.
     """
-    return () if has_v2(connection, tables) else JOB_COLUMNS_SINCE_V2
+    if not has_v2(connection, tables):
+        return JOB_COLUMNS_SINCE_V2 + JOB_COLUMNS_SINCE_V3
+    return () if has_v3(connection, tables) else JOB_COLUMNS_SINCE_V3
 
 
 def existing_columns(connection: sa.Connection, tables: Tables) -> dict[sa.Table, list[sa.Column[Any]]]:
@@ -88,7 +105,7 @@ def existing_columns(connection: sa.Connection, tables: Tables) -> dict[sa.Table
     The tables of this database's version, with their columns.
     """
     missing = missing_job_columns(connection, tables)
-    present = (table for table in tables.all if not missing or table not in tables.since_v2)
+    present = (table for table in tables.all if table not in tables.since_v2 or JOB_COLUMNS_SINCE_V2[-1] not in missing)
     return {table: [column for column in table.c if column.name not in missing] for table in present}
 
 

@@ -10,13 +10,14 @@ import sqlalchemy as sa
 
 from .._database import after, database_of, microseconds
 from .._database.schema import Tables
+from .._database.versions import missing_job_columns
 
 __all__ = ["TOMBSTONE", "delete_expired"]
 
 TOMBSTONE = "expired"
 """The state of such a row. Only `batches.results` sees it."""
 RECHECK_SECONDS = 7 * 86_400
-ERASED = {"payload": "{}", **dict.fromkeys(("result", "result_error", "headers", "ordered_by", "errors", "progress"))}
+ERASED = {"payload": "{}", **dict.fromkeys(("result", "result_error", "headers", "ordered_by", "fair_key", "errors", "progress"))}
 
 
 def delete_expired(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> None:
@@ -25,7 +26,9 @@ def delete_expired(connection: sa.Connection, tables: Tables, ids: Sequence[int]
     """
     database, finished = database_of(connection.dialect), tables.finished
     if tombstones := _choose_tombstones(connection, tables, ids):
-        erase = sa.update(finished).values(**ERASED, state=TOMBSTONE, expires_at=after(microseconds(RECHECK_SECONDS)))
+        missing = missing_job_columns(connection, tables)
+        erased = {name: value for name, value in ERASED.items() if name not in missing}
+        erase = sa.update(finished).values(**erased, state=TOMBSTONE, expires_at=after(microseconds(RECHECK_SECONDS)))
         connection.execute(erase.where(database.among(finished.c.id)), {"ids": sorted(tombstones)})
     if others := [id for id in ids if id not in tombstones]:
         connection.execute(database.delete_by_key(finished), {"ids": others})

@@ -15,7 +15,7 @@ from .._arguments.serialization import from_json, to_json, without_reserved, wri
 from .._database import Database, after, database_of, joined_by_id, json_rows, microseconds
 from .._database.dialects.postgresql import AT_PLACE
 from .._database.schema import Tables, built_once
-from .._database.versions import HOW_TO_MIGRATE, has_v2
+from .._database.versions import HOW_TO_MIGRATE, has_v2, missing_job_columns
 from .._jobs.endings import Ending
 from .._jobs.outcomes import Status
 from .._jobs.registry import Registry
@@ -63,12 +63,12 @@ def record_finished(
         if not has_v2(connection, tables):
             _warn_once(tables)
             return
-        payloads = _redacted_payloads(connection, tables, registry, group)
+        payloads, missing = _redacted_payloads(connection, tables, registry, group), missing_job_columns(connection, tables)
         for rows in _portions(group, payloads):
             values = {"rows": json.dumps(rows), "state": status.value, "keep": microseconds(seconds)}
             database = database_of(connection.dialect)
             where: dict[str, Any] = {"place": place} if place else {"ids": [row[0] for row in rows]}
-            connection.execute(_recording(tables, database, database.plan_comment(), bool(place)), values | where)
+            connection.execute(_recording(tables, database, database.plan_comment(), bool(place), missing), values | where)
 
 
 def redacted(payload: Mapping[str, JSON], may_show: Callable[[str], bool]) -> dict[str, JSON]:
@@ -122,12 +122,12 @@ def _warn_once(tables: Tables) -> None:
 
 
 @built_once
-def _recording(tables: Tables, database: Database, plan_comment: str, at_place: bool) -> sa.Insert:
+def _recording(tables: Tables, database: Database, plan_comment: str, at_place: bool, missing: tuple[str, ...]) -> sa.Insert:
     jobs, finished = tables.jobs.c, tables.finished.c
     texts = dict.fromkeys(("payload", "result", "result_error", "progress"), finished.payload.type)
     listed = json_rows({"id": sa.BigInteger(), "started": sa.BigInteger(), "ended": sa.BigInteger(), "attempts": sa.Integer(), **texts})
     has_run = listed.c.started.is_not(None)
-    values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in jobs if one.name in finished}
+    values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in jobs if one.name in finished and one.name not in missing}
     values |= {name: sa.func.coalesce(listed.c[name], jobs[name]) for name in ("attempts", "payload", "progress")}
     values |= {
         "state": sa.bindparam("state", type_=sa.String()),

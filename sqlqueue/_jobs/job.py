@@ -242,6 +242,7 @@ class Job(Generic[P, R_co]):
             deadline: a time with a time zone, or seconds from the push, after which the job is not started any more.
             headers: texts by name that are stored with the job.
             ordered_by: a text. Jobs with the same one run one at a time, in the order of their pushes.
+            fair_by: a text, such as a tenant's id. Among the due jobs of one queue and priority, these keys take turns.
             timeout: how long the handler may run, in seconds or as a timedelta. It wins over that of the code.
 
         Raises:

@@ -286,6 +286,7 @@ class PushOptions:
     ordered_by: str | None = _option(lambda value, name: check_text(value, name, "a text that is not empty"))
     timeout: float | None = _option(_check_timeout)
     """Only that of a push. A decorator's or a route's is read from the code."""
+    fair_by: str | None = _option(lambda value, name: check_text(value, name, "a text that is not empty"))
 
     @property
     def stored_headers(self) -> Mapping[str, str] | None:
@@ -378,6 +379,7 @@ class PushOptionValues(TypedDict, total=False):
     deadline: datetime | float | timedelta
     headers: Mapping[str, str]
     ordered_by: str
+    fair_by: str
     timeout: float | timedelta
 
 

@@ -9,7 +9,16 @@ import re
 
 from .options import Key, check_text
 
-__all__ = ["former_once_key", "shared_key", "stored_key", "stored_once_key", "stored_order"]
+__all__ = [
+    "fair_key_in",
+    "fair_prefix",
+    "former_once_key",
+    "shared_key",
+    "stored_fair_key",
+    "stored_key",
+    "stored_once_key",
+    "stored_order",
+]
 
 
 KEY_LENGTH = 190
@@ -41,6 +50,24 @@ def stored_order(ordered_by: str | None) -> str | None:
     if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith("sha256:")):
         return ordered_by
     return "sha256:" + hashlib.sha256(ordered_by.encode()).hexdigest()
+
+
+def fair_prefix(queue: object, priority: object) -> str:
+    return f"{queue}/{priority}/"
+
+
+def stored_fair_key(queue: object, priority: object, fair_by: str) -> str:
+    """
+    The lane is part of the value, so statements need no condition on the queue, for which a planner might read the whole lane instead.
+    """
+    return f"{fair_prefix(queue, priority)}{stored_order(fair_by)}"
+
+
+def fair_key_in(stored: object) -> str | None:
+    """
+    A stored fair key without its lane.
+    """
+    return stored.split("/", 2)[-1] if isinstance(stored, str) else None
 
 
 def former_once_key(key: str) -> str | None:

@@ -15,8 +15,9 @@ from .._arguments.serialization import to_json
 from .._database import after, insert_rows, now, now_read, wake_row_of, wake_sleepers
 from .._database.expressions import microseconds
 from .._database.schema import Query, Tables, built_once
+from .._database.versions import has_v3
 from .._jobs.job import BoundJob
-from .._jobs.stored_keys import stored_order
+from .._jobs.stored_keys import stored_fair_key, stored_order
 from .._jobs.workflows import STANDALONE, Membership
 
 __all__ = ["RowKind", "insert_job", "insert_jobs", "new_row", "row_values"]
@@ -34,7 +35,7 @@ def insert_job(
     Args:
         wakes: the statement also wakes idle workers of other processes.
     """
-    kind, values = row_values(job, key, membership)
+    kind, values = row_values(connection, tables, job, key, membership)
     result = connection.execute(_insert(tables, kind, wakes), values)
     if wakes:
         return int(result.scalar_one())
@@ -58,6 +59,9 @@ def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJ
     # One dict for all jobs that share their name and options. By identity: to compare them takes longer than to write a row.
     shared = {(job.name, id(job.options)): job for job in jobs}
     columns = {kind: _columns(job, moment) for kind, job in shared.items()}
+    if any(job.options.fair_by for job in shared.values()) and has_v3(connection, tables):
+        for kind, job in shared.items():
+            columns[kind]["fair_key"] = _fair_key(job)
     for begin, end in _chunks(jobs, memberships):
         chunk = jobs[begin:end]
         if len(memberships[begin].chain or "") > MAX_BYTES:  # alone in its portion, and JSON would escape it once more
@@ -102,9 +106,12 @@ class RowKind(NamedTuple):
     deadline: type
     has_extras: bool
     """It has a key, headers, a chain or a batch."""
+    has_fair_key: bool
 
 
-def row_values(job: BoundJob, key: str | None, membership: Membership) -> tuple[RowKind, dict[str, Any]]:
+def row_values(
+    connection: sa.Connection, tables: Tables, job: BoundJob, key: str | None, membership: Membership
+) -> tuple[RowKind, dict[str, Any]]:
     """
     The kind of statement that writes this job, and its parameters.
     """
@@ -128,7 +135,15 @@ def row_values(job: BoundJob, key: str | None, membership: Membership) -> tuple[
     if has_extras:  # most jobs have none, and each parameter takes time
         values |= {"unique_key": key, "headers": to_json(headers) if (headers := options.stored_headers) else None}
         values |= {"ordered_by": stored_order(options.ordered_by), "chain": membership.chain, "batch_id": membership.batch}
-    return RowKind(type(due), type(deadline), has_extras), values
+    # A push has refused older tables. What a worker writes there, such as an `on_failure` job, goes without its key.
+    if options.fair_by and has_v3(connection, tables):
+        values["fair_key"] = _fair_key(job)
+    return RowKind(type(due), type(deadline), has_extras, "fair_key" in values), values
+
+
+def _fair_key(job: BoundJob) -> str | None:
+    options = job.options
+    return options.fair_by and stored_fair_key(options.queue, options.priority, options.fair_by)
 
 
 def _columns(job: BoundJob, moment: datetime) -> dict[str, Any]:
@@ -170,6 +185,8 @@ def new_row(tables: Tables, kind: RowKind) -> dict[str, sa.ColumnElement[Any]]:
     given = ["queue", "name", "payload", "priority", "max_attempts"]
     if kind.has_extras:
         given += ["unique_key", "headers", "ordered_by", "chain", "batch_id"]
+    if kind.has_fair_key:
+        given.append("fair_key")
     row: dict[str, sa.ColumnElement[Any]] = {name: sa.bindparam(name, type_=jobs[name].type) for name in given}
     times = {"due_at": due_at, "available_at": due_at, "deadline": time("until", kind.deadline, sa.null()), "created_at": now()}
     return row | {"attempts": sa.literal_column("0", sa.Integer())} | times

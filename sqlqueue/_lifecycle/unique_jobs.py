@@ -34,7 +34,7 @@ def insert_unique_job(
     """
     policy = KeyPolicy.of(job.options)
     if database_of(connection.dialect).writes_with_key:
-        kind, values = row_values(job, key, membership)
+        kind, values = row_values(connection, tables, job, key, membership)
         statement = _insert_keyed(tables, kind, wakes, policy.kept_for is not None)
         id = connection.execute(statement, values | policy_values(policy)).scalar_one_or_none()
         if id is not None:  # else the key is taken, perhaps by a job that is gone
@@ -67,7 +67,7 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
     assert owner.job_id is not None
     policy = KeyPolicy.of(job.options)
     if owner.waiting and (waiting := _lock_waiting(connection, tables, owner.job_id)):
-        kind, values = row_values(job, owner.key, STANDALONE)
+        kind, values = row_values(connection, tables, job, owner.key, STANDALONE)
         result = connection.execute(
             _update_waiting(tables, kind, wakes, missing_job_columns(connection, tables)), values | {"waiting": owner.job_id}
         )
@@ -121,7 +121,7 @@ def _update_waiting(tables: Tables, kind: RowKind, wakes: bool, missing: tuple[s
     Write all columns of a new row, except the token: it may prove that a release, whose answer was lost, was applied.
     """
     jobs = tables.jobs.c
-    erased = ("ordered_by", "reserved_by", "last_error", "progress", *JOB_COLUMNS_SINCE_V2)
+    erased = ("ordered_by", "fair_key", "reserved_by", "last_error", "progress", *JOB_COLUMNS_SINCE_V2)
     row = {name: sa.null() for name in erased if name not in missing} | new_row(tables, kind)
     statement = sa.update(tables.jobs).where(*_replaceable(tables)).values(row)
     return statement.returning(jobs.id, wake_row_of(tables)) if wakes else statement

@@ -22,6 +22,7 @@ from .._database import database_of
 from .._database.connections.sessions import check_async, check_session, producer_connection
 from .._database.expressions import microseconds
 from .._database.queue_database import QueueDatabase
+from .._database.versions import require_v3
 from .._jobs.backoff import seconds
 from .._jobs.headers import Headers
 from .._jobs.job import BoundJob, Pushed
@@ -180,6 +181,7 @@ class Pusher:
         if self._listeners.kinds:
             self._emit(JobPushing, job)
         with _writing(connection):
+            self.check_tables(connection, [job])
             pushed = enqueue(connection, self._tables, [(job, None)], wakes).pushed
         assert pushed is not None
         if pushed.created or job.options.on_conflict == "replace":
@@ -203,6 +205,7 @@ class Pusher:
             for job in jobs:
                 self._emit(JobPushing, job)
         with _writing(connection):
+            self.check_tables(connection, jobs)
             created = enqueue(connection, self._tables, [(job, None) for job in jobs], wakes).created
         if created or any(job.options.on_conflict == "replace" for job in jobs):
             self._after_writing(follow_transaction(session, connection, self._tables, wakes), jobs, created)
@@ -229,6 +232,7 @@ class Pusher:
                 self._emit(JobPushing, job)
         with _writing(connection):
             check_stored_size(connection, workflows)
+            self.check_tables(connection, (job for workflow in workflows for job in jobs_in(workflow)))
             if batch is not None:
                 database_of(connection.dialect).lock_for_writing(connection, self._tables)
                 check_may_add(connection, self._tables, batch, workflows)
@@ -270,6 +274,14 @@ class Pusher:
             if (former := former_once_key(key)) is not None and is_taken(connection, self._tables, former):
                 return False
             return take_once(connection, self._tables, stored, kept_for)
+
+    def check_tables(self, connection: sa.Connection, jobs: Iterable[BoundJob]) -> None:
+        """
+        Raises:
+            UnusableDatabase: the tables are too old for an option of these jobs.
+        """
+        if any(job.options.fair_by for job in jobs):
+            require_v3(connection, self._tables, "fair_by")
 
     def prepared(self, workflow: Workflow) -> Workflow:
         """

@@ -24,7 +24,7 @@ from .._jobs.options import JOB_NAME, check_integer, check_job_name
 from .._jobs.parsing import parse_timezone
 from .._jobs.registry import Registry
 from .._jobs.session_types import AnySession
-from .._jobs.workflows import Workflow
+from .._jobs.workflows import Workflow, jobs_in
 from .._producer.pusher import Pusher
 from ..errors import OptionError
 from .declared import DeclaredSchedules
@@ -92,6 +92,7 @@ class Schedules:
         if (recipient := self._pusher.recipient(session)) is None:
             with self._writing(session, "set") as connection:
                 require_v2(connection, self._tables, "queue.schedules.set")
+                self._pusher.check_tables(connection, jobs_in(work))
                 store(connection, self._tables, schedule, definition)
         elif isinstance(recipient, ScheduleRecorder):
             recipient.set_schedule(schedule)

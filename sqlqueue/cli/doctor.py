@@ -67,11 +67,16 @@ def _examine(queue: Queue) -> Iterator[Finding]:
         if version == 1:
             yield "the tables have version 1: jobs run, but results, checkpoints and schedules.set need version 2", HOW_TO_MIGRATE
         elif version == 2:
-            yield "the tables have version 2: jobs run, but version 3 keeps them fast on a busy database", HOW_TO_MIGRATE
+            yield (
+                "the tables have version 2: jobs run, but fair_by needs version 3, which also keeps them fast on a busy database",
+                HOW_TO_MIGRATE,
+            )
         elif version is not None and version < migrations.VERSION:
             yield f"the tables have version {version}, and this release needs {migrations.VERSION}", HOW_TO_MIGRATE
             return
         known = {index["name"] for index in sa.inspect(connection).get_indexes(tables.jobs.name, schema=schema)}
+        if version in (1, 2):
+            known.add(tables.fair_index)  # the migration makes it
         if missing := sorted((index for index in tables.jobs.indexes if index.name not in known), key=lambda index: str(index.name)):
             for index in missing:
                 statement = " ".join(str(CreateIndex(index).compile(dialect=engine.dialect)).split())

@@ -48,6 +48,7 @@ __all__ = ["clear", "failed", "health", "jobs", "pause", "push", "restart", "res
 @click.option("--queue", metavar="QUEUE", help="Push to this queue instead of the job's own.")
 @click.option("--delay", type=DURATION, help="Run the job after this time, as in 90 or 5m.")
 @click.option("--unique", metavar="KEY", help="Push nothing while another job of this name has the same key.")
+@click.option("--fair-by", metavar="KEY", help="Take turns with the jobs of other keys, such as other tenants.")
 @takes_database
 def push(name: str, arguments: str, **options: Any) -> None:
     """
@@ -247,6 +248,7 @@ def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
         "deadline": job.deadline and format_time(job.deadline),
         "kept until": job.expires_at and format_time(job.expires_at),
         "ordered by": job.ordered_by,
+        "fair by": job.fair_by,
         "batch": job.batch,
         "worker": job.worker,
         "last error": job.last_error,

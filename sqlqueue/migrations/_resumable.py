@@ -71,6 +71,9 @@ class Resumable:
         else:
             self._op.drop_column(table, column, schema=self._schema)
 
+    def has_columns(self, tables: Sequence[str], column: str) -> bool:
+        return not self._is_offline and all(column in self._columns(table) for table in tables)
+
     def may_have_column(self, table: str, column: str) -> bool:
         return self._is_offline or (self._has_table(table) and column in self._columns(table))
 

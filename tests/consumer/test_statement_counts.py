@@ -22,7 +22,9 @@ from tests.support.internals import (
     consumer_of,
     database_of,
     failing,
+    has_v3,
     own_database,
+    tables_of,
 )
 from tests.support.rows import put, put_key, statements_of
 from tests.support.stepped import SteppedWorker
@@ -34,6 +36,7 @@ MINUTE = 60.0
 def kind(queue: Queue) -> ServerKind:
     ManualClock(queue)  # so that what a search has found does not expire
     queue.claim()  # so that it is known
+    own_database(queue).read(lambda connection: has_v3(connection, tables_of(queue)))  # asked once for a process
     return database_of(own_database(queue).engine.dialect)
 
 
@@ -64,9 +67,9 @@ OUTCOMES: dict[str, tuple[Callable[[], Outcome], bool, Callable[[ServerKind], in
     "done": (lambda: DONE, False, lambda kind: 1 if kind.writes_with_key else 2),
     # Keys: which, locked, which of them are somebody else's, freed.
     "done, with a key": (lambda: DONE, True, lambda kind: 5),
-    # Errors: the version of the tables (once for a process), the earlier ones, the new one.
-    "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2 + 3),
-    "failed": (lambda: failing(Failure(Reason.EXCEPTION, "ValueError", "an error")), False, lambda kind: 3 + 3),
+    # Errors: the earlier ones, the new one.
+    "to be tried again": (lambda: again_in(5.0, "an error"), False, lambda kind: 2 + 2),
+    "failed": (lambda: failing(Failure(Reason.EXCEPTION, "ValueError", "an error")), False, lambda kind: 3 + 2),
 }
 
 

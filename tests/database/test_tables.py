@@ -169,6 +169,7 @@ def test_every_index_has_the_name_that_the_prefix_gives_it(queue: Queue, engine:
     assert found == {
         "sqlqueue_jobs_ready",
         "sqlqueue_jobs_ordered",
+        "sqlqueue_jobs_fair",
         "sqlqueue_failed_jobs_failed_at",
         "sqlqueue_failed_jobs_batch",
         "sqlqueue_failed_jobs_queue",

@@ -31,6 +31,7 @@ def upgrade(connection, version):
 def create_version_2(url):
     with connect(url).begin() as connection:
         upgrade(connection, 2)
+        Queue().push_named(connection, "later", {}, delay=3600)  # the indexes of an empty table are built at once
     return url
 
 
@@ -112,7 +113,7 @@ def test_doctor_says_when_to_drop_the_index_for_older_workers_and_when_to_make_i
 def test_the_printed_sql_upgrades_version_2(url):
     script = done("migrate", "--sql", "--url", url)
     assert "BEGIN" not in script
-    assert not url.startswith("postgresql") or script.count("CREATE INDEX CONCURRENTLY") == 2
+    assert not url.startswith("postgresql") or script.count("CREATE INDEX CONCURRENTLY") == 3
     run_script(url, script)
     assert_migrated(url)
 
@@ -166,8 +167,8 @@ def test_an_async_project_migrates_and_is_in_a_transaction_again(url, driver):
 @pytest.mark.databases("postgresql")
 def test_pushes_and_claims_go_on_while_the_index_waits_and_a_second_replica_waits_too(url, caplog):
     with Queue(url) as queue, ThreadPoolExecutor() as pool:
-        with queue.begin() as held:
-            queue.push_named(held, "a", {})
+        with connect(url).execution_options(isolation_level="REPEATABLE READ").begin() as backup:
+            backup.exec_driver_sql("SELECT 1")
             first = pool.submit(migrate, sa.create_engine(url, pool_size=1, max_overflow=0), queue)
             eventually(lambda: ask(url, "SELECT count(*) FROM pg_stat_progress_create_index WHERE phase LIKE 'waiting%'"))
             second = pool.submit(migrate, connect(url), queue)
