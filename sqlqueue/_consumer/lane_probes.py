@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from .._database import after, by_ready_index, now
 from .._database.expressions import microseconds
-from .._database.schema import Instant, Query, Tables, built_once
+from .._database.schema import Instant, Query, Tables, built_once, in_utc
 from .leases import Lane
 
 __all__ = ["probe_lanes"]
@@ -34,8 +34,9 @@ def probe_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str]
     searched, horizon, has_others, *firsts = row
     if has_others:
         return None
+    firsts = [horizon if first is None else in_utc(first) for first in firsts]
     found = [
-        Lane(lane.queue, lane.priority, first or horizon, ((first or horizon) - searched).total_seconds(), lane.rank, searched)
+        Lane(lane.queue, lane.priority, first, (first - searched).total_seconds(), lane.rank, searched)
         for lane, first in zip(lanes, firsts, strict=True)
     ]
     return sorted(found, key=lambda lane: (lane.precedence, lane.first))
@@ -58,7 +59,9 @@ def _probing(tables: Tables, queues: tuple[str, ...], lanes: tuple[tuple[str, in
         for number, (queue, priority) in enumerate(lanes)
         for start in [sa.bindparam(f"start_{number}", type_=Instant())]
     )
-    return sa.select(now(), horizon, sa.or_(*(first(jobs.id, *gap).is_not(None) for gap in gaps)), *firsts)
+    has_others = sa.or_(*(first(jobs.id, *gap).is_not(None) for gap in gaps))
+    # As an `Instant`, PostgreSQL would run each subquery three times, to see whether a datetime can hold the result.
+    return sa.select(now(), horizon, has_others, *(sa.type_coerce(one, sa.DateTime()) for one in firsts))
 
 
 def _gaps(column: sa.Column[Any], values: Sequence[Any]) -> Iterator[list[sa.ColumnElement[bool]]]:

@@ -163,8 +163,10 @@ class LaneCache:
         self._paused: frozenset[str] = frozenset()
         self._known: dict[tuple[str, ...], KnownLanes] = {}
         self._last_took = 0.0
-        self._complete_took = self._probe_took = (0.0, 0.0)
-        """Of the last two searches of each kind."""
+        self._complete_took = (0.0, 0.0)
+        """Of the last two complete searches."""
+        self._fastest = math.inf
+        """The shortest search so far: about the time that the network takes."""
 
     def __len__(self) -> int:
         return len(self._known)
@@ -225,6 +227,7 @@ class LaneCache:
             lanes, complete_at = find_lanes(connection, self._tables, queues), began
             self._complete_took = self._complete_took[1], self._clock() - began
         took_before, self._last_took = self._last_took, self._clock() - began
+        self._fastest = min(self._fastest, self._last_took)
         found = KnownLanes(self._clock, began, min(took_before, self._last_took), lanes, lanes[0].searched if lanes else None)
         found.complete_at = complete_at
         if before:
@@ -243,12 +246,9 @@ class LaneCache:
         """
         Returns None if a complete search is cheap, due or needed.
         """
-        began = self._clock()
-        saving = min(self._complete_took) - min(self._probe_took)  # a slow network delays both
-        if saving <= CHEAP_SEARCH or began - known.complete_at >= COMPLETE_SHARE * saving:
+        now, took = self._clock(), min(self._complete_took)
+        # At least one probe follows each complete search, which shows what probes save.
+        is_due = known.complete_at < known.searched_at and now - known.complete_at >= COMPLETE_SHARE * (took - self._fastest)
+        if took <= CHEAP_SEARCH or is_due or not (starts := known.probe_starts(now)) or max(len(starts), len(queues)) > MAX_PROBED:
             return None
-        if not (starts := known.probe_starts(began)) or max(len(starts), len(queues)) > MAX_PROBED:
-            return None
-        lanes = probe_lanes(connection, self._tables, queues, starts)
-        self._probe_took = self._probe_took[1], self._clock() - began
-        return lanes
+        return probe_lanes(connection, self._tables, queues, starts)

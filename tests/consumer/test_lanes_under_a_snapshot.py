@@ -8,7 +8,7 @@ import pytest
 import sqlalchemy as sa
 
 from tests.consumer.test_lanes_remembered import pages_read
-from tests.support.clocks import ManualClock
+from tests.support.clocks import ManualClock, slow_statements
 from tests.support.internals import claim_as_worker, consumer_of, leases, tables_of
 from tests.support.internals import lanes as lane_cache
 from tests.support.rows import put, put_each
@@ -110,6 +110,7 @@ def test_whoever_needs_a_certain_answer_searches_everything(queue, observer, pol
 def test_polls_pass_over_few_dead_rows(queue, observer, database, monkeypatch):
     put(observer, queue, due_in=3600)
     poller = Poller(queue, monkeypatch, ())
+    poller.clock.now = 1025  # no probe of the next minute looks back to what other tests have left
     poller.settle_in()
     jobs = tables_of(queue).jobs
     gone = put_each(observer, queue, [{"due_in": -90_000 + number * 7919 % 2500} for number in range(2500)])
@@ -118,3 +119,29 @@ def test_polls_pass_over_few_dead_rows(queue, observer, database, monkeypatch):
         with observer.begin() as connection:
             connection.execute(jobs.delete().where(jobs.c.id.in_(gone)))
         assert max(pages_read(queue, poller.poll, "SELECT") for _ in range(50)) < 100, "a complete search reads a page for each"
+
+
+def test_probes_that_were_slow_once_are_tried_again(queue, poller):
+    with slow_statements(queue, poller.clock, 2 * SEARCH_TIME, "BETWEEN"):
+        poller.poll()
+        poller.poll()
+    poller.poll(after=30)
+    poller.searches = 0
+    for _ in range(10):
+        poller.poll(after=1)
+    assert poller.searches == 0
+
+
+def test_a_slow_network_does_not_put_off_complete_searches(queue, observer):
+    put(observer, queue, due_in=3600)
+    clock = ManualClock(queue)
+
+    def poll():
+        clock.now += 20
+        return [one.id for one in claim_as_worker(queue, (), 10, 600.0, "worker", best_effort=True)]
+
+    with slow_statements(queue, clock, 0.1, "priority"):
+        for _ in range(4):
+            poll()
+        job = put(observer, queue, due_in=-86400)
+        assert poll() + poll() == job
