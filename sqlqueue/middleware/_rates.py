@@ -2,6 +2,9 @@
 How often something may happen, as rows of the table of keys: permits for starts, and exceptions in a window of time.
 
 A row whose `expires_at` has passed means the same as no row, so it may be deleted at any time.
+
+Under an old snapshot a busy rate is kept in the journal. Its row then has a time that is never earlier than the true one, and is rewritten
+once a minute. Release 0.3 goes by that time, and takes the mark away when it writes.
 """
 
 from __future__ import annotations
@@ -14,6 +17,8 @@ import sqlalchemy as sa
 
 from .._database import database_of, now
 from .._database.schema import Query, Tables, built_once
+from .._waiting.journal import OWNER, Journal
+from .._waiting.snapshots import watch_of
 
 __all__ = ["Permit", "Rate", "closed_for", "forget_exceptions", "lock_key", "note_exception", "take_permits"]
 
@@ -21,6 +26,7 @@ LONGEST_LINE = 2_000_000_000  # what the column holds
 LONGEST_WAIT = timedelta(days=1)
 TRIES = 5
 CLOSED = "closed"
+MARGIN = timedelta(minutes=1)  # by which the row of a rate in the journal may be late
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,10 +64,14 @@ def take_permits(connection: sa.Connection, tables: Tables, key: str, count: int
     The row's `count` says how many jobs were refused and are waiting. Each further one should ask again an interval later than the one
     before, so they come one after another. That reserves nothing, as a released job may be claimed again at any later time.
     """
-    row = lock_key(connection, tables, key)
-    planned = max(row.expires_at, row.moment)
-    passed = max(row.moment - row.expires_at, timedelta())
-    line = max((row.number or 0) - passed // rate.interval, 0)
+    row, journal = lock_key(connection, tables, key), Journal(connection, tables, "rate")
+    entry, stored, line = None, row.expires_at, row.number or 0
+    if row.owner == OWNER:
+        journal.read([key])
+        entry = journal[key]
+        stored, line = entry.expires_at or row.expires_at - MARGIN, int(entry.owner or 0)
+    planned = max(stored, row.moment)
+    line = max(line - (planned - stored) // rate.interval, 0)
     permits: list[Permit] = []
     for _ in range(count):
         at = max(row.moment, planned - (rate.burst - 1) * rate.interval)
@@ -72,7 +82,15 @@ def take_permits(connection: sa.Connection, tables: Tables, key: str, count: int
             behind = min(line, LONGEST_WAIT // rate.interval) * rate.interval
             permits.append(Permit(False, (at + behind - rate.ahead / 2 - row.moment).total_seconds()))
             line = min(line + 1, LONGEST_LINE)
-    _set(connection, tables, key, expires_at=planned, count=line)
+    if watch_of(connection.engine, tables).forwards(key, entry):
+        journal.put(key, None, str(line), planned)
+        if entry is None or planned > row.expires_at:
+            _set(connection, tables, key, expires_at=planned + MARGIN, count=line, owner=OWNER)
+    else:
+        if entry is not None:
+            journal.drop(key)
+        _set(connection, tables, key, expires_at=planned, count=line)
+    journal.flush()
     return permits
 
 
