@@ -82,7 +82,7 @@ class Contestant:
         raise NotImplementedError
 
     def work_sustained(self, stamp: Callable[[int], None]) -> None:
-        """Run jobs of the setting `kind`: plain, transactional, ordered or limited."""
+        """Run jobs of the setting `kind`, such as plain or limited."""
         raise NotImplementedError
 
     @contextlib.contextmanager

@@ -7,13 +7,15 @@ from __future__ import annotations
 import contextlib
 import mmap
 import struct
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from sqlqueue import Queue, Worker
+from sqlqueue import Queue, Worker, batch
+from sqlqueue.middleware import RateLimited
 
 from ..mix import SLOTS, sleeping
 from .base import LIMIT, Contestant, seconds_of, serve
@@ -25,6 +27,10 @@ ORDER = BUSINESS.insert().inline()  # nobody asks for its number
 
 def engine_for(url: str) -> sa.Engine:
     return sa.create_engine(url)
+
+
+def ignore_all(numbers: list[int]) -> None:
+    """What a producer has in place of the worker's chunked handler."""
 
 
 def clear_tables(engine: sa.Engine, *tables: sa.Table) -> None:
@@ -128,18 +134,35 @@ class Ours(Contestant):
             stamp(number)
             session.execute(ORDER, {"note": "an order"})
 
-        limit = {"limit": LIMIT, "limit_key": lambda context: str(context.arguments["number"] % keys)} if kind == "limited" else {}
-        queue.job(name="noop", **limit)(write if kind == "transactional" else noop)
+        def note_all(numbers: list[int]) -> None:
+            for number in numbers:
+                stamp(number)
+
+        options = {
+            "limited": {"limit": LIMIT, "limit_key": lambda context: str(context.arguments["number"] % keys)},
+            "rate-limited": {"middleware": [RateLimited(1_000_000, per=1, burst=1000)]},
+        }
+        queue.job(name="noop", **options.get(kind, {}))(write if kind == "transactional" else noop)
+        if kind == "chunked":
+            queue.chunked(name="chunk", size=500)(note_all)
         Worker(queue).run()
 
     @contextlib.contextmanager
     def group_pusher(self) -> Iterator[Callable[[range], object]]:
-        engine, keys = engine_for(self.url), self.settings["keys"]
-        jobs = [self.noop.options(ordered_by=f"key-{key}") for key in range(keys)] if self.settings["kind"] == "ordered" else [self.noop]
+        engine, kind, keys = engine_for(self.url), self.settings["kind"], self.settings["keys"]
+        option = {"ordered": "ordered_by", "chunked": "ordered_by", "unique": "unique"}.get(kind)
+        job = self.queue.chunked(name="chunk")(ignore_all) if kind == "chunked" else self.noop
+        jobs = [job.options(**{option: f"key-{key}"}) for key in range(keys)] if option else [job]
 
         def push(numbers: range) -> None:
-            with engine.begin() as connection:
-                self.queue.push_many(connection, [jobs[number % len(jobs)].bind(number) for number in numbers])
+            bound = [jobs[number % len(jobs)].bind(number) for number in numbers]
+            while kind == "unique" and bound:  # until their keys are free, so that every job runs
+                with engine.begin() as connection:
+                    bound = [one for one in bound if not one.push(connection).created]
+                time.sleep(0.01 if bound else 0)
+            if bound:
+                with engine.begin() as connection:
+                    batch(bound).push(connection) if kind == "batched" else self.queue.push_many(connection, bound)
 
         yield push
 

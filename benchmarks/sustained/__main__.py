@@ -26,6 +26,7 @@ RESULTS = ROOT / "benchmarks/results"
 CHART = ROOT / "docs/images/sustained.svg"
 BEGIN, END = "<!-- sustained -->", "<!-- /sustained -->"
 KINDS = ("plain", "transactional", "ordered", "limited")
+MORE_KINDS = ("chunked", "rate-limited", "unique", "batched")
 PEER = replace(next(entry for entry in ENTRIES if entry.environment == "pgqueuer"), label="pgqueuer")
 PEER_KINDS = ("plain", "limited")
 
@@ -71,7 +72,9 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--window", type=int, help="seconds between two samples (default: a sixtieth of the duration)")
     parser.add_argument("--rate", type=int, default=100, help="jobs a second for each queue and kind (default: %(default)s)")
     parser.add_argument("--commits", type=int, default=10, help="transactions a second that push them (default: %(default)s)")
-    parser.add_argument("--kind", choices=KINDS, action="extend", nargs="+", help="these kinds of jobs (default: all)")
+    parser.add_argument(
+        "--kind", choices=KINDS + MORE_KINDS, action="extend", nargs="+", help="these kinds of jobs (default: the first four)"
+    )
     parser.add_argument("--keys", type=int, default=20, help="of ordered and limited jobs (default: %(default)s)")
     parser.add_argument("--against", action="append", default=[], metavar="COMMIT", help="run this instead of the working tree; repeatable")
     parser.add_argument("--in-turn", action="store_true", help="run the queues and kinds one after another")

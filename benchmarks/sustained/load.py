@@ -153,7 +153,7 @@ def measure(server: Server, pairs: Sequence[tuple[Entry, str]], load: Load) -> l
 def check(run: Run, keys: int) -> None:
     numbers = [number for number, _ in run.started.found]
     assert len(set(numbers)) == len(numbers), f"{run.label}, {run.kind}: a job ran twice"
-    if run.kind == "ordered":
+    if run.kind in ("ordered", "chunked"):
         assert sorted(numbers, key=lambda number: number % keys) == sorted(numbers, key=lambda number: (number % keys, number)), (
             f"{run.label}: jobs ran out of order"
         )
