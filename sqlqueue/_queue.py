@@ -767,7 +767,7 @@ class Queue(QueueNames):
 
     def claim(
         self,
-        queues: str | Sequence[str] | None = None,
+        queues: str | Sequence[str] | Mapping[str, int] | None = None,
         *,
         limit: int = 1,
         lease: float | timedelta | None = None,
@@ -777,7 +777,7 @@ class Queue(QueueNames):
         Claim due jobs, for a loop of your own instead of a worker.
 
         Args:
-            queues: one name, or several in order of precedence. Without it, all queues.
+            queues: one name, several in order of precedence, or weights by name. Without it, all queues.
             limit: how many jobs at most, 1 to 1000.
             lease: how long they are yours, in seconds or as a timedelta. 60 s if not given. Call `renew` to extend it.
             wait: how long to wait for a job if none is due.
@@ -1068,7 +1068,7 @@ class Queue(QueueNames):
         on: Engine | AnySession | None = None,
         /,
         *,
-        queues: str | Sequence[str] | None = None,
+        queues: str | Sequence[str] | Mapping[str, int] | None = None,
         limit: int | None = None,
         lease: float | timedelta | None = None,
         stopping: bool = False,
@@ -1080,7 +1080,7 @@ class Queue(QueueNames):
         Args:
             on: an Engine, or a Session or Connection of the test's own. With the latter everything happens in its transaction, each step
                 and each transactional handler in a savepoint. So the test can roll it back. Without it, the queue's own database.
-            queues: one name, or several in order of precedence. Without it, all queues.
+            queues: one name, several in order of precedence, or weights by name. Without it, all queues.
             limit: how many deliveries at most.
             lease: how long each job is claimed, in seconds or as a timedelta. 60 s if not given.
             stopping: run each job as if its worker were shutting down. Every checkpoint returns the job to the queue, and the next
@@ -1105,7 +1105,7 @@ class Queue(QueueNames):
         on: AsyncEngine | AnyAsyncSession | None = None,
         /,
         *,
-        queues: str | Sequence[str] | None = None,
+        queues: str | Sequence[str] | Mapping[str, int] | None = None,
         limit: int | None = None,
         lease: float | timedelta | None = None,
         stopping: bool = False,

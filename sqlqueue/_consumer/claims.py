@@ -6,8 +6,10 @@ from __future__ import annotations
 
 import itertools
 import secrets
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
+from functools import cached_property
+from operator import attrgetter
 from typing import Any
 
 from .._database import ClaimFilter
@@ -17,10 +19,12 @@ from .._lifecycle.transition import Transition
 from .._telemetry.event_bus import Listeners
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
 from .chunking import MAX_CHUNK_BYTES, Chunker
+from .fairness import Fairness, KeyLoad
 from .lanes import KnownLanes
 from .leases import ClaimedRow, Lane, Lease, lease_due, put_back
 from .requests import ClaimRequest
 from .screening import Candidate, Screening, report
+from .shares import share_out
 
 __all__ = ["MAX_ROWS_PER_STATEMENT", "Claim"]
 
@@ -38,7 +42,9 @@ class Claim:
         lookahead: how many more small rows to lease than were asked for, because many are expected to be blocked.
     """
 
-    def __init__(self, transition: Transition, request: ClaimRequest, clock: Callable[[], float], lookahead: int = 0) -> None:
+    def __init__(
+        self, transition: Transition, request: ClaimRequest, clock: Callable[[], float], fairness: Fairness, lookahead: int = 0
+    ) -> None:
         self.screening = Screening(transition, request)
         self.deliveries: list[Delivery] = []
         """In order of precedence."""
@@ -48,6 +54,8 @@ class Claim:
         self._transition = transition
         self._request = request
         self._clock = clock
+        self._fairness = fairness
+        self._took_turns = False
         self._has_lookahead = lookahead > 0
         self._wanted = request.limit + request.prefetch + lookahead
         self._candidates: list[Candidate] = []
@@ -81,51 +89,106 @@ class Claim:
         """
         Lease jobs of these lanes, first those that start at once. Returns True if there are as many as were asked for.
         """
-        for lane in lanes:
-            for rounds in itertools.count():
-                if rounds >= ROUNDS and (self._request.best_effort or self._candidates or self.may_have_more):
-                    break  # in any other case the caller would conclude that nothing is due
-                if len(self._candidates) >= self._wanted or not self._take_some(known, lane):
-                    break
+        if self._request.weights:
+            self._take_weighted(known, lanes)
+        else:
+            self._take_in_order(known, lanes, self._wanted)
         if self.screening.has_locked_keys:
             known.come_back(LOCKED_KEY_PAUSE)
         return len(self._candidates) >= self._wanted
 
-    def _take_some(self, known: KnownLanes, lane: Lane) -> bool:
+    def _take_in_order(self, known: KnownLanes, lanes: Sequence[Lane], total: int) -> None:
         """
-        Lease rows with one statement. Returns whether the lane may have more.
+        Lease jobs until the claim has so many.
+        """
+        for lane in lanes:
+            for rounds in itertools.count():
+                if rounds >= ROUNDS and (self._request.best_effort or self._candidates or self.may_have_more):
+                    break  # in any other case the caller would conclude that nothing is due
+                if len(self._candidates) >= total or not self._take_some(known, lane, total):
+                    break
+
+    def _take_weighted(self, known: KnownLanes, lanes: Sequence[Lane]) -> None:
+        """
+        Share the claim out among the queues, and again whatever one of them leaves.
+        """
+        candidates, limit, queues = self._candidates, self._request.limit, {lane.queue for lane in lanes}
+        contenders = self._fairness.queues.contenders(self._request.weights)
+        while queues and (start := len(candidates)) < self._wanted:
+            taken = Counter(one.delivery.queue for one in candidates)
+            left = [one._replace(load=one.load + taken[one.name]) for one in contenders if one.name in queues]
+            turns, lines = share_out((limit if start < limit else self._wanted) - start, left), dict[str, deque[Candidate]]()
+            for queue, count in Counter(turns).items():
+                before = len(candidates)
+                self._take_in_order(known, [lane for lane in lanes if lane.queue == queue], min(before + count, self._wanted))
+                lines[queue] = deque(candidates[before:])
+                if len(lines[queue]) < count:
+                    queues.remove(queue)
+            in_turn = [lines[queue].popleft() for queue in turns if lines[queue]]
+            candidates[start:] = itertools.chain(in_turn, *lines.values())  # the rest fills chunks
+
+    def _take_some(self, known: KnownLanes, lane: Lane, total: int) -> bool:
+        """
+        Lease rows with one statement, unless keys take turns. Returns whether the lane may have more.
         """
         taken, screening = len(self._candidates), self.screening
         is_extra = taken >= self._request.limit
         prefetch, looks_ahead = is_extra and not self._has_lookahead, is_extra and self._has_lookahead
         if prefetch and not known.may_prefetch(lane):
             return False
-        count = min((self._wanted if is_extra else self._request.limit) - taken, MAX_ROWS_PER_STATEMENT)
+        count = min((total if is_extra else min(total, self._request.limit)) - taken, MAX_ROWS_PER_STATEMENT)
         fresh_only = screening.takes_no_abandoned
         began = self._clock()
-        rows, lease = self._lease(
-            lane,
-            count,
-            after=known.mark(lane, prefetch),
-            fresh_only=fresh_only,
-            prefetch=prefetch,
-            max_bytes=SMALL if looks_ahead else None,
-        )
+        filters = {"fresh_only": fresh_only, "prefetch": prefetch, "max_bytes": SMALL if looks_ahead else None}
+        in_turn, rest, lease = self._lease_fairly(lane, count, known.mark(lane, prefetch), **filters)
+        rows = in_turn + rest
         if prefetch and len(rows) < count:
             known.note_prefetch(lane, began)
         self._candidates += screening.screen(lane, rows, lease)
-        if len(rows) == count and not (looks_ahead or fresh_only or screening.has_quarantined):
-            self.passed.append((known, (lane, prefetch), (rows[-1].due, rows[-1].id)))
-        if len(rows) == count and self._request.chunk_sizes:
-            self._fill_chunks(lane, rows, fresh_only=screening.takes_no_abandoned, prefetch=prefetch)
-        return len(rows) == count
+        if len(rows) < count:
+            return False
+        after = (rest[-1].due, rest[-1].id) if rest else known.mark(lane, prefetch)
+        if rest and not (looks_ahead or fresh_only or screening.has_quarantined):
+            self.passed.append((known, (lane, prefetch), (rest[-1].due, rest[-1].id)))
+        if self._request.chunk_sizes:
+            self._fill_chunks(lane, rows, after, fresh_only=screening.takes_no_abandoned, prefetch=prefetch)
+        return True
 
-    def _fill_chunks(self, lane: Lane, rows: Sequence[ClaimedRow], **filters: bool) -> None:
+    def _lease_fairly(
+        self, lane: Lane, count: int, after: tuple[Any, int] | None, **filters: Any
+    ) -> tuple[list[ClaimedRow], list[ClaimedRow], Lease]:
+        """
+        Returns the rows that were leased in the turns of their keys, and those that were in the plain order.
+        """
+        connection, is_eager = self._transition.connection, not self._request.best_effort
+        if (fair := self._fairness.contended(lane)) is None:
+            rows, lease = self._lease(lane, count, after=after, **filters)
+            if len(rows) < count or rows[0].fair_key is None:  # no job has to wait, or none has a key
+                return [], rows, lease
+            (fair := self._fairness.of(lane)).search(connection, lane, is_eager=is_eager, leased=rows)
+            if not fair.is_contended or filters["prefetch"]:  # those are many, and start soon
+                return [], rows, lease
+            put_back(connection, self._transition.tables, [(row, None) for row in rows])
+        else:
+            fair.search(connection, lane, is_eager=is_eager)
+        self._took_turns, lease = True, self._new_lease()
+
+        def lease_locked(ids: list[int]) -> list[ClaimedRow]:
+            return self._lease(lane, len(ids), ids=ids, only_due=True, **filters)[0]
+
+        rows = fair.take(connection, count, self._key_load, self._skip, lease_locked)
+        return rows, self._lease(lane, count - len(rows), after=after, **filters)[0] if len(rows) < count else [], lease
+
+    @cached_property
+    def _key_load(self) -> KeyLoad:
+        return self._request.key_load()
+
+    def _fill_chunks(self, lane: Lane, rows: Sequence[ClaimedRow], after: tuple[Any, int] | None, **filters: bool) -> None:
         """
         Lease a chunk for each of these rows that has a chunked handler, as far as one claim may. Not for ordered ones that are likely
         to be blocked.
         """
-        sizes, after = self._request.chunk_sizes, (rows[-1].due, rows[-1].id)
+        sizes = self._request.chunk_sizes
         leading = [row for row in rows if row.name in sizes and not (self._has_lookahead and row.ordered_by)]
         for name, count in Counter(row.name for row in leading).items():
             # The filter admits more jobs like these. Otherwise each claim would search the whole backlog in vain.
@@ -134,9 +197,8 @@ class Claim:
             size = sizes[name] if max_bytes == SMALL else min(sizes[name], max(MAX_CHUNK_BYTES // max_bytes, 1))
             room = min(MAX_JOBS_PER_CLAIM, self._request.max_jobs) - len(self._candidates) + count
             if (more := (min(count, room // size) * size or room) - count) > 0:
-                self._candidates += self.screening.screen(
-                    lane, *self._lease(lane, more, name=name, max_bytes=max_bytes, after=after, **filters)
-                )
+                in_turn, rest, lease = self._lease_fairly(lane, more, after, name=name, max_bytes=max_bytes, **filters)
+                self._candidates += self.screening.screen(lane, in_turn + rest, lease)
 
     def take_successors(self, lanes: Iterable[Lane]) -> None:
         """
@@ -150,17 +212,24 @@ class Claim:
             self._candidates += self.screening.screen(lane, rows, lease)
 
     def _lease(self, lane: Lane, count: int, **filters: Any) -> tuple[list[ClaimedRow], Lease]:
-        request, skip = self._request, (*self._request.skip, *self.screening.postponed)
-        wanted = ClaimFilter(lane.queue, lane.priority, count, never_rerun=request.never_rerun, skip=skip, **filters)
-        lease = Lease(self._token, request.worker, request.lease, self._clock(), self._clock)
+        wanted = ClaimFilter(lane.queue, lane.priority, count, never_rerun=self._request.never_rerun, skip=self._skip, **filters)
+        lease = self._new_lease()
         return lease_due(self._transition.connection, self._transition.tables, lease, wanted), lease
+
+    def _new_lease(self) -> Lease:
+        return Lease(self._token, self._request.worker, self._request.lease, self._clock(), self._clock)
+
+    @property
+    def _skip(self) -> tuple[int, ...]:
+        return *self._request.skip, *self.screening.postponed
 
     def admit(self) -> None:
         """
         Park the jobs that are blocked, and put back what the lookahead has brought too much.
         """
         request, admission = self._request, self._transition.admission
-        self._candidates.sort()
+        if not request.weights:
+            self._candidates.sort(key=attrgetter("precedence") if self._took_turns else None)
         if request.find_limits is not None:
             request.find_limits([one.delivery for one in self._candidates])
         gated = [one.delivery for one in self._candidates if one.delivery.ordered_by is not None or one.delivery.limits]
@@ -169,6 +238,8 @@ class Claim:
             self._choose()
         else:
             self.deliveries = [one.delivery for one in self._candidates]
+        if request.weights:
+            self._fairness.queues.count(one.queue for one in self.deliveries if one.chunk in (None, one.id))
         if self._surplus:
             put_back(self._transition.connection, self._transition.tables, [(one.row, None) for one in self._surplus])
             self.passed.clear()

@@ -5,9 +5,10 @@ Claiming and settling by hand, for one's own loop instead of a worker.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from typing import TypeAlias
 
 from .._database import database_of
 from .._database.queue_database import QueueDatabase
@@ -26,7 +27,7 @@ from .renewals import renew_leases
 from .requests import ClaimRequest
 from .settlements import Settlement
 
-__all__ = ["DEFAULT_LEASE", "Deliveries", "check_lease", "check_queues"]
+__all__ = ["DEFAULT_LEASE", "Deliveries", "Queues", "check_lease", "check_queues", "check_weights"]
 
 DEFAULT_LEASE = 60.0
 SHORTEST_LEASE, LONGEST_LEASE = 1.0, 86_400.0
@@ -34,6 +35,9 @@ MAX_CLAIMED = 1000
 LONGEST_DELAY = 10 * 366 * 86_400
 BLOCKED_PAUSE = 0.05
 REPAIR_INTERVAL = 10.0
+MAX_WEIGHT = 1000
+
+Queues: TypeAlias = str | Sequence[str] | Mapping[str, int] | None
 
 
 class Deliveries:
@@ -59,7 +63,7 @@ class Deliveries:
 
     def claim(
         self,
-        queues: str | Sequence[str] | None = None,
+        queues: Queues = None,
         *,
         limit: int = 1,
         lease: float | timedelta | None = None,
@@ -68,14 +72,14 @@ class Deliveries:
         """
         Take ready jobs, for one's own loop instead of a worker.
         """
-        names = check_queues(queues)
+        names, weights = check_queues(queues), check_weights(queues)
         check_integer(limit, "limit", most=MAX_CLAIMED)
         length = check_lease(lease)
         until = time.monotonic() + seconds(wait, "wait")
         pause = 0.01
         while True:
             never_rerun = self._registry.not_repeated()
-            request = ClaimRequest(names, limit, length, host_name(), never_rerun=never_rerun, starting=True)
+            request = ClaimRequest(names, limit, length, host_name(), never_rerun=never_rerun, starting=True, weights=weights)
             deliveries = self._claim(request)
             left = until - time.monotonic()
             if deliveries or left <= 0:
@@ -159,7 +163,18 @@ class Deliveries:
         return Failure.from_text(NOT_RECORDED if is_sensitive else error)
 
 
-def check_queues(queues: str | Sequence[str] | None) -> tuple[str, ...]:
+def check_weights(queues: Queues) -> dict[str, int]:
+    """
+    Return the weights of the queues by name, if they have any.
+
+    Raises:
+        OptionError: a weight is no integer from 1 to 1000.
+    """
+    weights = queues if isinstance(queues, Mapping) else {}
+    return {name: check_integer(weight, f"queues: the weight of {name}", most=MAX_WEIGHT) for name, weight in weights.items()}
+
+
+def check_queues(queues: Queues) -> tuple[str, ...]:
     """
     Return the names of the queues. An empty tuple stands for all queues.
 

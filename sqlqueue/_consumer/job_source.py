@@ -25,6 +25,7 @@ from .._lifecycle.transition import FollowUp, Transition
 from .._telemetry.event_bus import Listeners
 from .._telemetry.logs import log
 from .claims import Claim
+from .fairness import Fairness
 from .judging import judge, quarantine_of
 from .lanes import LaneCache
 from .leases import ClaimedRow, Lane, Lease, first_due, lease_due, put_back
@@ -55,6 +56,7 @@ class JobSource:
 
     def __post_init__(self) -> None:
         self._tables = self._database.tables
+        self._fairness = Fairness(self._tables, self._clock)
         self.lookahead: int = 0
         """Above 0 while claims find mostly blocked jobs."""
         self._refused: dict[int, float] = {}
@@ -104,7 +106,7 @@ class JobSource:
 
         def take(connection: sa.Connection) -> FollowUp:
             transition = Transition(connection, self._tables, self._registry)
-            claims.append(claim := Claim(transition, request, self._clock, lookahead))
+            claims.append(claim := Claim(transition, request, self._clock, self._fairness, lookahead))
             enough = known is not None and claim.take_from(known, lanes)
             if may_search and not enough:
                 found = self._lanes.search(connection, request.queues, best_effort=request.best_effort)
@@ -197,11 +199,12 @@ class JobSource:
             raise
         deliveries: list[Delivery] = []
         others: list[ClaimedRow] = []
+        is_backlog = len(rows) == request.limit > 1 and (rows[0].fair_key is not None or bool(request.weights))  # then turns count
         for row in rows:
             verdict = judge(row, place or Lane(*lane), lease, now=in_utc(row.now))
             if isinstance(verdict, Delivery) and request.find_limits is not None:
                 request.find_limits([verdict])
-            if isinstance(verdict, Delivery) and not verdict.limits:
+            if isinstance(verdict, Delivery) and not (verdict.limits or is_backlog):
                 deliveries.append(verdict)
             else:
                 others.append(row)

@@ -79,7 +79,7 @@ def judge(
     # Without keywords, which take longer to match than all the rest.
     delivery = Delivery(id, name, lane.queue, payload, attempts + 1, max_attempts, lease.token, _lease_end(now, lease.seconds), headers)
     delivery.priority, delivery.due, delivery.created = lane.priority, row.due, row.created or row.due
-    delivery.place = row.place
+    delivery.place, delivery.fair_key = row.place, row.fair_key
     delivery.claimed_at, delivery.lease_seconds, delivery.clock = lease.began, lease.seconds, lease.clock
     delivery.may_wait = not (is_last or is_abandoned or name in never_rerun or len(text) > SMALL)
     if not is_ordinary:

@@ -17,6 +17,7 @@ from .._arguments.serialization import to_json
 from .._database import ClaimFilter, Database, after, by_primary_key, by_ready_index, database_of, now
 from .._database.expressions import microseconds
 from .._database.schema import EARLIEST, Query, Tables, built_once, in_utc
+from .._database.versions import has_fair_keys
 from .._runs.held_job import Progress
 
 __all__ = [
@@ -162,6 +163,8 @@ class ClaimedRow(NamedTuple):
     created: Any = None
     """When it was pushed, unless that equals `due`."""
     place: str | None = None
+    fair_key: str | None = None
+    """Empty for a job without one in a lane that has keys."""
 
 
 def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: ClaimFilter) -> list[ClaimedRow]:
@@ -169,6 +172,7 @@ def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: C
     Lease due jobs, and return them in the order in which they were due.
     """
     database = database_of(connection.dialect)
+    wanted = replace(wanted, reads_keys=has_fair_keys(connection, tables))
     if wanted.after is not None:
         due, id = wanted.after
         # A row that was read as the earliest moment may have an earlier one, or none at all.

@@ -18,6 +18,7 @@ from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp, Transition
 from .._telemetry.event_bus import Listeners
 from .claims import Claim
+from .fairness import Fairness
 from .lanes import LaneCache
 from .leases import Lane
 from .repairs import Repairs
@@ -89,7 +90,7 @@ class OutcomeWriter:
             transition = Transition(connection, self._tables, self._registry)
             results = settle(transition, group, worker, repeated=repeated, is_last_try=is_last_try)
             if handover is not None:
-                claims.append(claim := Claim(transition, handover, self._clock))
+                claims.append(claim := Claim(transition, handover, self._clock, Fairness(self._tables, self._clock)))
                 # Only within the lanes of the settled jobs: the worker serves these, and no priority is overtaken.
                 lanes = sorted({(one.queue, one.priority) for one, _ in group if one.is_gated})
                 claim.take_successors(self._lanes.open([Lane(*lane) for lane in lanes]))

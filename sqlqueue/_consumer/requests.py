@@ -5,11 +5,13 @@ What a claim asks for.
 from __future__ import annotations
 
 import sys
+from collections import Counter
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure
+from .fairness import KeyLoad
 from .judging import Quarantine
 from .leases import ClaimedRow
 
@@ -50,3 +52,6 @@ class ClaimRequest:
     """By job name. A chunk counts as one for `limit` and `prefetch`."""
     max_jobs: int = sys.maxsize
     """However they are chunked."""
+    weights: Mapping[str, int] = field(default_factory=dict)
+    """Of `queues`. With them the queues take turns, and their order does not count."""
+    key_load: Callable[[], KeyLoad] = lambda: KeyLoad(Counter())

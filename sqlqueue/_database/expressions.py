@@ -218,7 +218,8 @@ def _parameter(element: _json_rows, compiler: Any, options: dict[str, Any]) -> s
 
 @compiles(_json_rows, "postgresql")
 def _(element: _json_rows, compiler: Any, **options: Any) -> str:
-    cells = ", ".join(f"CAST(value ->> {place} AS {kind}) AS {name}" for place, name, kind in _typed_columns(element, compiler))
+    columns = [(place, name, kind.partition(" COLLATE ")[0]) for place, name, kind in _typed_columns(element, compiler)]
+    cells = ", ".join(f"CAST(value ->> {place} AS {kind}) AS {name}" for place, name, kind in columns)
     return f"(SELECT {cells} FROM jsonb_array_elements(CAST({_parameter(element, compiler, options)} AS jsonb)))"
 
 

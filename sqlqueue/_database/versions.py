@@ -4,8 +4,9 @@ Whether the tables have been migrated. This release also runs on versions 1 and 
 
 from __future__ import annotations
 
+import time
 from typing import Any
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
 import sqlalchemy as sa
 
@@ -16,6 +17,7 @@ from .schema import JOB_COLUMNS_SINCE_V2, JOB_COLUMNS_SINCE_V3, Tables, built_on
 __all__ = [
     "HOW_TO_MIGRATE",
     "existing_columns",
+    "has_fair_keys",
     "has_v2",
     "has_v3",
     "missing_job_columns",
@@ -25,6 +27,7 @@ __all__ = [
     "table_version",
 ]
 
+ASK_AGAIN = 5.0
 HOW_TO_MIGRATE = "run «sqlqueue migrate», or in an Alembic project «sqlqueue install» and its upgrade"
 
 
@@ -47,6 +50,18 @@ def has_v3(connection: sa.Connection, tables: Tables) -> bool:
     if connection.engine not in migrated and has_v2(connection, tables) and _has_last_index(connection, tables):
         migrated.add(connection.engine)
     return connection.engine in migrated
+
+
+def has_fair_keys(connection: sa.Connection, tables: Tables) -> bool:
+    """
+    `has_v3` for each claim: a no is cached for some seconds.
+    """
+    asked = _asked_in_vain(tables)
+    if time.monotonic() < asked.get(connection.engine, 0.0):
+        return False
+    if not (found := has_v3(connection, tables)):
+        asked[connection.engine] = time.monotonic() + ASK_AGAIN
+    return found
 
 
 def _has_last_index(connection: sa.Connection, tables: Tables) -> bool:
@@ -139,3 +154,8 @@ def _has_column(connection: sa.Connection, table: sa.Table, column: str) -> bool
 @built_once
 def _migrated_engines(tables: Tables, version: int) -> WeakSet[sa.Engine]:
     return WeakSet()
+
+
+@built_once
+def _asked_in_vain(tables: Tables) -> WeakKeyDictionary[sa.Engine, float]:
+    return WeakKeyDictionary()

@@ -105,6 +105,8 @@ class Delivery:
     """When it was pushed, as the driver reads a timestamp."""
     place: str | None = field(default=None, repr=False, compare=False)
     """Where PostgreSQL has last been seen to keep its row."""
+    fair_key: str | None = field(default=None, repr=False, compare=False)
+    """As the claim has read it."""
 
     @property
     def is_gated(self) -> bool:

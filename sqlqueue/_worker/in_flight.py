@@ -8,13 +8,18 @@ import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Set
 
+from .._consumer.fairness import KeyLoad
 from .._consumer.judging import Quarantine, quarantine_of
 from .._consumer.leases import ClaimedRow
 from .._finished.statistics import Tally
 from .._jobs.outcomes import Outcome, Status
+from .._jobs.stored_keys import fair_prefix
 from .._runs.held_job import HeldJob
 
 __all__ = ["InFlight"]
+
+MIN_KEY_SECONDS = 0.0005  # differences below it are noise
+MAX_TIMED_KEYS = 10_000
 
 
 class InFlight:
@@ -32,6 +37,8 @@ class InFlight:
         """How the jobs that are not held any more have ended."""
         self._recent: defaultdict[tuple[str, str], Tally] = defaultdict(Tally)
         """By queue and name, since the last call of `take_recent`."""
+        self._key_seconds: dict[str, float] = {}
+        """How long the jobs of fair keys take."""
 
     def __len__(self) -> int:
         return len(self._held)
@@ -66,7 +73,21 @@ class InFlight:
         """
         if is_first := self._unended.pop(held, False):
             held.outcome = outcome
+            if held.delivery.fair_key is not None and held.started is not None:
+                self._note_duration(held)
         return is_first
+
+    def _note_duration(self, held: HeldJob) -> None:
+        """
+        The estimate at most doubles, as a single run may only have waited for the GIL.
+        """
+        known, key = self._key_seconds, _key_of(held)
+        if len(known) >= MAX_TIMED_KEYS:
+            known.clear()
+        known[key] = max(min(held.took, 2 * known.get(key, held.took)), MIN_KEY_SECONDS)
+
+    def key_load(self, slots: int) -> KeyLoad:
+        return KeyLoad(Counter(map(_key_of, list(self._unended))), self._key_seconds, slots)
 
     def remove(self, settled: Iterable[tuple[HeldJob, str]]) -> None:
         """
@@ -133,3 +154,8 @@ class InFlight:
         Which abandoned jobs run here.
         """
         return quarantine_of([held.delivery for held in list(self._unended)])
+
+
+def _key_of(held: HeldJob) -> str:
+    delivery = held.delivery
+    return delivery.fair_key or fair_prefix(delivery.queue, delivery.priority)

@@ -62,9 +62,11 @@ class Intake:
 
     def successor_request(self, count: int) -> ClaimRequest | None:
         """
-        What a settlement may lease in place of so many jobs. They may have to wait for a slot.
+        What a settlement may lease in place of so many jobs. They may have to wait for a slot. Nothing if queues have weights: one would
+        keep the slots that it has.
         """
-        return self.request(0, prefetch=min(count, MAX_GATED_PREFETCH)) if self.is_open and self._settings.max_jobs is None else None
+        may_lease = self.is_open and self._settings.max_jobs is None and not self._settings.weights
+        return self.request(0, prefetch=min(count, MAX_GATED_PREFETCH)) if may_lease else None
 
     def request(self, limit: int, **options: Any) -> ClaimRequest:
         settings = self._settings
@@ -78,6 +80,8 @@ class Intake:
             find_limits=partial(find_limits, self._registry, clock=self._clock),
             held=self._in_flight,
             chunk_sizes=self._registry.chunk_sizes,
+            weights=settings.weights,
+            key_load=partial(self._in_flight.key_load, settings.concurrency),
             **options,
         )
 

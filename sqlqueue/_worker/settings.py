@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
@@ -24,6 +24,7 @@ class Settings:
 
     name: str
     queues: tuple[str, ...]
+    weights: Mapping[str, int]
     concurrency: int
     async_concurrency: int
     lease: float

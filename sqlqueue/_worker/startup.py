@@ -112,7 +112,8 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
 
 def _announce(settings: Settings, registry: Registry, label: str) -> None:
     queues = settings.queues
-    watched = f"{'queue' if len(queues) == 1 else 'queues'} {', '.join(queues)}" if queues else "all queues"
+    names = ", ".join([f"{name}={weight}" for name, weight in settings.weights.items()] or queues)
+    watched = f"{'queue' if len(queues) == 1 else 'queues'} {names}" if queues else "all queues"
     line = f"sqlqueue {__version__}: {label}, {watched}, {settings.concurrency} at once, worker {settings.name}"
     others = sorted(set(registry.queues()) - set(queues)) if queues else []
     if others:

@@ -12,13 +12,13 @@ import secrets
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import timedelta
 from functools import partial
 
 from .._consumer.consumer import host_name
-from .._consumer.deliveries import check_lease, check_queues
+from .._consumer.deliveries import check_lease, check_queues, check_weights
 from .._execution.blocking_calls import BlockingCalls
 from .._jobs.backoff import seconds
 from .._jobs.options import check_integer
@@ -59,8 +59,9 @@ class Worker:
 
     Args:
         queue: the queue to take jobs from.
-        queues: the names of the queues to take jobs from, in order of precedence. Without it the worker takes jobs from all queues, also
-            from new ones: the highest priority first, then the job that has been due for longest.
+        queues: the names of the queues to take jobs from, in order of precedence. Or their weights: with `{"high": 3, "default": 1}`
+            three starts of four go to `high` while both have jobs. Without it the worker takes jobs from all queues, also from new ones:
+            the highest priority first, then the job that has been due for longest.
         concurrency: how many jobs run at once, each in a thread.
         async_concurrency: how many jobs run at once if they are `async def`, on one event loop. This number includes the jobs in threads,
             so it is at least `concurrency`. The default is 100.
@@ -90,7 +91,7 @@ class Worker:
     def __init__(
         self,
         queue: Queue,
-        queues: str | Sequence[str] | None = None,
+        queues: str | Sequence[str] | Mapping[str, int] | None = None,
         *,
         concurrency: int = 10,
         lease: float | timedelta | None = None,
@@ -113,6 +114,7 @@ class Worker:
                 raise OptionError(f"{option} must be True or False")
         self.queue = queue
         self.queues: tuple[str, ...] = check_queues(queues)
+        self.weights: Mapping[str, int] = check_weights(queues)
         self.concurrency: int = check_integer(concurrency, "concurrency", most=1000)
         self.async_concurrency: int = _async_count(async_concurrency, self.concurrency)
         self.lease: float = check_lease(lease)

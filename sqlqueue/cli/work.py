@@ -18,6 +18,7 @@ from typing import Any
 
 import click
 
+from .._consumer.deliveries import check_queues
 from .._queue import Queue, parts_of
 from .._worker import Worker
 from .._worker.channel import Channel
@@ -44,9 +45,27 @@ def _parse_processes(text: str, name: str) -> int:
     return int(text)
 
 
+def _parse_queues(given: Sequence[str]) -> list[str] | dict[str, int] | None:
+    """
+    Once one queue has a weight, the others have the weight 1.
+    """
+    parts = [entry.partition("=") for text in given for entry in text.split(",")]
+    names = [name.strip() for name, _, _ in parts]
+    if not any(equals for _, equals, _ in parts):
+        return names or None
+    weights = [weight.strip() if equals else "1" for _, equals, weight in parts]
+    if not all(weight.isdecimal() and len(weight) < 10 for weight in weights):
+        raise WrongUsage("--queue takes whole numbers as weights, as in high=3,default=1")
+    return dict(zip(check_queues(names), map(int, weights), strict=True))
+
+
 @main.command()
 @click.option(
-    "--queue", "queues", multiple=True, metavar="QUEUE,…", help="Take jobs only from these queues, in this order.  [default: all]"
+    "--queue",
+    "queues",
+    multiple=True,
+    metavar="QUEUE,…",
+    help="Only these queues: in this order, or by weight as in a=3,b=1.  [default: all]",
 )
 @click.option("--concurrency", type=int, default=10, show_default=True, help="How many jobs run at once, each in a thread.")
 @click.option("--async-concurrency", type=int, metavar="N", help="How many async jobs run at once.  [default: 100, or --concurrency]")
@@ -97,7 +116,7 @@ def work(
         options |= {"concurrency": 1, "async_concurrency": 1, "max_jobs": 1, "stop_when_empty": True}
     if reload and options["shutdown_timeout"] is None:
         options["shutdown_timeout"] = RELOAD_SHUTDOWN_TIMEOUT
-    options["queues"] = [name.strip() for part in queues for name in part.split(",")] or None
+    options["queues"] = _parse_queues(queues)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)  # for what handlers print
     app = _Application(dict(click.get_current_context().obj), imports, verbose, as_json=log_format == "json")

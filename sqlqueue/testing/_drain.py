@@ -5,11 +5,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
 from contextlib import closing
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
+from .._consumer.deliveries import Queues
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
 from .._queue import Queue, parts_of
@@ -59,7 +59,7 @@ def drain(
     on: Target = None,
     /,
     *,
-    queues: str | Sequence[str] | None = None,
+    queues: Queues = None,
     limit: int | None = None,
     lease: float | timedelta | None = None,
     stopping: bool = False,

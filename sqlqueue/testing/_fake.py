@@ -27,7 +27,7 @@ __all__ = ["IDS", "Pushes", "RecordedSchedule", "fake", "follow_unwritten"]
 
 IDS = itertools.count(1)
 MAX_LISTED = 20
-SHOWN = ("queue", "priority", "delay", "available_at", "max_attempts", "unique", "deadline", "headers")
+SHOWN = ("queue", "priority", "delay", "available_at", "max_attempts", "unique", "deadline", "headers", "fair_by")
 
 Predicate = Callable[[Any], object]
 AnyJob = Job[..., Any] | Chain | Batch | str

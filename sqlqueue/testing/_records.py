@@ -109,6 +109,7 @@ class PushedJob:
     deadline: datetime | float | None
     """A moment, or seconds from the push."""
     headers: Mapping[str, str] = field(repr=False)
+    fair_by: str | None = None
 
     def __str__(self) -> str:
         due = f", available_at={self.available_at.isoformat()}" if self.available_at else f", delay={self.delay:g}" if self.delay else ""

@@ -14,6 +14,7 @@ from datetime import UTC, timedelta
 from functools import partial
 from typing import cast
 
+from .._consumer.deliveries import Queues
 from .._consumer.leases import ClaimedRow
 from .._consumer.requests import ClaimRequest
 from .._jobs.delivery import Delivery
@@ -42,9 +43,7 @@ class SteppedWorker:
     Claims, runs and settles one job or chunk at a time. It takes the place of the claimer's policy only, which depends on timing.
     """
 
-    def __init__(
-        self, queue: Queue, database: TargetDatabase, queues: str | Sequence[str] | None = None, lease: float | timedelta | None = None
-    ) -> None:
+    def __init__(self, queue: Queue, database: TargetDatabase, queues: Queues = None, lease: float | timedelta | None = None) -> None:
         parts = parts_of(queue)
         parts = replace(parts, database=database, schedules=DeclaredSchedules(parts.pusher, UTC))
         self._queue, self._registry = queue, parts.registry

@@ -17,6 +17,7 @@ from sqlqueue import Delivery, Queue
 from tests.support.internals import (
     ClaimRequest,
     consumer_of,
+    has_v3,
     listen,
     own_database,
     register_worker,
@@ -48,6 +49,7 @@ def watch(queue: Queue) -> Iterator[Watch]:
     bells = socket.socketpair()
     watch = cast(Watch, listen(queue, ["default", "other"], bells[1]))
     register_worker(watch.connection, tables_of(queue), "sleeper", ["default", "other"], asleep=True)
+    has_v3(watch.connection, tables_of(queue))  # a worker has asked at its first claim
     watch.connection.commit()
     yield watch
     watch.close()

@@ -36,6 +36,7 @@ from sqlqueue._consumer.renewals import renew_leases
 from sqlqueue._consumer.repairs import Repairs
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._consumer.settlements import Results, Settlement
+from sqlqueue._consumer.shares import Contender, QueueShares, share_out
 from sqlqueue._database import MAX_IDS_PER_STATEMENT as GROUP
 from sqlqueue._database import (
     OFFLINE_URLS,
@@ -143,6 +144,7 @@ __all__ = [
     "ClaimedRow",
     "Claimer",
     "Consumer",
+    "Contender",
     "EndedJobs",
     "Environment",
     "ErrorKind",
@@ -167,6 +169,7 @@ __all__ = [
     "Permit",
     "PushOptions",
     "Quarantine",
+    "QueueShares",
     "Rate",
     "Registry",
     "Repairs",
@@ -263,6 +266,7 @@ __all__ = [
     "services_for",
     "set_clock",
     "settle_policy",
+    "share_out",
     "shorten_lock_waits",
     "shutdown_policy",
     "snapshots",

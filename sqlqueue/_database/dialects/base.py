@@ -30,6 +30,7 @@ __all__ = [
     "CannotListen",
     "Connect",
     "Database",
+    "FairShare",
     "Listener",
     "ListenerLost",
     "Untranslatable",
@@ -38,6 +39,7 @@ __all__ = [
     "find_lanes_by_recursion",
     "give_up_when_silent",
     "in_groups",
+    "not_among",
     "schema_of",
     "table_name",
     "text",
@@ -45,6 +47,9 @@ __all__ = [
 
 Connect: TypeAlias = Callable[..., Any]
 """A driver's `connect`."""
+
+FairShare: TypeAlias = tuple[str, datetime, int]
+"""A fair key, the due time from which on to read its jobs, and how many."""
 
 T = TypeVar("T")
 
@@ -77,6 +82,13 @@ def in_groups(items: Sequence[T], size: int = MAX_IDS_PER_STATEMENT) -> Iterator
     The portions that one statement may carry.
     """
     return (items[start : start + size] for start in range(0, len(items), size))
+
+
+def not_among(ids: Sequence[int]) -> str:
+    """
+    To append to a WHERE clause.
+    """
+    return f" AND id NOT IN ({', '.join(map(str, ids))})" if ids else ""
 
 
 def schema_of(engine: Engine, table: sa.Table) -> str | None:
@@ -372,10 +384,24 @@ class Database(ABC):
     @abstractmethod
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
         """
-        Lease due jobs. Returns their rows as they were before, with the columns `CLAIMED`, `now`, `created` and `place`.
+        Lease due jobs. Returns their rows as they were before, with the columns `CLAIMED`, `now`, `created`, `place` and `fair_key`.
 
         Args:
             lease: the parameters `token`, `worker`, `lease` (microseconds) and `reach`, after which others may claim the job.
+        """
+
+    @abstractmethod
+    def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
+        """
+        The first fair keys in this range that have due jobs, each with the earliest due time as text. Hops from key to key in the index.
+        """
+
+    @abstractmethod
+    def lock_fair_shares(
+        self, connection: sa.Connection, tables: Tables, lane: tuple[str, int], shares: Sequence[FairShare], skip: Sequence[int]
+    ) -> Sequence[Any]:
+        """
+        Lock the first due jobs of each key, passing over locked ones. Returns their ids and keys.
         """
 
     def complete(self, connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:

@@ -8,9 +8,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from ..._jobs.stored_keys import fair_prefix
 from ..schema import FAR
 
-__all__ = ["ABANDONED", "CLAIMED", "SMALL", "ClaimFilter"]
+__all__ = ["ABANDONED", "CLAIMED", "SMALL", "ClaimFilter", "key_range"]
 
 
 ABANDONED = "abandoned"
@@ -23,9 +24,17 @@ CLAIMED = (
 )
 """
 What a claim reads of a row. `chained` is whether other links of a chain follow, and `due` is `available_at` as it was before the claim. The
-clock follows as `now`, and then `created`: the time of the push, or NULL if it equals `due`, as it does for most jobs. Last comes
-the row's new `place`, which only PostgreSQL has.
+clock follows as `now`, and then `created`: the time of the push, or NULL if it equals `due`, as it does for most jobs. Last come
+the row's new `place`, which only PostgreSQL has, and its `fair_key`.
 """
+
+
+def key_range(queue: str, priority: int) -> tuple[str, str]:
+    """
+    The fair keys of a lane lie between these.
+    """
+    prefix = fair_prefix(queue, priority)
+    return prefix, prefix[:-1] + chr(ord(prefix[-1]) + 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,13 +64,21 @@ class ClaimFilter:
     """Only jobs of this name, to fill a chunk."""
     max_bytes: int | None = None
     """No larger payloads."""
+    only_due: bool = False
+    """Of `ids`, take those that a claim of the lane could take."""
+    reads_keys: bool = False
+    """The tables have fair keys."""
+
+    @property
+    def unparks(self) -> bool:
+        return bool(self.ids) and not self.only_due
 
     @property
     def due_column(self) -> str:
         """
         The position of a row in its lane.
         """
-        return "due_at" if self.ids else "available_at"
+        return "due_at" if self.unparks else "available_at"
 
     @property
     def values(self) -> dict[str, Any]:
@@ -69,10 +86,20 @@ class ClaimFilter:
         The parameters of a statement.
         """
         values = {"queue": self.queue, "priority": self.priority, "limit": self.limit, "name": self.name}
+        values["low"], values["high"] = key_range(self.queue, self.priority)
         return values if self.after is None else values | {"after": self.after[0], "after_id": self.after[1]}
 
     def is_due(self, now: str, column: str = "available_at") -> str:
-        return f"({column} <= {now} OR {column} > '{FAR:%Y-%m-%d}')" if self.ids else f"{column} <= {now}"
+        return f"({column} <= {now} OR {column} > '{FAR:%Y-%m-%d}')" if self.unparks else f"{column} <= {now}"
+
+    def fair_key(self, column: str, jobs: str) -> str:
+        """
+        The row's key. Where it has none, an empty string if its lane has keys: so a claim needs no other statement to notice them.
+        """
+        if not self.reads_keys or self.unparks:
+            return column if self.reads_keys else "NULL"
+        any_key = f"(SELECT '' FROM {jobs} WHERE fair_key > :low AND fair_key < :high ORDER BY fair_key LIMIT 1)"
+        return f"COALESCE({column}, {repr('') if self.ids else any_key})"
 
     def conditions(self, length_in_bytes: str, among_ids: str = "") -> Iterator[str]:
         """
@@ -87,7 +114,7 @@ class ClaimFilter:
             yield "name = :name"
         if self.max_bytes is not None:
             yield f"{length_in_bytes}(payload) <= {self.max_bytes}"
-        if self.ids or self.fresh_only or self.prefetch:
+        if self.unparks or self.fresh_only or self.prefetch:
             yield f"reserved_until IS NULL AND COALESCE(reserved_token, '') <> '{ABANDONED}'"
         if self.prefetch:
             yield f"attempts < max_attempts - 1 AND {length_in_bytes}(payload) <= {SMALL}"

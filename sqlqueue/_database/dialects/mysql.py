@@ -27,7 +27,7 @@ from ..expressions import json_table_problem
 from ..failover import follow_failovers
 from ..listening import listen_once
 from ..schema import INNODB, Query, Tables, built_for
-from .base import CONNECT_TIMEOUT, LOCK_WAIT, SILENCE, Connect, Database, give_up_when_silent, table_name, text
+from .base import CONNECT_TIMEOUT, LOCK_WAIT, SILENCE, Connect, Database, FairShare, give_up_when_silent, not_among, table_name, text
 from .claim_filter import CLAIMED, ClaimFilter
 from .pymysql_arguments import for_pymysql, query_for_pymysql
 from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
@@ -165,7 +165,8 @@ class MySQL(Database):
                 SELECT payload, JSON_ARRAY(
                     id, name, NULL, attempts, max_attempts, headers, CAST(deadline AS CHAR), unique_key, last_error, batch_id, ordered_by,
                     chain IS NOT NULL, CAST({wanted.due_column} AS CHAR), CAST(reserved_until AS CHAR), reserved_by, reserved_token,
-                    CAST(UTC_TIMESTAMP(6) AS CHAR), CASE WHEN created_at <> {wanted.due_column} THEN CAST(created_at AS CHAR) END, NULL
+                    CAST(UTC_TIMESTAMP(6) AS CHAR), CASE WHEN created_at <> {wanted.due_column} THEN CAST(created_at AS CHAR) END, NULL,
+                    {wanted.fair_key("fair_key", f"{jobs} AS keyed FORCE INDEX (`{tables.fair_index}`)")}
                 ) AS others
                 FROM {jobs} FORCE INDEX (`{"PRIMARY" if wanted.ids else tables.ready_index}`)
                 WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit FOR UPDATE SKIP LOCKED""",
@@ -187,6 +188,24 @@ class MySQL(Database):
                 dict(lease),
             )
         return rows
+
+    def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
+        statement = f"""
+            SELECT fair_key, CAST(MIN(available_at) AS CHAR) FROM {table_name(connection, tables.jobs)} FORCE INDEX (`{tables.fair_index}`)
+            WHERE fair_key > :after AND fair_key < :before AND available_at <= UTC_TIMESTAMP(6)
+            GROUP BY fair_key ORDER BY fair_key LIMIT :limit"""
+        return connection.execute(text(statement), {"after": after, "before": before, "limit": limit}).all()
+
+    def lock_fair_shares(
+        self, connection: sa.Connection, tables: Tables, lane: tuple[str, int], shares: Sequence[FairShare], skip: Sequence[int]
+    ) -> Sequence[Any]:
+        branch = (
+            f"(SELECT id, fair_key FROM {table_name(connection, tables.jobs)} FORCE INDEX (`{tables.fair_index}`) WHERE fair_key = %s"
+            f" AND available_at BETWEEN %s AND UTC_TIMESTAMP(6) AND queue = %s AND priority = %s{not_among(skip)}"
+            " ORDER BY available_at, id LIMIT %s FOR UPDATE SKIP LOCKED)"
+        )
+        values = tuple(value for key, first, count in shares for value in (key, self.stored_moment(first), *lane, count))
+        return connection.exec_driver_sql(" UNION ALL ".join([branch] * len(shares)), values).all()
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         """

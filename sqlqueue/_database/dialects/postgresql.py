@@ -4,6 +4,7 @@ PostgreSQL.
 
 from __future__ import annotations
 
+import json
 import os
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -33,6 +34,7 @@ from .base import (
     SILENCE,
     Connect,
     Database,
+    FairShare,
     Listener,
     driver_connection,
     find_lanes_by_recursion,
@@ -223,10 +225,40 @@ class PostgreSQL(Database):
             still_due=wanted.is_due("statement_timestamp()", "job.available_at"),
             due_column=wanted.due_column,
             limit="ALL" if wanted.ids else ":limit",
+            fair_key=wanted.fair_key("job.fair_key", table_name(connection, tables.jobs)),
         )
         lengths = {name: timedelta(microseconds=lease[name]) for name in ("lease", "reach")}
         rows = connection.execute(statement, {**wanted.values, **lease, **lengths, "ids": _id_array(wanted.ids)}).all()
         return sorted(rows, key=itemgetter(CLAIMED.index("due"), CLAIMED.index("id")))
+
+    def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
+        statement = f"""
+            WITH RECURSIVE hop (fair_key, first, number) AS (
+                SELECT CAST(:after AS text) COLLATE "C", CAST(NULL AS text), 0
+                UNION ALL
+                SELECT found.*, number + 1 FROM hop, LATERAL (
+                    SELECT CAST(job.fair_key AS text), CAST(available_at AS text) FROM {table_name(connection, tables.jobs)} AS job
+                    WHERE job.fair_key > hop.fair_key AND job.fair_key < :before AND job.available_at <= statement_timestamp()
+                    ORDER BY job.fair_key, job.available_at LIMIT 1
+                ) AS found WHERE number < :limit
+            )
+            SELECT fair_key, first FROM hop WHERE number > 0"""
+        return connection.execute(text(statement, "fair_key", "first"), {"after": after, "before": before, "limit": limit}).all()
+
+    def lock_fair_shares(
+        self, connection: sa.Connection, tables: Tables, lane: tuple[str, int], shares: Sequence[FairShare], skip: Sequence[int]
+    ) -> Sequence[Any]:
+        statement = f"""
+            SELECT due.id, share.key FROM json_to_recordset(CAST(:shares AS json)) AS share (key text, first timestamptz, count integer),
+            LATERAL (
+                SELECT id FROM {table_name(connection, tables.jobs)}
+                WHERE fair_key = share.key AND available_at BETWEEN share.first AND statement_timestamp()
+                    AND COALESCE(queue, '') = :queue AND priority + 0 = :priority AND id <> ALL(CAST(CAST(:skip AS text) AS bigint[]))
+                ORDER BY available_at, id LIMIT share.count FOR UPDATE SKIP LOCKED
+            ) AS due"""
+        listed = json.dumps([{"key": key, "first": first.isoformat(), "count": count} for key, first, count in shares])
+        values = {"shares": listed, "queue": lane[0], "priority": lane[1], "skip": _id_array(skip)}
+        return connection.execute(text(statement, "id", "key"), values).all()
 
     def complete(self, connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:
         jobs = table_name(connection, tables.jobs)
@@ -322,7 +354,7 @@ def _without_streaming(connection: sa.Connection) -> Iterator[None]:
 
 
 @lru_cache(maxsize=128)
-def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, limit: str) -> Any:
+def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, limit: str, fair_key: str) -> Any:
     """
     Find, lock and lease rows in one statement.
 
@@ -348,8 +380,8 @@ def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, lim
         FROM due WHERE job.id = due.id AND job.ctid = due.place AND {still_due}
         RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now,
             CASE WHEN job.created_at <> due.{due_column} THEN {_readable("job.created_at")} END AS created,
-            CAST(job.ctid AS text) AS place"""
-    return text(statement, *CLAIMED, "now", "created", "place")
+            CAST(job.ctid AS text) AS place, {fair_key} AS fair_key"""
+    return text(statement, *CLAIMED, "now", "created", "place", "fair_key")
 
 
 def _id_array(ids: Iterable[int]) -> str:

@@ -21,7 +21,18 @@ from sqlalchemy.engine import Engine
 from ...errors import NotTransactional
 from ..expressions import on_conflict
 from ..schema import Query, Tables, built_for
-from .base import LOCK_WAIT, Database, Listener, driver_connection, find_lanes_by_recursion, table_name, text
+from .base import (
+    LOCK_WAIT,
+    Database,
+    FairShare,
+    Listener,
+    driver_connection,
+    find_lanes_by_recursion,
+    in_groups,
+    not_among,
+    table_name,
+    text,
+)
 from .claim_filter import CLAIMED, ClaimFilter
 
 __all__ = ["READS", "TEST_SAVEPOINTS", "SQLite"]
@@ -109,12 +120,14 @@ class SQLite(Database):
                 SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, last_error,
                     batch_id, ordered_by, chain IS NOT NULL AS chained,
                     CAST({wanted.due_column} AS TEXT) AS due, reserved_until, reserved_by, reserved_token, {NOW} AS now,
-                    CAST(NULLIF(created_at, {wanted.due_column}) AS TEXT) AS created, NULL AS place
+                    CAST(NULLIF(created_at, {wanted.due_column}) AS TEXT) AS created, NULL AS place,
+                    {wanted.fair_key("CAST(fair_key AS TEXT)", jobs)} AS fair_key
                 FROM {jobs} WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit""",
                 *CLAIMED,
                 "now",
                 "created",
                 "place",
+                "fair_key",
             ),
             wanted.values,
         ).all()
@@ -131,6 +144,33 @@ class SQLite(Database):
         ours = connection.exec_driver_sql(f"SELECT id FROM {jobs} WHERE id IN ({found}) AND reserved_token = :token", dict(lease))
         ids = set(ours.scalars())
         return [row for row in rows if row.id in ids]
+
+    def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
+        jobs = table_name(connection, tables.jobs)
+        statement = f"""
+            WITH RECURSIVE hop (fair_key, first) AS (
+                SELECT :after, NULL
+                UNION ALL
+                SELECT found.fair_key, CAST(found.available_at AS TEXT) FROM hop CROSS JOIN {jobs} AS found ON found.id = (
+                    SELECT id FROM {jobs} AS job WHERE job.fair_key > hop.fair_key AND job.fair_key < :before AND job.available_at <= {NOW}
+                    ORDER BY job.fair_key, job.available_at LIMIT 1
+                ) LIMIT :limit + 1
+            )
+            SELECT fair_key, first FROM hop WHERE first IS NOT NULL"""
+        return connection.execute(text(statement), {"after": after, "before": before, "limit": limit}).all()
+
+    def lock_fair_shares(
+        self, connection: sa.Connection, tables: Tables, lane: tuple[str, int], shares: Sequence[FairShare], skip: Sequence[int]
+    ) -> Sequence[Any]:
+        branch = (
+            f"SELECT * FROM (SELECT id, fair_key FROM {table_name(connection, tables.jobs)} WHERE fair_key = ?"
+            f" AND available_at BETWEEN ? AND {NOW} AND +queue = ? AND +priority = ?{not_among(skip)} ORDER BY available_at, id LIMIT ?)"
+        )
+        rows: list[Any] = []
+        for group in in_groups(shares, 20):  # few different statements, which stay prepared
+            values = tuple(value for key, first, count in group for value in (key, self.stored_moment(first), *lane, count))
+            rows += connection.exec_driver_sql(" UNION ALL ".join([branch] * len(group)), values)
+        return rows
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         jobs = table_name(connection, tables.jobs)

@@ -1,0 +1,61 @@
+"""
+Who gets the next jobs: the one policy for fair keys and for weighted queues. It knows no clock and no database.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+__all__ = ["Contender", "QueueShares", "share_out"]
+
+
+class Contender(NamedTuple):
+    name: str
+    load: float = 0
+    """How many jobs it has had, or has now."""
+    weight: float = 1
+    even_share: int = 0
+    """Up to this load it comes first, and its weight does not count."""
+
+
+def share_out(count: int, contenders: Sequence[Contender]) -> list[str]:
+    """
+    Give each of so many jobs to the contender with the lowest load for its weight, and among equals to the first. Returns their names.
+    """
+
+    def rank(index: int, load: float) -> tuple[bool, float, int, float]:
+        one = contenders[index]
+        excess = load + 1 - one.even_share
+        return (True, excess / one.weight, index, load) if excess > 0 else (False, load, index, load)
+
+    heap = sorted(rank(index, one.load) for index, one in enumerate(contenders))
+    chosen = []
+    for _ in range(count if heap else 0):
+        *_, index, load = heap[0]
+        chosen.append(contenders[index].name)
+        heapq.heapreplace(heap, rank(index, load + 1))
+    return chosen
+
+
+class QueueShares:
+    """
+    Counts the starts of weighted queues.
+    """
+
+    def __init__(self) -> None:
+        self._starts: dict[str, float] = {}
+
+    def contenders(self, weights: Mapping[str, int]) -> list[Contender]:
+        """
+        A queue is at most one round behind, so it saves up nothing while it is empty.
+        """
+        starts = self._starts
+        rounds = max(starts.get(name, 0) / weight for name, weight in weights.items())
+        starts.update({name: max(starts.get(name, 0), (rounds - 1) * weight) for name, weight in weights.items()})
+        return [Contender(name, starts[name], weight) for name, weight in weights.items()]
+
+    def count(self, queues: Iterable[str]) -> None:
+        for name in queues:
+            self._starts[name] = self._starts.get(name, 0) + 1
