@@ -52,6 +52,7 @@ nav:
       - guides/retries.md
       - guides/results.md
       - guides/unique.md
+      - guides/encryption.md
       - guides/transactional.md
       - guides/asyncio.md
       - guides/isolated.md

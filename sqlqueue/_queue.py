@@ -25,6 +25,7 @@ from ._admin.records import JobRecord
 from ._admin.reports import Reports
 from ._admin.results import Results
 from ._admin.workers import WorkerInfo
+from ._arguments.encryption import Keyring
 from ._arguments.json_codecs import JSON
 from ._consumer.deliveries import Deliveries
 from ._database.connections import zope
@@ -144,6 +145,8 @@ class Queue(QueueNames):
         queue_middleware: more middleware by the names of queues, as in `{"mail": […]}`. It runs around the jobs of these queues.
         lifespan: makes an async context manager, for what all async handlers of a worker share, like an HTTP client. It is opened before
             the first of them runs, on their event loop, and closed when the worker ends.
+        encryption_keys: `Sensitive` arguments are stored encrypted with the first, and all decrypt. Each is 32 bytes in URL-safe base64.
+            Needs the extra `encryption`.
 
     Example:
         ```python
@@ -180,6 +183,7 @@ class Queue(QueueNames):
         middleware: Sequence[Middleware] = (),
         queue_middleware: Mapping[str, Sequence[Middleware]] | None = None,
         lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None,
+        encryption_keys: Sequence[str | bytes] | None = None,
     ) -> None:
         if isinstance(imports, str):
             raise OptionError("imports must be a list of module names, got str")
@@ -196,6 +200,7 @@ class Queue(QueueNames):
             code,
         )
         self._registry.lifespan = lifespan
+        self._registry.keyring = Keyring(encryption_keys)
         self._database = QueueDatabase(tables, session_factory)
         self._pusher = Pusher(self._database, self._registry, self._listeners, max_payload=max_payload)
         self._pusher.enqueuer.current_session = check_current_session(current_session)
@@ -237,16 +242,19 @@ class Queue(QueueNames):
         *,
         session_factory: SessionFactory | None = None,
         current_session: CurrentSession | None = None,
+        encryption_keys: Sequence[str | bytes] | None = None,
     ) -> None:
         """
-        Set the database of the queue, and the sources of sessions that are given.
+        Set the database of the queue, and the sources of sessions and the encryption keys that are given.
 
         Raises:
             NotConfigured: it has a different database already.
-            OptionError: not the URL of a database that sqlqueue supports.
+            OptionError: not the URL of a database that sqlqueue supports, or a malformed key.
         """
         check_current_session(current_session)
+        keyring = Keyring(encryption_keys) or self._registry.keyring
         self._database.configure(engine, session_factory=session_factory)
+        self._registry.keyring = keyring
         if current_session is not None:
             self._pusher.enqueuer.current_session = current_session
 

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import HIDDEN
 from .._database.controls import list_controls, paused_queues
 from .._database.schema import Tables
-from .._finished.recording import HIDDEN
 from .._waiting.limit_rows import LOCK, limit_waited_for, read_holders
 from .._waiting.turns import holder_of
 from .._workflows.nesting import stopped_batches

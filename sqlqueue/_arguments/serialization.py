@@ -5,8 +5,8 @@ Each annotation has a codec. The codec of a list, dict, union or dataclass is ma
 does what is not written here.
 
 A payload is a JSON object of arguments by name. What else a worker needs to read them stands under the key `RESERVED`, in entries by
-subject. So far there is one, "types". A worker refuses a payload with an entry that it does not know, and releases up to 0.3 refuse the key
-as an unknown parameter. Either way the job is retried, and never runs with wrong values.
+subject: "types" and "encrypted". A worker refuses a payload with an entry that it does not know, and releases up to 0.3 refuse the
+key as an unknown parameter. Either way the job is retried, and never runs with wrong values.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from .json_codecs import JSON, MAX_LEVELS, Misfit, type_name
 from .untyped import UNTYPED_CODEC, restore, split
 
 __all__ = [
+    "HIDDEN",
     "RESERVED",
     "Sensitive",
     "Serializer",
@@ -37,6 +38,7 @@ __all__ = [
 ]
 
 RESERVED = "$sqlqueue"
+HIDDEN = "(sensitive)"
 TYPED_PREFIX = "typed:"
 
 
@@ -45,7 +47,8 @@ class Sensitive:
     Marks an argument that must not appear in recorded errors: ``token: Annotated[str, Sensitive]``. The mark may also stand at a field
     of a dataclass or pydantic model.
 
-    When a job with such an argument fails, the class of the error and the places in the code are recorded, but not its message.
+    When a job with such an argument fails, the class of the error and the places in the code are recorded, but not its message. A queue
+    with `encryption_keys` stores the argument encrypted.
     """
 
     __slots__ = ()

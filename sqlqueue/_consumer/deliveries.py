@@ -6,21 +6,24 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from typing import TypeAlias
 
+from .._arguments.encryption import MissingKey, TamperedValue
 from .._database import database_of
 from .._database.queue_database import QueueDatabase
 from .._jobs.backoff import seconds
 from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED, Failure
+from .._jobs.faults import judge_undecrypted
 from .._jobs.options import check_integer, check_queue_name
 from .._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp
 from .._telemetry.event_bus import Listeners
-from ..errors import LockTimeout, OptionError, SqlQueueError, StaleDelivery
+from ..errors import LockTimeout, OptionError, StaleDelivery
 from .consumer import Consumer, host_name
 from .leases import lease_end
 from .renewals import renew_leases
@@ -35,6 +38,7 @@ MAX_CLAIMED = 1000
 LONGEST_DELAY = 10 * 366 * 86_400
 BLOCKED_PAUSE = 0.05
 REPAIR_INTERVAL = 10.0
+SKIP_SECONDS = 1.0  # for how long a claim looks for jobs behind those that it cannot decrypt
 MAX_WEIGHT = 1000
 
 Queues: TypeAlias = str | Sequence[str] | Mapping[str, int] | None
@@ -80,7 +84,10 @@ class Deliveries:
         while True:
             never_rerun = self._registry.not_repeated()
             request = ClaimRequest(names, limit, length, host_name(), never_rerun=never_rerun, starting=True, weights=weights)
-            deliveries = self._claim(request)
+            claimed = self._claim(request)
+            deliveries = [delivery for delivery in claimed if self._decrypt(delivery)]
+            if claimed and not deliveries and time.monotonic() < until + SKIP_SECONDS:
+                continue  # an empty list would say that no job is due
             left = until - time.monotonic()
             if deliveries or left <= 0:
                 return deliveries
@@ -96,6 +103,18 @@ class Deliveries:
             self.consumer.repairs.repair()
         deliveries = self.consumer.source.claim(request)
         return self.consumer.source.claim(request) if not deliveries and self.consumer.repairs.repair() else deliveries
+
+    def _decrypt(self, delivery: Delivery) -> bool:
+        """
+        Returns False if the job has been settled instead, as a worker would have done.
+        """
+        try:
+            delivery.payload = self._registry.keyring.decrypt(delivery.payload)
+        except (MissingKey, TamperedValue) as error:
+            with suppress(StaleDelivery):
+                self._settle("release", delivery, judge_undecrypted(delivery, error))
+            return False
+        return True
 
     def complete(self, delivery: Delivery) -> None:
         """
@@ -152,10 +171,7 @@ class Deliveries:
             time.sleep(BLOCKED_PAUSE)
 
     def _failure(self, delivery: Delivery, error: BaseException | str) -> Failure:
-        try:
-            is_sensitive = bool(self._registry.find(delivery.name).signature.sensitive)
-        except SqlQueueError:  # the job's code is not here, so its sensitive arguments are not known
-            is_sensitive = False
+        is_sensitive = self._registry.is_sensitive(delivery.name)
         if isinstance(error, BaseException):
             return Failure.from_exception(error, with_message=not is_sensitive)
         if not isinstance(error, str):

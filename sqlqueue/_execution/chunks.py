@@ -13,7 +13,7 @@ from dataclasses import replace
 from itertools import groupby
 from typing import Any
 
-from .._arguments.serialization import from_json
+from .._arguments.serialization import RESERVED, from_json
 from .._jobs.chunked import significant_headers
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Reason, one_line
@@ -58,18 +58,19 @@ def run_chunk(registry: Registry, jobs: Sequence[HeldJob], host: Host, call: Cal
 def _into_calls(registry: Registry, jobs: Sequence[HeldJob]) -> Iterator[Sequence[HeldJob]]:
     """
     Split a chunk as far as earlier claims have narrowed it. And the context is that of a call's first job: if any code gets it, no item
-    must run under another's tenant or batch.
+    must run under another's tenant or batch. An item that cannot be decrypted stands alone.
     """
     first = jobs[0].delivery
     has_context = registry.shows_context(first.name, first.queue)
-    if not (has_context or any(job.delivery.findings.max_call for job in jobs)):
+    unreadable = {job for job in jobs if RESERVED in job.delivery.payload and not registry.keyring.can_decrypt(job.delivery.payload)}
+    if not (has_context or unreadable or any(job.delivery.findings.max_call for job in jobs)):
         yield jobs
         return
 
     def kind_of(job: HeldJob) -> tuple[Any, ...]:
         one = job.delivery
         context = (significant_headers(one.headers), one.batch or 0, one.callback_of or 0, one.failure_of or 0) if has_context else ()
-        return one.findings.max_call, *context
+        return 1 if job in unreadable else one.findings.max_call, *context
 
     is_ordered = any(job.delivery.ordered_by is not None for job in jobs)
     for (max_call, *_), group in groupby(jobs if is_ordered else sorted(jobs, key=kind_of), kind_of):

@@ -52,7 +52,7 @@ def _limiting_layers(registry: Registry, name: str, queue: str) -> list[Concurre
 
 def _set_limits(registry: Registry, delivery: Delivery, layers: Sequence[ConcurrencyLimit]) -> None:
     job = registry.find(delivery.name)
-    arguments = partial(job.signature.complete, job.signature.decode(delivery.payload))
+    arguments = partial(job.signature.complete, job.signature.decode(registry.keyring.decrypt(delivery.payload)))
     context = context_of(HandlerRun(HeldJob(delivery, delivery.claimed_at), _NoHost(), arguments=arguments))
     context.name = job.name
     make_current(context)

@@ -10,14 +10,15 @@ import asyncio
 import contextlib
 import contextvars
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Any, Protocol
 
 from sqlalchemy import Pool, event
 
-from .._arguments.serialization import to_json
+from .._arguments.encryption import MissingKey, TamperedValue
+from .._arguments.serialization import RESERVED, to_json
 from .._database.connections import zope
 from .._database.connections.invalidation import release_locks
 from .._database.errors import is_lack_of_connection
@@ -26,7 +27,7 @@ from .._finished.recording import encode_result
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import CallNext, Layer, context_of, make_current
 from .._jobs.failure import chain, forget_variables, shortened
-from .._jobs.faults import blame
+from .._jobs.faults import blame, judge_undecrypted
 from .._jobs.findings import Fault
 from .._jobs.middleware import raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
@@ -164,8 +165,8 @@ class _Call:
         self._is_sensitive = self._has_begun = self._has_raised = False
         self._is_committed = False
         """The transaction of a transactional handler has completed the job."""
-        self._is_refused = False
-        """The handler was not allowed to start."""
+        self._refusal: Outcome | None = None
+        """The outcome, if the handler was not allowed to start."""
 
     def prepare(self, in_session: InSession, loop: HandlerLoop | None = None) -> CallNext:
         """
@@ -180,9 +181,9 @@ class _Call:
             run.members = run.members or [run.held]
             self._chunked, self._deliveries = job, [member.delivery for member in run.members]
             self._timeout = self._options.timeout  # a push by name may have had its own
-            arguments = job.decode_items([delivery.payload for delivery in self._deliveries])
+            arguments = job.decode_items(self._payloads())
         else:
-            arguments = signature.decode(self._delivery.payload)
+            arguments = signature.decode(self._payloads()[0] if RESERVED in (payload := self._delivery.payload) else payload)
         # Not before: an error about arguments that do not fit may be recorded, as it quotes no values.
         self._is_sensitive = bool(signature.sensitive)
         run.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
@@ -208,6 +209,16 @@ class _Call:
         call = within((free_key_at_start,), call) if frees_key else call  # last, so that a job that does not start keeps its key
         return within(layers, partial(self._after_middleware, call) if layers else call)
 
+    def _payloads(self) -> list[Mapping[str, Any]]:
+        """
+        The decrypted payloads. A job of a chunk that cannot be decrypted has a call of its own.
+        """
+        try:
+            return [self._registry.keyring.decrypt(delivery.payload) for delivery in self._deliveries]
+        except (MissingKey, TamperedValue) as error:
+            self._refusal = judge_undecrypted(self._delivery, error)
+            raise
+
     def _after_middleware(self, call: CallNext) -> Any:
         """
         Middleware may have waited for any time.
@@ -225,7 +236,7 @@ class _Call:
 
     def _refuse_unless(self, may_start: bool) -> None:
         if not may_start:
-            self._is_refused = True
+            self._refusal = RETURNED
             raise Release  # which middleware does not take for a failure
 
     def _caller(self, signature: Signature, in_session: InSession, handler: Callable[..., Any]) -> CallNext:
@@ -367,8 +378,8 @@ class _Call:
         self._run.arguments = dict  # they may be large, and the job is held until it is settled
         if self._run.sessions is not None:
             error = self._run.sessions.checked_ending(error)
-        if self._is_refused:  # whatever middleware has made of that
-            return RETURNED if self._trace is None else self._trace.end(RETURNED)
+        if self._refusal is not None:  # whatever middleware has made of that
+            return self._refusal if self._trace is None else self._trace.end(self._refusal)
         if error is not None and self._is_committed:
             log.warning(
                 "job %d (%s) is done; then its middleware raised %s", *self._run.held.label, type(error).__name__, job=self._delivery

@@ -11,7 +11,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._arguments.json_codecs import JSON
-from .._arguments.serialization import from_json, to_json, without_reserved, write_value
+from .._arguments.serialization import HIDDEN, from_json, to_json, without_reserved, write_value
 from .._database import Database, after, database_of, joined_by_id, json_rows, microseconds
 from .._database.dialects.postgresql import AT_PLACE
 from .._database.schema import Tables, built_once
@@ -25,7 +25,6 @@ from ..errors import ArgumentError, SqlQueueError
 
 __all__ = ["encode_result", "record_finished", "redacted"]
 
-HIDDEN = "(sensitive)"
 MAX_RESULT_BYTES = MAX_STATEMENT_BYTES = 1024 * 1024
 
 
@@ -82,12 +81,7 @@ def _redacted_payloads(connection: sa.Connection, tables: Tables, registry: Regi
     """
     The payloads of jobs of one name, if they may hold sensitive values. Any argument that this code does not know may be one.
     """
-    try:
-        signature = registry.find(group[0].name).signature
-        signature.resolve()
-        may_show: Callable[[str], bool] = signature.may_show
-    except SqlQueueError:
-        may_show = frozenset[str]().__contains__
+    may_show = registry.may_show(group[0].name)
     ids = [one.id for one in group if one.delivery is None or not all(map(may_show, one.delivery.payload))]
     jobs, payloads = tables.jobs.c, {}
     for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))) if ids else ():

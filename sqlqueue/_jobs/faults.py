@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from .._arguments.encryption import MissingKey, TamperedValue
+from .._telemetry.logs import log
 from .backoff import Exponential, delay_after
 from .delivery import Delivery
 from .failure import Failure, Reason, one_line
@@ -15,13 +17,14 @@ from .findings import Fault
 from .outcomes import Fail, Outcome, Status, fail_if_too_late
 from .registry import Registry
 
-__all__ = ["blame", "fault_of", "refuse", "retry_for_free", "use_attempt", "wait_for_broker", "wait_or_fail"]
+__all__ = ["blame", "fault_of", "judge_undecrypted", "refuse", "retry_for_free", "use_attempt", "wait_for_broker", "wait_or_fail"]
 
 MAX_FREE_RETRIES = 10
 """A handler can cause a conflict or a failover's error every time, for example with a READ ONLY transaction."""
 DATABASE_DELAY = 1.0
 CONFLICT_BACKOFF = Exponential(base=0.1, cap=2, jitter=0.75)
 CONNECT_BACKOFF = Exponential(base=1, cap=60, jitter=0)
+KEY_BACKOFF = Exponential(base=1, cap=60, jitter=0.25)
 MIN_REFUSED_DELAY, MAX_REFUSED_DELAY = 0.25, 15.0
 WAIT_REASONS = {
     Fault.UNKNOWN: "failed call of its chunk",
@@ -93,6 +96,20 @@ def retry_for_free(
     return [
         Outcome(Status.RETRYING, own, note=f"again in {own:.1f} s and no attempt, after a {WAIT_REASONS[fault]}: {why}") for own in delays
     ]
+
+
+def judge_undecrypted(delivery: Delivery, error: MissingKey | TamperedValue) -> Outcome:
+    """
+    The outcome of a job whose arguments cannot be decrypted. No handler can cause a missing key, so it may wait without limit.
+    """
+    if isinstance(error, TamperedValue):
+        return Outcome(Status.FAILED, failure=Failure(Reason.DAMAGED, None, str(error)), note=str(error))
+    delivery.learn(key_misses=delivery.findings.key_misses + 1)
+    delivery.wait_reason = "missing encryption key"
+    delay = delay_after(KEY_BACKOFF, delivery.findings.key_misses)
+    delay = MIN_REFUSED_DELAY if delivery.expires_within(delay) else delay  # another worker may have the key
+    log.error("job %d (%s) cannot run here, and is due again in %.1f s: %s", delivery.id, delivery.name, delay, error, job=delivery)
+    return Outcome(Status.RELEASED, delay, note=str(error))
 
 
 def refuse(reason: str) -> Outcome:

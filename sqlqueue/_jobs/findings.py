@@ -46,6 +46,8 @@ class Findings(NamedTuple):
     """When a broker first gave it an answer that may be final, in milliseconds after its push."""
     has_started: bool = False
     """Its handler has been called. Only noted for members of batches, which `stop_on_failure` then does not skip."""
+    key_misses: int = 0
+    """How often a worker has lacked its encryption key."""
 
     def to_text(self) -> str:
         return json.dumps({name: int(value) for name, value in self._asdict().items() if value}, separators=(",", ":"))

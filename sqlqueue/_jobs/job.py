@@ -49,7 +49,7 @@ class Routes(Protocol):
     routing: object
 
     def push_options(self, name: str, given: PushOptions, /) -> PushOptions: ...
-    def arguments_key(self, name: str, payload: str, /) -> str: ...
+    def unique_keys(self, name: str, payload: str, /) -> tuple[list[str], list[str]]: ...
 
 
 class Enqueuer(Protocol):
@@ -162,10 +162,15 @@ class BoundJob(Pushable):
         """
         The unique key as it is stored. For `unique=True` it is made of the arguments: equal arguments have the same key.
         """
-        unique = self.options.unique
-        if unique is True:
-            unique = self.pusher.registry.arguments_key(self.name, self.payload)
-        return stored_key(unique, self.name) if unique else None
+        return self.spellings()[0][0] if self.options.unique else None
+
+    def spellings(self) -> tuple[list[str], list[str]]:
+        """
+        Those of its unique key that pushes write, and those that an earlier job may hold. Not part of the API.
+        """
+        if (unique := self.options.unique) is True:
+            return self.pusher.registry.unique_keys(self.name, self.payload)
+        return [stored_key(unique, self.name)] if unique else [], []
 
 
 class Job(Generic[P, R_co]):

@@ -26,10 +26,9 @@ class BoundMessage(BoundJob):
     def for_push(self) -> BoundJob:
         return BoundMessage(self.name, self._payload_with(str(uuid.uuid4())), self.options, self.pusher)
 
-    @property
-    def key(self) -> str | None:
+    def spellings(self) -> tuple[list[str], list[str]]:
         # For unique=True, equal messages must have equal keys.
-        return BoundJob(self.name, self._payload_with(NO_ID), self.options, self.pusher).key if self.options.unique else None
+        return BoundJob(self.name, self._payload_with(NO_ID), self.options, self.pusher).spellings()
 
     def _payload_with(self, id: str) -> str:
         return self.payload[:ID_START] + id + self.payload[ID_START + len(id) :]

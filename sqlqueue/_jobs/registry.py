@@ -12,8 +12,9 @@ from functools import lru_cache, partial
 from typing import Any, Protocol
 
 from .._arguments.annotations import UnsupportedAnnotation, is_event_class
-from .._arguments.argument_keys import arguments_key
-from .._arguments.serialization import Serializer, from_json, to_json
+from .._arguments.argument_keys import arguments_key, literal_arguments_key
+from .._arguments.encryption import Keyring, is_encrypted
+from .._arguments.serialization import RESERVED, Serializer, from_json, to_json
 from ..errors import OptionError, RegistrationError, UnknownJob
 from .backoff import Backoff
 from .chunked import ChunkedJob
@@ -21,6 +22,7 @@ from .context import Layer
 from .job import Job
 from .middleware import is_async_layer
 from .options import DEFAULT_BACKOFF, JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
+from .stored_keys import stored_key
 
 __all__ = ["Registry", "check_event"]
 
@@ -98,6 +100,7 @@ class Registry:
         """Of the chunked handlers, by their present and former names."""
         self.outlets: Mapping[str, Outlet] = {}
         """By job name."""
+        self.keyring: Keyring = Keyring()
         self.header_readers: list[Layer] = []
         """The outermost middleware, from the deprecated `queue.headers.read`."""
 
@@ -202,6 +205,46 @@ class Registry:
             return self.find(name).signature.key_of(payload)
         except (UnknownJob, RegistrationError):
             return arguments_key(payload, lambda name: None, {})
+
+    def unique_keys(self, name: str, payload: str, /) -> tuple[list[str], list[str]]:
+        """
+        The stored spellings of the key of `unique=True`: those that pushes write, ours first, and those that an earlier job may hold.
+
+        Raises:
+            MissingKey: the payload is that of a stored schedule, and this process cannot decrypt it.
+        """
+        is_secret = RESERVED in payload and is_encrypted(from_json(payload))
+        if is_secret:
+            payload = to_json(self.keyring.decrypt(from_json(payload)))
+        plain, literal = (stored_key(key, name) for key in (self.arguments_key(name, payload), literal_arguments_key(payload)))
+        former, keyed = [literal] if literal != plain else [], self.keyring.keyed(plain)
+        return (keyed, [plain, *former]) if keyed and (is_secret or self.is_sensitive(name)) else ([plain], former + keyed)
+
+    def is_sensitive(self, name: str) -> bool:
+        """
+        Whether the job is known to have a `Sensitive` argument.
+        """
+        try:
+            return bool(self.find(name).signature.sensitive)
+        except (UnknownJob, RegistrationError):
+            return False
+
+    def may_show(self, name: str) -> Callable[[str], bool]:
+        """
+        `Signature.may_show` of a job. Without its code any argument may be sensitive.
+        """
+        try:
+            signature = self.find(name).signature
+            signature.resolve()
+        except (UnknownJob, RegistrationError):
+            return lambda argument: False
+        return signature.may_show
+
+    def encrypted(self, name: str, payload: str) -> str:
+        """
+        The payload as it is stored.
+        """
+        return self.keyring.encrypt(payload, self.may_show(name)) if self.keyring and self.is_sensitive(name) else payload
 
     def knows(self, name: str) -> bool:
         """
@@ -399,9 +442,9 @@ class Registry:
         with self._lock:
             self._subscribers.setdefault(event if isinstance(event, str) else self.event_name(event), {})[job.name] = job
 
-    def payloads(self, event: object) -> Iterator[tuple[Job[..., Any], dict[str, Any]]]:
+    def payloads(self, event: object) -> Iterator[tuple[Job[..., Any], dict[str, Any], bool]]:
         """
-        The subscribers to an event, in the order of their registration, each with the payload of its job.
+        The subscribers to an event, in the order of their registration, each with the payload of its job, and whether that is sensitive.
 
         Raises:
             ArgumentError: JSON cannot carry the event, or a subscriber cannot read it.
@@ -414,7 +457,7 @@ class Registry:
             payload = {parameter: encoded}
             if annotation is not kind:  # a subscriber by name has a class of its own, which may have other fields
                 job.signature.decode(from_json(to_json(payload)))
-            yield job, payload
+            yield job, payload, _serializer(kind).is_sensitive
 
 
 def _merge(routes: Mapping[str, Options], job: Job[..., Any] | None, *names: str) -> HandlerOptions:

@@ -33,6 +33,7 @@ __all__ = [
     "jobs_in",
     "pack",
     "replace_jobs",
+    "replace_payloads",
     "split",
     "starting",
     "unpack",
@@ -306,6 +307,23 @@ def unpack(text: str) -> Workflow:
         return _unpacked(json.loads(text))  # type: ignore[no-any-return]
     except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
         raise ArgumentError(f"a chain or batch cannot be read: {type(error).__name__}") from None
+
+
+def replace_payloads(text: str, change: Callable[[str, str], str]) -> str:
+    """
+    Change the payloads in what `pack` has written, by job name and payload. All else stays, also what a newer release has added.
+    """
+    has_changed = False
+
+    def visit(packed: dict[str, Any]) -> dict[str, Any]:
+        nonlocal has_changed
+        if "job" in packed and isinstance(packed.get("options"), dict):  # headers may have any name, but are strings
+            old, packed["payload"] = packed["payload"], change(packed["job"], packed["payload"])
+            has_changed |= old != packed["payload"]
+        return packed
+
+    changed = json.loads(text, object_hook=visit)
+    return json.dumps(changed, separators=(",", ":")) if has_changed else text
 
 
 def _packed(item: Workflow) -> dict[str, Any]:

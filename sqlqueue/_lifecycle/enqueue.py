@@ -5,7 +5,7 @@ The one way into the jobs table: for pushes, batches, links, callbacks and sched
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 
@@ -15,12 +15,12 @@ from .._database import database_of
 from .._database.schema import Tables
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.workflows import STANDALONE, Batch, Membership, Workflow, split
-from .._unique.taking import KeyPolicy, own_keys, reserve_keys
+from .._unique.taking import KeyPolicy, own_keys
 from .._workflows.batches import insert_batch, set_total
 from .._workflows.counts import fold
 from .._workflows.nesting import stopped_batches
 from .rows import insert_job, insert_jobs
-from .unique_jobs import insert_unique_job, key_for
+from .unique_jobs import choose_keys, insert_unique_job
 
 __all__ = ["Written", "enqueue"]
 
@@ -130,8 +130,7 @@ class _Writer:
         Returns the result of each job, or None for those that were written in bulk.
         """
         connection, tables = self._connection, self._tables
-        keys = {index: key_for(connection, tables, job) for index, job in enumerate(jobs) if job.options.unique}
-        reserved = self._reserve((key, jobs[index]) for index, key in keys.items()) if len(keys) > 1 else set()
+        keys, reserved = choose_keys(connection, tables, {index: job for index, job in enumerate(jobs) if job.options.unique})
         owners: list[tuple[str, int, KeyPolicy]] = []
         results: list[Pushed | None] = []
         for is_unique, indexes in groupby(range(len(jobs)), keys.__contains__):
@@ -151,14 +150,3 @@ class _Writer:
                     results.append(insert_unique_job(connection, tables, job, self._wakes, key, membership=membership))
         own_keys(connection, tables, owners)
         return results
-
-    def _reserve(self, keyed: Iterable[tuple[str, BoundJob]]) -> set[str]:
-        """
-        Lock all keys before the first job is written. Returns those that are free and that only one of the jobs asks for.
-        """
-        uses, replacing = Counter[str](), set[str]()
-        for key, job in keyed:
-            uses[key] += 1
-            if job.options.on_conflict == "replace":
-                replacing.add(key)
-        return {key for key in reserve_keys(self._connection, self._tables, uses, replacing) if uses[key] == 1}

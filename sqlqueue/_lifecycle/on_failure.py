@@ -39,5 +39,6 @@ def failure_jobs(connection: sa.Connection, tables: Tables, registry: Registry, 
     for row in sorted(connection.execute(query, {"ids": sorted(targets)})):
         with suppress(ArgumentError):  # it is damaged, and its deadline has passed before a claim could notice
             from_json(row.payload)
-            bound.append(targets[row.id].bind_failure(row.id, row.payload, from_json(row.headers or "{}")))
+            payload = registry.encrypted(targets[row.id].name, row.payload)
+            bound.append(targets[row.id].bind_failure(row.id, payload, from_json(row.headers or "{}")))
     return bound

@@ -4,23 +4,25 @@ Inserts a job together with its unique key, or finds or replaces the job that ho
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import sqlalchemy as sa
 
-from .._arguments.argument_keys import literal_arguments_key
 from .._database import database_of, insert_with_key, wake_row_of
 from .._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
 from .._database.versions import missing_job_columns
 from .._jobs.job import BoundJob, Pushed
-from .._jobs.stored_keys import stored_key
 from .._jobs.workflows import STANDALONE, Membership
-from .._unique.taking import KeyOwner, KeyPolicy, find_owner, is_taken, own_keys, policy_columns, policy_values, transfer_key
+from .._unique.taking import KeyOwner, KeyPolicy, find_owner, is_taken, own_keys, policy_columns, policy_values, reserve_keys, transfer_key
 from .._waiting.turns import note_moved
 from .rows import RowKind, insert_job, new_row, row_values
 
-__all__ = ["insert_unique_job", "key_for"]
+__all__ = ["choose_keys", "insert_unique_job"]
+
+UNUSED = KeyPolicy(kept_for=-86_400 * 10**6)
+"""For a spelling that was only locked. It has expired, so it is free, and workers delete it."""
 
 
 def insert_unique_job(
@@ -49,13 +51,30 @@ def insert_unique_job(
     return Pushed(id, created=True)
 
 
-def key_for(connection: sa.Connection, tables: Tables, job: BoundJob) -> str:
+def choose_keys(connection: sa.Connection, tables: Tables, jobs: Mapping[int, BoundJob]) -> tuple[dict[int, str], set[str]]:
     """
-    The job's unique key. For `unique=True` that is the spelling of release 0.2 as long as a job holds it.
+    The key of each unique job: the spelling that is taken, or else the present one. Several keys are all locked before the first job is
+    written. Also returns those of them that are free and that only one of the jobs asks for.
     """
-    key = str(job.key)
-    former = stored_key(literal_arguments_key(job.payload), job.name) if job.options.unique is True else key
-    return former if former != key and is_taken(connection, tables, former) else key
+    spellings = {index: _spellings_to_lock(connection, tables, job) for index, job in jobs.items()}
+    wanted = [key for keys in spellings.values() for key in keys]
+    if len(wanted) <= 1:
+        return dict(zip(jobs, wanted, strict=True)), set()
+    replacing = {key for index, job in jobs.items() if job.options.on_conflict == "replace" for key in spellings[index]}
+    free = reserve_keys(connection, tables, set(wanted), replacing)
+    chosen = {index: next((key for key in keys if key not in free), keys[0]) for index, keys in spellings.items()}
+    uses = Counter(chosen.values())
+    own_keys(connection, tables, [(key, None, UNUSED) for key in sorted(free - uses.keys())])
+    return chosen, {key for key in free if uses[key] == 1}
+
+
+def _spellings_to_lock(connection: sa.Connection, tables: Tables, job: BoundJob) -> list[str]:
+    """
+    During a rotation an open transaction may have written the spelling of any encryption key, and only a lock finds that. Former
+    spellings are only read: to write one from before encryption would reveal it.
+    """
+    current, former = job.spellings()
+    return next(([key] for key in former if is_taken(connection, tables, key)), current)
 
 
 def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, owner: KeyOwner) -> Pushed:

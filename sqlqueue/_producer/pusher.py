@@ -17,7 +17,8 @@ from sqlalchemy.exc import StatementError
 from sqlalchemy.orm import Session, scoped_session
 
 from .._arguments.annotations import is_event_class
-from .._arguments.serialization import encode_untyped, to_json
+from .._arguments.encryption import is_encrypted
+from .._arguments.serialization import encode_untyped, from_json, to_json
 from .._database import database_of
 from .._database.connections.sessions import check_async, check_session, producer_connection
 from .._database.expressions import microseconds
@@ -143,7 +144,8 @@ class Pusher:
         check_job_name(name)
         if not isinstance(payload, Mapping):
             raise ArgumentError(f"payload must be a dict of argument names and JSON values, got {type(payload).__name__}")
-        return BoundJob(name, to_json(encode_untyped(payload)), self.registry.push_options(name, PushOptions.of(options)), self)
+        job = BoundJob(name, to_json(encode_untyped(payload)), self.registry.push_options(name, PushOptions.of(options)), self)
+        return self._encrypted(job, self.registry.may_show(name)) if self.registry.keyring else job
 
     def bind_event(self, event: object, required: bool) -> list[BoundJob]:
         """
@@ -152,10 +154,11 @@ class Pusher:
         if not is_event_class(type(event)):
             raise TypeError(f"publish takes an event, an instance of a dataclass or pydantic model, got {type(event).__name__}")
         self.registry.import_all()
-        jobs = [
-            BoundJob(job.name, to_json(payload), self.registry.push_options(job.name, NO_PUSH_OPTIONS), self)
-            for job, payload in self.registry.payloads(event)
-        ]
+        jobs = []
+        for job, payload, is_sensitive in self.registry.payloads(event):
+            bound = BoundJob(job.name, to_json(payload), self.registry.push_options(job.name, NO_PUSH_OPTIONS), self)
+            # A subscriber by name may have a class without the mark.
+            jobs.append(self._encrypted(bound, lambda argument: False) if is_sensitive and self.registry.keyring else bound)
         if required and not jobs:
             raise UnknownJob(f"nobody in this process subscribes to {self.registry.event_name(type(event))}")
         return jobs
@@ -292,7 +295,7 @@ class Pusher:
 
     def _prepare(self, job: BoundJob, filled: dict[tuple[str, int], PushOptions]) -> BoundJob:
         """
-        Check a job before anything is sent, and fill in its headers.
+        Check a job before anything is sent, encrypt its sensitive arguments, and fill in its headers.
 
         Args:
             filled: the options of jobs whose headers have been filled in. Those of equal jobs are filled in once.
@@ -300,15 +303,28 @@ class Pusher:
         if not isinstance(job, BoundJob):
             raise TypeError(f"a bound job is made with job.bind(…), got {type(job).__name__}")
         if len(job.payload) > self._max_payload:
-            size = f"{len(job.payload)} bytes as JSON, more than max_payload={self._max_payload}"
-            raise ArgumentError(f"payload: the arguments of {job.name} take {size}")
+            self._check_size(job)
         job = job.for_push()
+        if self.registry.keyring.ids and self.registry.is_sensitive(job.name):
+            job = self._encrypted(job, self.registry.may_show(job.name))
         if not self.headers.functions and tracing.tracer is None:
             return job
         place = job.name, id(job.options)
         if place not in filled:
             filled[place] = replace(job.options, headers=self.headers.filled(job.name, job.options.headers, str(job.options.queue)))
         return replace(job, options=filled[place])
+
+    def _encrypted(self, job: BoundJob, may_show: Callable[[str], bool]) -> BoundJob:
+        self._check_size(job)
+        return replace(job, payload=self.registry.keyring.encrypt(job.payload, may_show))
+
+    def _check_size(self, job: BoundJob) -> None:
+        """
+        The limit is for the plain text. An encrypted payload has passed it.
+        """
+        if len(job.payload) > self._max_payload and not is_encrypted(from_json(job.payload)):
+            size = f"{len(job.payload)} bytes as JSON, more than max_payload={self._max_payload}"
+            raise ArgumentError(f"payload: the arguments of {job.name} take {size}")
 
     def _after_writing(
         self, opened: OpenTransaction | None, jobs: Sequence[BoundJob], created: Sequence[tuple[BoundJob, int | None]]

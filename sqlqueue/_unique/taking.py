@@ -141,7 +141,7 @@ def take_back_key(connection: sa.Connection, tables: Tables, key: str, job_id: i
     return connection.execute(_transferring(tables), {"taken": key, "old": job_id, "id": job_id, "owner": policy.mark}).rowcount == 1
 
 
-def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[str, int, KeyPolicy]]) -> None:
+def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[str, int | None, KeyPolicy]]) -> None:
     """
     Write the ids of new jobs into the keys that were taken for them.
 

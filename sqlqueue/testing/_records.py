@@ -74,6 +74,7 @@ def arguments_of(registry: Registry, name: str, payload: Mapping[str, Any], opti
     Restore the arguments in a payload. If the job is not registered, they stay JSON values and none of them is printed.
     """
     try:
+        payload = registry.keyring.decrypt(payload)
         signature = registry.find(name).signature
         return Arguments(signature.complete(signature.decode(payload)), signature.sensitive, options)
     except SqlQueueError:

@@ -25,17 +25,35 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import pairwise
-from typing import Any, ClassVar
+from typing import Annotated, Any, ClassVar
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import BoundJob, Chain, Discard, Fail, Fixed, Job, JobContext, Key, LockTimeout, Queue, Release, Retry, Worker, batch, chain
+from sqlqueue import (
+    BoundJob,
+    Chain,
+    Discard,
+    Fail,
+    Fixed,
+    Job,
+    JobContext,
+    Key,
+    LockTimeout,
+    Queue,
+    Release,
+    Retry,
+    Sensitive,
+    Worker,
+    batch,
+    chain,
+)
 from sqlqueue.middleware import WithoutOverlapping
 from tests.chaos import chunks
 from tests.chaos.operators import FOLLOW_UP, Operator
+from tests.support.encryption import key
 from tests.support.internals import ErrorKind, is_failover, kind_of, maintenance, run_of, tables_of
 
 for driver in ("psycopg", "pymysql", "asyncpg", "asyncmy", "aiomysql", "aiosqlite"):
@@ -148,6 +166,10 @@ JOBS = {"plain": 32, "transactional": 13, "async-transactional": 13, "async": 13
 KEPT = ("transactional", "async", "once", "limited", "limited-exclusive")
 """Jobs with `keep`. Their result is the id of their run."""
 
+Secret = Annotated[str, Sensitive]
+ENCRYPTED = (FOLLOW_UP, "transactional", "async", "limited")
+"""Jobs whose `kind` is a secret."""
+
 WITH_ON_FAILURE = ("plain", "once", "transactional", "async", "limited-exclusive")
 
 SHAPES = {"plain": 74, "chain": 14, "batch": 12}
@@ -193,15 +215,16 @@ class Journal:
         os.write(self._file, json.dumps({"what": what, **facts}).encode() + b"\n")
 
 
-def build_queue(source: Any) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
+def build_queue(source: Any, actor: str = "") -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
     """
     The queue that the storm is about, and its jobs: they all do the same, each in its way.
     """
-    queue = Queue(source, prefix=PREFIX)
+    keys = [key(1), key(2)]  # in the middle of a rotation: actors differ in their first key
+    queue = Queue(source, prefix=PREFIX, encryption_keys=keys[:: -1 if sum(actor.encode()) % 2 else 1])
     backoff = Fixed(0.1)
 
     @queue.job(name=FOLLOW_UP, backoff=backoff, max_attempts=100)
-    def follow_up(context: JobContext, session: Session, push: str, kind: str) -> None:
+    def follow_up(context: JobContext, session: Session, push: str, kind: Secret) -> None:
         session.execute(sa.insert(follow_ups).values(id=uuid.uuid4().hex, push=push, failure_of=context.failure_of))
 
     @queue.job(name="plain", backoff=backoff, on_failure=follow_up)
@@ -213,11 +236,11 @@ def build_queue(source: Any) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
         return Handler.here().run(context, push, kind)
 
     @queue.job(name="transactional", backoff=backoff, on_failure=follow_up)
-    def run_in_session(context: JobContext, session: Session, push: str, kind: str) -> str:
+    def run_in_session(context: JobContext, session: Session, push: str, kind: Secret) -> str:
         return Handler.here().run(context, push, kind, session)
 
     @queue.job(name="async", backoff=backoff, on_failure=follow_up)
-    async def run_async(context: JobContext, push: str, kind: str) -> str:
+    async def run_async(context: JobContext, push: str, kind: Secret) -> str:
         return await Handler.here().run_async(context, push, kind)
 
     @queue.job(name="async-transactional", backoff=backoff)
@@ -227,7 +250,7 @@ def build_queue(source: Any) -> tuple[Queue, dict[str, Job[[str, str], Any]]]:
     lock = WithoutOverlapping(lambda context: account_of(str(context.arguments["push"])))
 
     @queue.job(name="limited", backoff=backoff, limit=LIMIT, limit_key=Key("shared"))
-    def run_limited(context: JobContext, push: str, kind: str) -> str:
+    def run_limited(context: JobContext, push: str, kind: Secret) -> str:
         return Handler.here().run(context, push, kind)
 
     @queue.job(name="exclusive", backoff=backoff, middleware=[lock])
@@ -275,7 +298,7 @@ def work(role: Role) -> int:
     Run a worker; its exit code.
     """
     logging.basicConfig(level=logging.INFO, format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%H:%M:%S", stream=sys.stderr)
-    queue, _ = build_queue(worker_source(role))
+    queue, _ = build_queue(worker_source(role), role.name)
     journal = Journal(role)
     Handler.current = Handler(role, journal)
 
@@ -461,7 +484,7 @@ class Producer:
         self._transactions = 0
         self._dice = random.Random()
         self._engine = build_engine(role.url)
-        self._queue, self._jobs = build_queue(self._engine)
+        self._queue, self._jobs = build_queue(self._engine, role.name)
         self._journal = Journal(role)
 
     def do_business(self) -> None:
@@ -606,7 +629,7 @@ def operate(role: Role) -> int:
     stop = threading.Event()
     signal.signal(signal.SIGTERM, lambda number, frame: stop.set())
     dice = random.Random(f"{role.seed}/{role.name}")
-    operator = Operator(build_queue(role.url)[0], dice, Journal(role).note, queues=QUEUES, cleared=CLEARED)
+    operator = Operator(build_queue(role.url, role.name)[0], dice, Journal(role).note, queues=QUEUES, cleared=CLEARED)
     while not stop.wait(dice.uniform(0.05, 0.4)):
         operator.act()
     operator.resume()

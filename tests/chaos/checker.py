@@ -20,7 +20,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from tests.chaos import chunks
-from tests.chaos.actors import CLEARED, KEPT, LEASE, LIMITS, WITH_ON_FAILURE, account_of, effects, follow_ups, metadata, pushes
+from tests.chaos.actors import CLEARED, ENCRYPTED, KEPT, LEASE, LIMITS, WITH_ON_FAILURE, account_of, effects, follow_ups, metadata, pushes
 from tests.chaos.operators import push_of
 from tests.support.internals import Tables
 
@@ -398,10 +398,15 @@ def sample(connection: sa.Connection, tables: Tables) -> list[Violation]:
         "a key without its job": orphans,
         "a job without its key": robbed,
         "in both tables": both,
+        "a secret in plain text": sa.union_all(*(_plain_secrets(table) for table in (tables.jobs, tables.failed, tables.finished))),
     }
     return [
         Violation("snapshot", f"{what}: {answer}") for what, query in questions.items() for answer in connection.execute(query).scalars()
     ]
+
+
+def _plain_secrets(table: sa.Table) -> sa.Select[Any]:
+    return sa.select(table.c.id).where(table.c.name.in_(ENCRYPTED), ~table.c.payload.contains('"kind":"(sensitive)"'))
 
 
 # --- afterwards -------------------------------------------------------------------------------------------------------

@@ -16,6 +16,7 @@ from sqlalchemy.exc import DBAPIError
 
 from sqlqueue import FailedJob, LockTimeout, Queue
 from tests.chaos import chunks
+from tests.support.internals import reencrypt_all
 
 T = TypeVar("T")
 
@@ -56,8 +57,11 @@ class Operator:
 
     def act(self) -> None:
         weights = {self.retry: 6, self.cancel: 6, self.forget: 1, self.clear: 2, self.cancel_batch: 1, self.pause: 1, self.resume: 3}
-        weights[self.delete] = 6
+        weights |= {self.delete: 6, self.reencrypt: 2}
         attempt(self.dice.choices(list(weights), list(weights.values()))[0])
+
+    def reencrypt(self) -> None:
+        assert not reencrypt_all(self.queue).unreadable
 
     def cancel(self) -> None:
         jobs = self.queue.find(state=self.dice.choice(("running", "running", "waiting", None)))

@@ -29,6 +29,7 @@ from click.testing import CliRunner, Result
 import sqlqueue
 from sqlqueue import demo, events
 from sqlqueue.cli import main
+from tests.support.encryption import dump, key
 from tests.testing.test_testing_plugin import run_pytest
 
 ROOT = Path(__file__).parents[2]
@@ -245,6 +246,17 @@ def test_the_code_of_a_page_runs_and_prints_what_stands_there(
 ) -> None:
     run_page(page, shop, directory)
     expect("".join(blocks(page, "text")), capsys.readouterr().out)
+
+
+def test_the_page_about_encryption_encrypts(shop, monkeypatch):
+    monkeypatch.setenv("DATABASE_URL", str(shop.engine.url))
+    monkeypatch.setenv("QUEUE_KEYS", f"{key(1)},{key(2)}")
+    exec(blocks("docs/guides/encryption.md", "python")[0], names := {"__name__": "calendars"})
+    with names["queue"] as queue:
+        with queue.begin() as session:
+            names["sync_calendar"].push(session, 7, "s3cret")
+            assert "s3cret" not in dump(session.connection(), queue)
+        assert [run.status for run in queue.drain()] == ["done"]
 
 
 def test_a_payment_ends_as_the_page_about_failures_says(shop: Any) -> None:

@@ -28,6 +28,7 @@ SITUATIONS = (
     *("retrying", "released", "skipped", "retried", "reclaimed", "expired lease"),
     *("failed as exception", "failed as cancelled", "failed as deadline_exceeded"),
     *("ended as shared", "ended as throttled", "ended as waited", "refused send", "unknown topic", "ended as unanswered"),
+    *("reencrypted", "missing key"),
     *("stop with jobs", "handed back", "death", "crash", "stall", "cut-off", "slow claim"),
     *("lost answer in claim", "lost answer in settle", "lost answer, applied", "lost answer, not applied"),
 )

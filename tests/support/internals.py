@@ -20,8 +20,10 @@ from sqlqueue import Delivery, JobContext, Queue, Worker
 from sqlqueue._admin import failed_queries as failed_jobs
 from sqlqueue._admin import report_cache
 from sqlqueue._admin.pruning import prune_keys
+from sqlqueue._admin.reencryption import reencrypt
 from sqlqueue._admin.workers import register_worker
 from sqlqueue._arguments import serialization as _serialization
+from sqlqueue._arguments.encryption import Keyring
 from sqlqueue._arguments.json_codecs import JSON
 from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
 from sqlqueue._consumer import claims as consumer_claims
@@ -156,6 +158,7 @@ __all__ = [
     "Instant",
     "JobSource",
     "KeyStore",
+    "Keyring",
     "Lane",
     "LaneCache",
     "Lease",
@@ -403,6 +406,11 @@ def services_for(worker: Worker, environment: Environment, **options: Any) -> Se
     """The parts of a worker without threads."""
     check_jobs(worker)
     return Services(settings_of(worker), parts_of(worker.queue), environment, **options)
+
+
+def reencrypt_all(queue):
+    parts = parts_of(queue)
+    return reencrypt(parts.database, parts.registry)
 
 
 def scheduler_of(queue):

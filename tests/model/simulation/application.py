@@ -4,14 +4,15 @@ The application that every process runs: its queue, and handlers that do what th
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql
 from sqlalchemy.orm import Session, sessionmaker
 
-from sqlqueue import Discard, Fail, Fixed, JobContext, Key, Queue, Release, batch, chain
+from sqlqueue import Discard, Fail, Fixed, JobContext, Key, Queue, Release, Sensitive, batch, chain
 from sqlqueue.events import FinalEvent
 from tests.model.simulation import starts
 from tests.model.simulation.broker import Broker
@@ -44,11 +45,17 @@ class Application:
         sessions = sessionmaker(self.engine.execution_options(isolation_level="SERIALIZABLE")) if self._is_serializable else None
         middleware = [self._middleware] if "behind_middleware" in world.workloads else []
         self.queue = Queue(self.engine, backoff=Fixed(BACKOFF), session_factory=sessions, middleware=middleware)
+        self.lacks_keys, self.lacked_keys_until = False, -math.inf
+        if world.keys is not None:
+            self.use_keys(world.keys.deployed)
         world.network.attach(self.engine)
         world.network.attach(own_database(self.queue).engine)
         self._handlers = self._register()
         if world.has_listeners:
             self.queue.on(FinalEvent)(lambda event: world.check(starts.check_event, event))
+
+    def use_keys(self, keys: list[str]) -> None:
+        self.queue.configure(self.engine, encryption_keys=keys)
 
     def _register(self) -> dict[str, Any]:
         queue, jobs = self.queue, self._world.history.jobs
@@ -68,6 +75,11 @@ class Application:
         def tick(context: JobContext) -> None:
             self._call([self._world.history.tick(context.headers["scheduled_at"])], context)
 
+        if self._world.keys is not None:
+            for function in (plain, transactional):
+                function.__annotations__["label"] = Annotated[str, Sensitive]
+            for function in (chunked, chunked_transactional):
+                function.__annotations__["labels"] = list[Annotated[str, Sensitive]]
         handlers = {
             "plain": queue.job(name="plain")(plain),
             "once": queue.job(name="once", on_worker_lost="fail")(plain),

@@ -76,7 +76,7 @@ def check_exit(world: World, worker: Worker) -> None:
 def _check_free_slots(world: World, worker: Worker) -> None:
     """A worker with a free slot has started nothing for a while."""
     history, now = world.history, world.scheduler.now
-    idle_since = max(worker.idle_since, worker.started_at)
+    idle_since = max(worker.idle_since, worker.started_at, worker.application.lacked_keys_until)  # its slots refuse jobs
     if idle_since > now - AT_ONCE:
         return
     is_quarantined = any(run.lease.is_reclaim for run in worker.runs())

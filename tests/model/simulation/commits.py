@@ -19,6 +19,7 @@ from tests.model.simulation.history import (
     Job,
     Lease,
 )
+from tests.model.simulation.keys import decrypted
 from tests.model.simulation.tables import FailedRow, Row
 from tests.model.simulation.workers import Worker
 
@@ -131,6 +132,13 @@ class Commit:
 
     def _change(self, job: Job, row: Row) -> None:
         before, lease = job.row, job.lease
+        if row.payload != before.payload:
+            assert decrypted(row.payload) == decrypted(before.payload), f"I2 the arguments of {job} have changed"
+            assert row._replace(payload=before.payload) == before, f"I2 reencrypt has changed more of {job} than its payload"
+            assert before.reserved_until is None, f"C7 reencrypt has changed {job} while it is leased"
+            job.row = row
+            self._note("reencrypted", job)
+            return
         is_leased = row.reserved_until is not None and not row.reserved_token.endswith("-returned")
         if lease is not None and is_leased and row.reserved_token == lease.token:
             self._renew(lease, row)
@@ -250,6 +258,7 @@ class Commit:
             lease.settled_as = "queued"
             is_returned = not lease.runs and how == "released" and (due is None or due <= self.now)
             self._note("returned" if is_returned else how, job)
+            self.history.reached["missing key"] += lease.worker.application.lacks_keys and not (lease.runs or is_returned)
             job.is_abandoned &= is_returned
             if not is_returned or not lease.worker.is_healthy(lease.claimed_at) or lease.worker.stopping_since < math.inf:
                 job.ready_since = math.inf
@@ -293,6 +302,7 @@ class Commit:
         failed_attempt = [("exception", 0)] if lease.attempt >= job.max_attempts else again("retrying", BACKOFF)
         options: list[tuple[str, float]] = [("released", HAND_BACK_DELAY)] if worker.has_handed_back else []
         waits_for_broker = [(UP_TO, max(BACKOFF, TOPIC_WAIT))] * job.is_message
+        options += [(UP_TO, BACKOFF)] * (run is None and worker.application.lacked_keys_until >= lease.claimed_at)
         match run.ending if run else "not started":
             case "not started" | "waited":
                 options += [("released", 0), ("released", FREE_DELAY), *waits_for_broker] + failed_attempt * (job.handler == UNKNOWN)

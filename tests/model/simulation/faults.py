@@ -4,10 +4,12 @@ What happens to workers. Each function is one fault, and may take its time.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tests.model.simulation.keys import SPARE
 from tests.model.simulation.network import REFUSED, SILENT, Trap
 from tests.model.simulation.operators import OPERATORS
 from tests.model.simulation.scheduler import Thread
@@ -124,3 +126,16 @@ def slow_claim(world: World, worker: Worker) -> None:
             world.start(name, partial(OPERATORS[name], world, jobs[-1]))
 
     world.network.traps.append(Trap(worker, ("claim", "settle"), action))
+
+
+@fault
+def lack_keys(world: World, worker: Worker) -> None:
+    """Its configuration is out of date for a while."""
+    application, scheduler = worker.application, world.scheduler
+    if not application.lacks_keys:
+        scheduler.note(f"{worker} lacks the keys")
+        application.lacks_keys, application.lacked_keys_until = True, math.inf
+        application.use_keys([SPARE])
+        scheduler.sleep(world.random.uniform(0.1, 2))
+        application.lacks_keys, application.lacked_keys_until = False, scheduler.now
+        application.use_keys(world.keys.deployed)

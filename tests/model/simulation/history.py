@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from sqlqueue import JobContext
+from tests.model.simulation.keys import decrypted
 from tests.model.simulation.scheduler import Trouble
 from tests.model.simulation.tables import FailedRow, Row, virtual
 
@@ -280,7 +281,7 @@ class History:
     def job_of(self, row: Row) -> Job:
         if due := re.search(r'"scheduled_at": ?"(.*?)"', row.headers or ""):
             return self.tick(due[1])
-        return self.jobs[re.findall(r"job\d+", row.payload)[0]]
+        return self.jobs[re.findall(r"job\d+", decrypted(row.payload))[0]]
 
     def tick(self, timestamp: str) -> Job:
         due = virtual(timestamp)

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from tests.model.simulation.history import QUEUES, Job, Pause
+from tests.model.simulation.keys import SPARE, deploy
+from tests.support.internals import reencrypt_all
 
 if TYPE_CHECKING:
     from tests.model.simulation.world import World
@@ -77,3 +79,25 @@ def retry(world: World, job: Job | None = None) -> None:
     if jobs := [one for one in jobs if one.next_act.ending != "kill"]:
         world.scheduler.note(f"retries {jobs}")
         world.application.queue.failed.retry(id=[one.id for one in jobs])
+
+
+@operator
+def rotate_keys(world: World, job: Job | None = None) -> None:
+    """As the manual says. If the old key goes too early, a job never ends."""
+    keys, scheduler = world.keys, world.scheduler
+    if keys is None or keys.is_rotating or not keys.unused:
+        return
+    keys.is_rotating, new = True, keys.unused.pop()
+    scheduler.note("rotates the keys")
+    deploy(world, [new, *keys.deployed])
+    began_before = set(keys.open_pushes)
+    scheduler.wait(lambda: not began_before & keys.open_pushes)
+    while not (report := reencrypt_all(world.application.queue)).old_keys[0].can_go:
+        scheduler.sleep(0.5)
+    assert not report.unreadable, f"I1 reencrypt cannot read {report.unreadable}"
+    scheduler.note("removes the old key")
+    old = f"{report.old_keys[0].id}:"
+    left = [row for table in world.tables for row in world.tables.all_of(table) if old in " ".join(map(str, row))]
+    assert not left, f"I7 reencrypt says that the old key can go, and these need it: {left}"
+    deploy(world, [new, SPARE])
+    keys.is_rotating = False

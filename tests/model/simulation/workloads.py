@@ -28,7 +28,10 @@ def push(world: World, *works: Job | Batch) -> None:
     worker = world.random.choice([None, None, None, *world.serving()])
     for job in works:
         job.pushed_in = worker
+    open_pushes = set() if world.keys is None else world.keys.open_pushes
+    open_pushes.add(works)
     (worker or world).application.push(works)
+    open_pushes.remove(works)
 
 
 def lane(world: World) -> dict[str, Any]:
@@ -227,6 +230,13 @@ def messages(world: World) -> None:
         jobs[0].is_bad = True
         world.history.outside.append(Trouble("outage", world.scheduler.now, world.scheduler.now + 0.5))
     push(world, *jobs)
+
+
+@workload
+def secrets(world: World) -> None:
+    """All jobs of such a run are encrypted. These are in every place where one can be stored."""
+    for push_some in (batches, chains, chunks):
+        push_some(world)
 
 
 @workload

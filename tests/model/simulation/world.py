@@ -16,10 +16,11 @@ from typing import Any
 
 import pytest
 
-from tests.model.simulation import audits, commits
+from sqlqueue import Fixed
+from tests.model.simulation import audits, commits, keys
 from tests.model.simulation.application import Application
 from tests.model.simulation.faults import FAULTS
-from tests.model.simulation.history import QUEUES, History
+from tests.model.simulation.history import BACKOFF, QUEUES, History
 from tests.model.simulation.network import Network
 from tests.model.simulation.operators import OPERATORS
 from tests.model.simulation.scheduler import Process, Scheduler, Thread
@@ -55,6 +56,8 @@ class World:
 
         self.workloads = some(WORKLOADS, 1, 2, 3) or list(WORKLOADS)
         self.operators, self.faults = some(OPERATORS, 0, 0, 1, 2), some(FAULTS, 0, 0, 1, 2)
+        self.keys = keys.Keys() if keys.USERS & {*self.workloads, *self.operators, *self.faults} else None
+        self.applications: list[Application] = []
         # A long lease is for outages that it has to survive. After a death it would only make the run long.
         is_long = {"cut_off", "stall"} & {*self.faults} and not {"kill", "crash"} & {*self.faults}
         self.lease = random.choice((3, 6, 60) if is_long else (3, 3, 6))
@@ -101,6 +104,7 @@ class World:
             patch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now))
         patch.setattr(relay_throttle, "MAX_WAIT", 0)
         patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
+        patch.setattr(faults, "KEY_BACKOFF", Fixed(BACKOFF))
         patch.setattr("random.random", Random(self.random.random()).random)
         patch.setattr(snapshots, "BUSY", 1)
         patch.setattr(type(database_of(self.tables.dialect)), "oldest_snapshot", lambda *arguments: self._oldest_snapshot())
@@ -116,6 +120,7 @@ class World:
 
     def new_application(self) -> Application:
         self._stack.callback((application := Application(self)).close)
+        self.applications.append(application)
         return application
 
     def check(self, function: Callable[..., Any], *arguments: Any) -> Any:
@@ -153,6 +158,8 @@ class World:
                 self.history.reached["journal"] += any(row.key.startswith("journal:") for row in self.tables.all_of("keys"))
             if number % 10 == 0 and self.scheduler.now < 2 * SECONDS:
                 audits.check_batches(self)
+            if number % 5 == 0 and self.keys is not None:
+                keys.check_no_plain_text(self)
 
     def _direct(self) -> None:
         scheduler, random = self.scheduler, self.random

@@ -1,0 +1,195 @@
+"""
+Moves stored arguments to the first encryption key, beside running workers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._arguments.encryption import KEYED_PREFIX, MissingKey, TamperedValue
+from .._arguments.serialization import RESERVED
+from .._database import database_of
+from .._database.queue_database import QueueDatabase
+from .._database.schema import Tables
+from .._database.versions import has_v2
+from .._jobs.registry import Registry
+from .._jobs.workflows import CALLBACKS, replace_payloads
+from .._unique.taking import is_unheld, kept
+from ..errors import ArgumentError, NotConfigured
+
+__all__ = ["KeyUse", "Reencrypted", "reencrypt"]
+
+ROWS_PER_STEP = 100
+MAX_PASSES = 3
+DAMAGED = (ArgumentError, AttributeError, RecursionError, TypeError, ValueError)
+
+
+@dataclass(frozen=True, slots=True)
+class KeyUse:
+    """
+    What still needs an old key.
+    """
+
+    id: str
+    rows: int
+    unique_keys: int
+
+    @property
+    def can_go(self) -> bool:
+        return not (self.rows or self.unique_keys)
+
+
+@dataclass(slots=True)
+class Reencrypted:
+    """
+    What a run has done, and what it has left.
+    """
+
+    rewritten: int = 0
+    busy: int = 0
+    """Rows that were running, locked or changed when they should have been rewritten."""
+    unreadable: dict[str, str] = field(default_factory=dict)
+    """Why they cannot be decrypted, by table and row."""
+    unknown_jobs: set[str] = field(default_factory=set)
+    """Without their code it is not known which of their plain arguments are sensitive."""
+    plain_unique_keys: int = 0
+    """Of sensitive jobs, from before encryption."""
+    old_keys: list[KeyUse] = field(default_factory=list)
+
+
+def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
+    """
+    Rewrite what is under an old key, or sensitive and in plain text. It waits for no row, and may be repeated at any time.
+
+    Raises:
+        NotConfigured: the queue has no keys.
+    """
+    if not registry.keyring:
+        raise NotConfigured("the queue has no encryption_keys")
+    tables, report = database.tables, Reencrypted()
+    places = database.read(partial(_places, tables=tables))
+    for _ in range(MAX_PASSES):  # a job may move to a table, or a part of one, that has been read
+        report = Reencrypted(before := report.rewritten)
+        for columns in places:
+            _Rewriter(database, registry, report, columns).run()
+        if report.rewritten == before and not report.busy:
+            break
+    report.old_keys = [database.read(partial(_count, tables=tables, places=places, id=id)) for id in registry.keyring.ids[1:]]
+    if names := [job.name for job in registry.jobs() if job.signature.sensitive]:
+        plain = sa.or_(*(tables.keys.c.key.startswith(f"unique:{name}/arguments:", autoescape=True) for name in names))
+        report.plain_unique_keys = database.read(lambda connection: connection.execute(_held(tables).where(plain)).scalar_one())
+    return report
+
+
+def _places(connection: sa.Connection, tables: Tables) -> list[Sequence[sa.Column[Any]]]:
+    """
+    The columns that may need a key, by table. Each table comes before those that its values move to.
+    """
+    return [
+        *([[tables.stored_schedules.c.payload]] if has_v2(connection, tables) else []),
+        [tables.batches.c[name] for name in (*CALLBACKS, "chain")],
+        [tables.jobs.c.payload, tables.jobs.c.chain],
+        [tables.failed.c.payload, tables.failed.c.chain, tables.failed.c.unique_key],
+    ]
+
+
+def _count(connection: sa.Connection, tables: Tables, places: Sequence[Sequence[sa.Column[Any]]], id: str) -> KeyUse:
+    """
+    One statement sees all tables at one moment, so it misses no job that moves between them.
+    """
+    rows = [sa.select(sa.func.count()).where(sa.or_(*(column.contains(f"{id}:") for column in columns))) for columns in places]
+    keys = _held(tables).where(tables.keys.c.key.startswith(f"{KEYED_PREFIX}{id}:"))
+    *counts, unique_keys = connection.execute(sa.select(*(query.scalar_subquery() for query in (*rows, keys)))).one()
+    return KeyUse(id, sum(counts), unique_keys)
+
+
+def _held(tables: Tables) -> sa.Select[Any]:
+    return sa.select(sa.func.count()).select_from(tables.keys).where(kept(tables) | ~is_unheld(tables))
+
+
+class _Rewriter:
+    """
+    One pass over one table.
+    """
+
+    def __init__(self, database: QueueDatabase, registry: Registry, report: Reencrypted, columns: Sequence[sa.Column[Any]]) -> None:
+        self._database = database
+        self._registry = registry
+        self._report = report
+        self._columns = columns
+        self._table = table = columns[0].table
+        (self._key,) = table.primary_key.columns
+        self._has_jobs = table in (database.tables.jobs, database.tables.failed)
+        self._query = sa.select(self._key, *columns, *([table.c.name] if self._has_jobs else []))
+
+    def run(self) -> None:
+        for rows in self._pages():
+            # Outside of the transaction, which on SQLite stops all other writers.
+            if changes := {row[0]: (row, values) for row in rows if (values := self._new_values(row))}:
+                written = self._database.write(partial(self._write, changes=changes))
+                self._report.rewritten += written
+                self._report.busy += len(changes) - written
+
+    def _pages(self) -> Iterator[Sequence[sa.Row[Any]]]:
+        def read(query: sa.Select[Any]) -> Sequence[sa.Row[Any]]:
+            return self._database.read(lambda connection: connection.execute(query.order_by(self._key).limit(ROWS_PER_STEP)).all())
+
+        if (last := self._database.read(lambda connection: connection.scalar(sa.select(sa.func.max(self._key))))) is None:
+            return
+        wanted = self._query.where(self._key <= last)  # producers may be faster than this
+        rows = read(wanted)
+        while rows:
+            yield rows
+            rows = read(wanted.where(self._key > rows[-1][0]))
+
+    def _write(self, connection: sa.Connection, changes: dict[Any, tuple[sa.Row[Any], dict[str, str]]]) -> int:
+        # A running job is left alone: its handler's transaction may have a snapshot, and would meet a conflict or push the old link.
+        idle = self._query.where(self._table.c.reserved_until.is_(None)) if "reserved_until" in self._table.c else self._query
+        locked = connection.execute(database_of(connection.dialect).lock_by_key(idle, self._table), {"ids": list(changes)}).all()
+        unchanged = [row[0] for row in locked if row == changes[row[0]][0]]
+        for key in unchanged:
+            connection.execute(sa.update(self._table).where(self._key == key), changes[key][1])
+        return len(unchanged)
+
+    def _new_values(self, row: sa.Row[Any]) -> dict[str, str]:
+        values = {}
+        for column in self._columns:
+            if (old := getattr(row, column.name)) is None:
+                continue
+            change = partial(self._payload, place=f"{self._table.name} {row[0]}")
+            with suppress(MissingKey, *DAMAGED):  # it stays as it is, and is counted if it names an old key
+                if column.name == "unique_key":
+                    new = self._unique_key(row)
+                else:
+                    new = change(row.name, old) if self._has_jobs and column.name == "payload" else replace_payloads(old, change)
+                if new != old:
+                    values[column.name] = new
+        return values
+
+    def _payload(self, name: str, payload: str, place: str) -> str:
+        registry = self._registry
+        is_sensitive = registry.is_sensitive(name)
+        if not registry.knows(name) and payload != "{}":
+            self._report.unknown_jobs.add(name)
+        if not is_sensitive and RESERVED not in payload:
+            return payload
+        try:
+            return registry.keyring.reencrypt(payload, registry.may_show(name) if is_sensitive else lambda argument: True)
+        except (MissingKey, TamperedValue) as error:
+            self._report.unreadable[place] = str(error)
+            return payload
+
+    def _unique_key(self, row: sa.Row[Any]) -> str:
+        """
+        The key that a retry of a failed job takes. Keys that are held are not renamed, because a push could miss them meanwhile.
+        """
+        if not (row.unique_key.startswith(KEYED_PREFIX) or self._registry.is_sensitive(row.name)):
+            return str(row.unique_key)
+        current, former = self._registry.unique_keys(row.name, row.payload)
+        return current[0] if row.unique_key in former or row.unique_key.startswith(KEYED_PREFIX) else str(row.unique_key)

@@ -1,0 +1,171 @@
+"""
+Encrypts arguments in a payload, with Fernet. The format is stored, so it must not change.
+
+The secret arguments and their type tables make up a payload of their own. Its token stands under the reserved key, as "encrypted", behind
+the id of its key. Each of them keeps a placeholder, so that whoever has no key still sees its name.
+"""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import re
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from ..errors import ArgumentError, NotConfigured, OptionError
+from .serialization import HIDDEN, RESERVED, from_json, to_json
+
+__all__ = ["KEYED_PREFIX", "Keyring", "MissingKey", "TamperedValue", "is_encrypted"]
+
+ENTRY = "encrypted"
+KEY = re.compile(r"[A-Za-z0-9_-]{43}=?")
+STORED = re.compile(r"(?P<id>[0-9a-f]{16}):(?P<token>[A-Za-z0-9_=-]+)")
+KEYED_PREFIX = "unique-hmac:"
+MAX_KEYS = 10  # a push with unique=True looks for its key under each
+
+
+class MissingKey(NotConfigured):
+    """
+    This process lacks the key of a value. Another one may have it.
+    """
+
+
+class TamperedValue(ArgumentError):
+    """
+    An encrypted value is not what was stored.
+    """
+
+
+class Keyring:
+    """
+    The encryption keys of a queue. The first encrypts, and all decrypt.
+
+    Raises:
+        OptionError: not a list of keys.
+        NotConfigured: `cryptography` is not installed.
+    """
+
+    def __init__(self, keys: Sequence[str | bytes] | None = None) -> None:
+        secrets = [] if keys is None else _checked(keys)
+        self.ids: list[str] = [_derive(secret, "id", 8).hex() for secret in secrets]
+        """They name the keys in stored values, and reveal nothing about them."""
+        self._ciphers = [_cipher(secret) for secret in secrets]
+        self._hashes = [hmac.new(_derive(secret, "unique"), digestmod="sha256") for secret in secrets]
+
+    def __bool__(self) -> bool:
+        return bool(self.ids)
+
+    def encrypt(self, text: str, may_show: Callable[[str], bool]) -> str:
+        """
+        Encrypt the arguments that may not be shown. A payload that is encrypted already stays as it is.
+        """
+        payload = from_json(text)
+        if is_encrypted(payload) or not (secret := [name for name in payload if name != RESERVED and not may_show(name)]):
+            return text
+        return self._encrypt(payload, secret)
+
+    def reencrypt(self, text: str, may_show: Callable[[str], bool]) -> str:
+        """
+        `encrypt` that also moves a payload to the first key. What was encrypted stays so. Raises as `decrypt` does.
+        """
+        payload: Any = from_json(text)
+        if not is_encrypted(payload):
+            return self.encrypt(text, may_show)
+        inner = self._open(payload)
+        added = [name for name in payload if name != RESERVED and name not in inner and not may_show(name)]
+        if not added and payload[RESERVED][ENTRY].startswith(self.ids[0]):
+            return text
+        return self._encrypt(_merged(payload, inner), [name for name in inner if name != RESERVED] + added)
+
+    def decrypt(self, payload: Mapping[str, Any]) -> Mapping[str, Any]:
+        """
+        The payload as it was before `encrypt`.
+
+        Raises:
+            MissingKey: it needs another key.
+            TamperedValue: it is damaged.
+        """
+        return _merged(payload, self._open(payload)) if RESERVED in payload and is_encrypted(payload) else payload
+
+    def can_decrypt(self, payload: Mapping[str, Any]) -> bool:
+        try:
+            self.decrypt(payload)
+        except (MissingKey, TamperedValue):
+            return False
+        return True
+
+    def keyed(self, unique_key: str) -> list[str]:
+        """
+        A stored unique key in the spelling of each encryption key. Without that key nobody can test a guess against it.
+        """
+        spellings = []
+        for id, start in zip(self.ids, self._hashes, strict=True):
+            (digest := start.copy()).update(unique_key.encode())
+            spellings.append(f"{KEYED_PREFIX}{id}:{digest.hexdigest()}")
+        return spellings
+
+    def _encrypt(self, payload: Mapping[str, Any], secret: Sequence[str]) -> str:
+        entries = dict(payload.get(RESERVED, {}))
+        types = dict(entries.pop("types", {}))
+        inner = {name: payload[name] for name in secret}
+        if secret_types := {name: types.pop(name) for name in secret if name in types}:  # they repeat the keys of dicts
+            inner[RESERVED] = {"types": secret_types}
+        entries |= {"types": types} if types else {}
+        entries[ENTRY] = f"{self.ids[0]}:{self._ciphers[0].encrypt(to_json(inner).encode()).decode()}"
+        return to_json({**payload, **dict.fromkeys(secret, HIDDEN), RESERVED: entries})
+
+    def _open(self, payload: Mapping[str, Any]) -> dict[str, Any]:
+        stored = STORED.fullmatch(str(payload[RESERVED][ENTRY]))
+        if stored is not None and isinstance(payload[RESERVED].get("types", {}), dict):
+            for cipher in self._ciphers:  # all of them, so that a damaged id cannot make a job wait for ever
+                from cryptography.fernet import InvalidToken
+
+                with suppress(InvalidToken):
+                    return from_json(cipher.decrypt(stored["token"]).decode())
+            if stored["id"] not in self.ids:
+                raise MissingKey(f"its arguments need the encryption key with the id {stored['id']}, which is not in encryption_keys")
+        raise TamperedValue("its encrypted arguments were changed after they were stored")
+
+
+def is_encrypted(payload: Mapping[str, Any]) -> bool:
+    return isinstance(entries := payload.get(RESERVED), dict) and ENTRY in entries
+
+
+def _merged(payload: Mapping[str, Any], inner: Mapping[str, Any]) -> dict[str, Any]:
+    entries = {name: entry for name, entry in payload[RESERVED].items() if name != ENTRY}
+    if RESERVED in inner:
+        entries["types"] = entries.get("types", {}) | inner[RESERVED]["types"]
+    arguments = {name: value for name, value in {**payload, **inner}.items() if name != RESERVED}
+    return arguments | {RESERVED: entries} if entries else arguments
+
+
+def _checked(keys: object) -> list[bytes]:
+    # An empty list is most likely an empty variable of the environment, which must not turn encryption off.
+    if not isinstance(keys, list | tuple) or not 1 <= len(keys) <= MAX_KEYS:
+        raise OptionError(f"encryption_keys must be a list of 1 to {MAX_KEYS} keys, or None for no encryption")
+    secrets: list[bytes] = []
+    for index, key in enumerate(keys):
+        text = key.decode("latin-1") if isinstance(key, bytes) else key
+        if not (isinstance(text, str) and KEY.fullmatch(text := text.strip())):
+            raise OptionError(f"encryption_keys[{index}] must be 32 bytes in URL-safe base64, as Fernet.generate_key() makes them")
+        if (secret := base64.urlsafe_b64decode(text.ljust(44, "="))) in secrets:
+            raise OptionError(f"encryption_keys[{index}] is the same as encryption_keys[{secrets.index(secret)}]")
+        secrets.append(secret)
+    return secrets
+
+
+def _derive(secret: bytes, purpose: str, length: int = 32) -> bytes:
+    try:
+        from cryptography.hazmat.primitives.hashes import SHA256
+        from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+    except ImportError as error:
+        raise NotConfigured("encryption_keys needs the extra: pip install 'sqlqueue-outbox[encryption]'") from error
+    return HKDF(SHA256(), length, salt=None, info=f"sqlqueue {purpose}".encode()).derive(secret)
+
+
+def _cipher(secret: bytes) -> Any:
+    from cryptography.fernet import Fernet
+
+    return Fernet(base64.urlsafe_b64encode(_derive(secret, "arguments")))
