@@ -31,7 +31,12 @@ pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
-PACKAGES = {"fastapi_orders": "ORDERS_TEST_URL", "flask_signups": "SIGNUPS_TEST_URL", "workflows": "WORKFLOWS_TEST_URL"}
+PACKAGES = {
+    "fastapi_orders": "ORDERS_TEST_URL",
+    "flask_signups": "SIGNUPS_TEST_URL",
+    "workflows": "WORKFLOWS_TEST_URL",
+    "webhooks": "WEBHOOKS_TEST_URL",
+}
 
 
 @pytest.fixture
@@ -170,6 +175,12 @@ def test_the_tests_of_the_examples_pass(package, fresh_database, driver, copied,
 @pytest.mark.drivers(ASYNC_DRIVERS)
 def test_the_tests_of_the_async_example_pass(fresh_database, driver, copied, monkeypatch):
     run_tests_of("fastapi_orders", fresh_database.url_with(driver), copied, monkeypatch)
+
+
+@pytest.mark.databases("sqlite", "postgresql")
+def test_the_tests_of_the_webhook_service_pass(fresh_database, copied, monkeypatch):
+    pytest.importorskip("standardwebhooks")
+    run_tests_of("webhooks", fresh_database.url, copied, monkeypatch)
 
 
 def run_tests_of(package, url, copied, monkeypatch):

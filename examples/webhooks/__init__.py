@@ -1,0 +1,3 @@
+"""
+A service that sends signed webhooks for many customers.
+"""
