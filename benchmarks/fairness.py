@@ -12,7 +12,8 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -36,6 +37,17 @@ class Figure(NamedTuple):
 
 Rates = dict[str, float]
 """Jobs a second, by the scenarios that have run."""
+
+
+def server_cpu() -> float:
+    """Seconds of all processes that this one has started, which are the private server's. Linux only."""
+    stats = {}
+    for file in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            stats[file.parent.name] = file.read_text().rpartition(")")[2].split()
+    children = {pid for pid, fields in stats.items() if fields[1] == str(os.getpid())}
+    ticks = (int(tick) for pid, fields in stats.items() if {pid, fields[1]} & children for tick in fields[11:15])
+    return sum(ticks) / os.sysconf("SC_CLK_TCK")
 
 
 def push(bench: Bench, job: Any, count: int, keys: int, **options: Any) -> None:
@@ -99,6 +111,7 @@ def drain(bench: Bench, rates: Rates, name: str, keys: int, delayed: int = 0, *,
     if delayed:
         push(bench, job, delayed, delayed, delay=3600)
     sa.event.listen(sa.Engine, "before_cursor_execute", count)
+    server = server_cpu()
     began, cpu = time.perf_counter(), time.process_time()
     bench.worker.run()
     rates[name], cpu = len(ran) / (time.perf_counter() - began), time.process_time() - cpu
@@ -106,6 +119,7 @@ def drain(bench: Bench, rates: Rates, name: str, keys: int, delayed: int = 0, *,
     assert len(set(ran)) == len(ran), "a job ran twice"
     yield Figure("jobs/s", rates[name])
     yield Figure("worker CPU µs/job", cpu / len(ran) * 1e6)
+    yield Figure("server CPU µs/job", (server_cpu() - server) / len(ran) * 1e6)
     yield Figure("statements/1,000 jobs", len(statements) / len(ran) * 1000)
     if goal[0] in rates:
         yield Figure(f"of {goal[0]}", rates[name] / rates[goal[0]], least=goal[1])

@@ -49,15 +49,16 @@ class FailedFilters(TypedDict, total=False):
     """A part of the error's class or message."""
     error_class: str | None
     """Exactly this class. An empty text for jobs without one."""
+    fair_by: str | None
 
 
 class FailedJobs:
     """
     Read, retry and forget failed jobs.
 
-    All methods take the same filters: `queue`, `name`, `reason`, `since`, `before`, `error` and `error_class`. A job is found if all that
-    are given fit. The times are datetimes with a time zone. `error` is a part of the error's class or message, and `error_class` the whole
-    class. An `id` is the one that the push returned. Methods take one or several.
+    All methods take the same filters: `queue`, `name`, `reason`, `since`, `before`, `error`, `error_class` and `fair_by`. A job is found
+    if all that are given fit. The times are datetimes with a time zone. `error` is a part of the error's class or message, and
+    `error_class` the whole class. An `id` is the one that the push returned. Methods take one or several.
     """
 
     def __init__(self, database: QueueDatabase) -> None:
@@ -152,7 +153,9 @@ class FailedJobs:
         known = FailedFilters.__annotations__
         if unknown := filters.keys() - known:
             raise OptionError(f"failed jobs have no filter {min(unknown)}; there are: {', '.join(known)}")
-        return JobFilter(**filters).conditions(self._tables, self._tables.failed)
+        wanted = JobFilter(**filters)
+        wanted.check_tables(self._database.read, self._tables)
+        return wanted.conditions(self._tables, self._tables.failed)
 
     def _selected(self, id: Ids | None, all: bool, filters: FailedFilters) -> Iterator[Sequence[int]]:
         """

@@ -36,13 +36,14 @@ class FinishedFilters(TypedDict, total=False):
     arguments: Mapping[str, Any] | None
     batch: int | None
     before_id: int | None
+    fair_by: str | None
 
 
 class FinishedJobs:
     """
     List and count the jobs that have finished and are still kept. All methods take the same filters:
 
-    - `queue`, `name`, `batch`: exactly this one.
+    - `queue`, `name`, `batch`, `fair_by`: exactly this one.
     - `state`: `"done"`, `"discarded"` or `"skipped"`.
     - `since`, `before`: when the job finished, as datetimes with a time zone.
     - `arguments`: values by name. A name may also be that of a field inside an argument, and a value may be an item of a list.

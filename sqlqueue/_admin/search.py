@@ -22,12 +22,13 @@ from .._consumer.leases import find_lanes, in_lane
 from .._database import by_primary_key, by_ready_index, now
 from .._database.connections.transactions import Run
 from .._database.schema import Query, Tables
-from .._database.versions import require_v2
+from .._database.versions import require_v2, require_v3
 from .._jobs.failure import Reason
-from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name
+from .._jobs.options import SURROGATE, Key, check_integer, check_job_name, check_queue_name, check_text
 from .._jobs.registry import Registry
 from .._jobs.stored_keys import stored_key
 from ..errors import ArgumentError, OptionError
+from .fair_keys import has_fair_key
 from .records import JobRecord, job_tables, record_of, select_records, start_of, visible_arguments
 from .search_terms import Term, check_search_text, name_contains
 from .states import FINISHED, QUEUED_FILTERS, check_state, in_state, is_kept, state_of
@@ -62,11 +63,13 @@ class JobFilter:
     """Only failed jobs match this, `error` and `error_class`."""
     error: str | None = None
     error_class: str | None = None
+    fair_by: str | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "state", check_state(self.state))
         checks: dict[str, Any] = {"queue": check_queue_name, "name": check_job_name, "reason": _check_reason}
         checks |= dict.fromkeys(("name_part", "error", "error_class"), check_search_text)
+        checks["fair_by"] = partial(check_text, wanted="a text that is not empty")
         checks |= dict.fromkeys(("since", "before"), _check_timestamp)
         checks |= dict.fromkeys(("batch", "after_id", "before_id"), partial(check_integer, least=0, most=MAX_ID))
         for name, check in checks.items():
@@ -76,6 +79,16 @@ class JobFilter:
             raise OptionError("key: a text is a key of one job, so give its name as well; or Key(…) for a key that jobs share")
         if SURROGATE.search(str(self.key.text if isinstance(self.key, Key) else self.key)):
             raise OptionError("key must be valid UTF-8")
+
+    def check_tables(self, read: Run, tables: Tables) -> None:
+        """
+        Raises:
+            UnusableDatabase: the tables are too old for it.
+        """
+        if self.state in ("finished", *FINISHED):
+            read(lambda connection: require_v2(connection, tables, "keeping finished jobs"))
+        if self.fair_by is not None:
+            read(lambda connection: require_v3(connection, tables, "fair_by"))
 
     def covers(self, tables: Tables, table: sa.Table) -> bool:
         """
@@ -103,6 +116,8 @@ class JobFilter:
             where.append(name_contains(table, self.name_part))
         if self.key is not None:
             where.append(row.id.in_(sa.select(tables.keys.c.job_id).where(tables.keys.c.key == stored_key(self.key, self.name or ""))))
+        if self.fair_by is not None:
+            where.append(has_fair_key(table, self.fair_by))
         if self.error is not None:
             where.append(row.error_class.icontains(self.error, autoescape=True) | row.error_message.icontains(self.error, autoescape=True))
         if self.error_class is not None:
@@ -131,8 +146,7 @@ class Search:
         """
         The tables to search.
         """
-        if wanted.state in ("finished", *FINISHED):
-            self.read(lambda connection: require_v2(connection, self.tables, "keeping finished jobs"))
+        wanted.check_tables(self.read, self.tables)
         return [table for table in self.read(partial(job_tables, tables=self.tables)) if wanted.covers(self.tables, table)]
 
     def records(self, wanted: JobFilter, limit: int) -> list[JobRecord]:

@@ -10,7 +10,7 @@ from .connections.connecting import SLOW_CONNECT
 from .connections.engines import consumer_engine, consumer_url, database_label, database_of, missing_file, producer_engine
 from .dialects.base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, ListenerLost, in_groups, schema_of, table_name, text
 from .dialects.claim_filter import ClaimFilter
-from .dialects.mysql import by_ordered_index, by_primary_key, by_ready_index, joined_by_id
+from .dialects.mysql import by_fair_index, by_ordered_index, by_primary_key, by_ready_index, joined_by_id
 from .dialects.notifications import queue_list, wake_row_of, wake_sleepers
 from .dialects.postgresql import insert_with_key
 from .dialects.sqlite import READS
@@ -33,6 +33,7 @@ __all__ = [
     "ListenerLost",
     "after",
     "before",
+    "by_fair_index",
     "by_ordered_index",
     "by_primary_key",
     "by_ready_index",

@@ -25,6 +25,8 @@ class Limit(NamedTuple):
     size: int
     expire_after: float
     """Seconds after which a slot is free even while its holder runs."""
+    is_shared: bool = False
+    """Its key does not depend on the job's arguments, so fair keys take turns at it."""
 
 
 @dataclass(slots=True)  # not frozen, which takes seven times as long to make; there are thousands a second

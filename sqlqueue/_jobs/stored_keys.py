@@ -10,6 +10,7 @@ import re
 from .options import Key, check_text
 
 __all__ = [
+    "PLAIN_KEY",
     "fair_key_in",
     "fair_prefix",
     "former_once_key",

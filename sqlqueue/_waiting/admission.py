@@ -66,6 +66,8 @@ class Admission:
         """
         self._settled.add((delivery.id, delivery.token))
         self._left.limits.update(limit.key for limit in delivery.limits)
+        if delivery.fair_key is not None:
+            self._limits.note_turn(delivery)
         if delivery.ordered_by is not None and not keeps_turn:
             self._left.order.add(delivery.ordered_by)
 

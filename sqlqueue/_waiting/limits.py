@@ -16,6 +16,7 @@ import sqlalchemy as sa
 from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, lock_or_insert
 from .._database.schema import Tables
 from .._jobs.delivery import Delivery, Limit
+from .fair_waiters import waiters_in_turn
 from .journal import FORWARDED, IDLE, OWNER, Entry, Journal
 from .limit_rows import (
     HAS_WAITING,
@@ -73,6 +74,7 @@ class Limits:
         """Rows to delete."""
         self._offered: dict[int, str] = {}
         """The rows of the waiters that `successors` has returned."""
+        self._had_turn: dict[str, Delivery] = {}
 
     def lock(self, sizes: Mapping[str, int], *, settled: Set[tuple[int, str]], exist: bool) -> None:
         """
@@ -140,6 +142,12 @@ class Limits:
     def remove_waiter(self, key: str, priority: int, id: int) -> None:
         self._obsolete.add(waiter_key(key, priority, id))
 
+    def note_turn(self, ended: Delivery) -> None:
+        """
+        A job of a lane with fair keys has left its slots.
+        """
+        self._had_turn.update({limit.key: ended for limit in ended.limits if limit.is_shared})
+
     def successors(self, at_least: int = 0) -> dict[int, str]:
         """
         The first waiters of each limit, one for each free slot, with the keys of their limits.
@@ -152,8 +160,19 @@ class Limits:
             if usage.floor is not None and (free := usage.size - len(usage.holders)) > 0:
                 ids = self._first_waiters(key, max(free, at_least), usage.floor)
                 usage.floor = rank_of(self._offered[ids[0]]) if ids else None
-                found |= dict.fromkeys(ids, key)
+                found |= dict.fromkeys(self._in_turn(key, ids), key)
         return found
+
+    def _in_turn(self, key: str, ids: list[int]) -> list[int]:
+        """
+        The waiters whose turn it is in place of these first ones, unless priorities decide.
+        """
+        ended = self._had_turn.get(key)
+        if ended is None or any(self._offered[id] != waiter_key(key, ended.priority, id) for id in ids):
+            return ids
+        ids = waiters_in_turn(self._connection, self._tables, key, ended, ids)
+        self._offered.update({id: waiter_key(key, ended.priority, id) for id in ids})
+        return ids
 
     def _first_waiters(self, key: str, count: int, floor: int) -> list[int]:
         ids: list[int] = []

@@ -42,6 +42,7 @@ takes_filters: Decorator = with_options(
     click.option("--error", metavar="TEXT", help="Only jobs with this text in the error's class or message."),
     click.option("--since", type=TIMESTAMP, help="Only jobs that failed since then: 1h (ago), 2026-01-31, or a time in UTC."),
     click.option("--before", type=TIMESTAMP, help="Only jobs that failed before it."),
+    click.option("--fair-by", metavar="KEY", help="Only jobs with this fair key."),
 )
 takes_dry_run: Decorator = click.option("--dry-run", is_flag=True, help="Only count the matching jobs.")
 

@@ -8,11 +8,13 @@ import json
 from collections.abc import Sequence
 from dataclasses import asdict
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 import click
 
 from .._admin.display import format_arguments, format_duration, format_relative, format_share, run_seconds, timeline
+from .._admin.fair_keys import largest_backlogs
 from .._admin.job_queries import info_of
 from .._admin.records import JobRecord, record_of
 from .._admin.search import JobFilter
@@ -97,6 +99,7 @@ def jobs() -> None:
 @click.option("--name", metavar="NAME", help="Only jobs with exactly this name.")
 @click.option("--state", type=choice(STATE_FILTERS), metavar="STATE", help=f"One of {', '.join(STATES)}; or queued, finished or all.")
 @click.option("--key", metavar="KEY", help="Only the job that holds this unique key. Needs --name.")
+@click.option("--fair-by", metavar="KEY", help="Only jobs with this fair key.")
 @click.option("--batch", type=JOB_ID, metavar="ID", help="Only members of this batch.")
 @click.option("--since", type=TIMESTAMP, help="Only jobs that ended, or else were pushed, since then: 1h (ago), 2026-01-31.")
 @click.option("--before", type=TIMESTAMP, help="Only jobs that did so earlier.")
@@ -189,6 +192,24 @@ def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None
         for one in found
     ]
     print_lines(table(head, rows, numbers=range(1, 7)) if rows else ["no runs in this time"])
+
+
+@jobs.command("keys")
+@click.option("--queue", metavar="QUEUE", help="Only jobs of this queue.")
+@click.option("--limit", type=LIMIT, default=20, show_default=True, help="Show at most this many.")
+@takes_json
+@takes_database
+def show_keys(queue: str | None, limit: int, as_json: bool) -> None:
+    """
+    Show the fair keys with the most pending and blocked jobs.
+    """
+    search = parts_of(open_queue()).reports.search()
+    found = search.read(partial(largest_backlogs, tables=search.tables, limit=limit, queue=JobFilter(queue=queue).queue))
+    if as_json:
+        print_json(found)
+        return
+    rows = [tuple(row.values()) for row in found]
+    print_lines(table(("fair by", "queue", *QUEUED), rows, numbers=range(2, 7)) if rows else ["no jobs with a fair key"])
 
 
 @jobs.command("cancel")

@@ -39,7 +39,8 @@ class ConcurrencyLimit(SharedState):
         self._key = key
 
     def limit_of(self, context: JobContext) -> Limit:
-        return Limit(key_of(self.kind, self._key, context, of_job=self.of_job, spare=SUFFIX_LENGTH), self._limit, self.expire_after)
+        key = key_of(self.kind, self._key, context, of_job=self.of_job, spare=SUFFIX_LENGTH)
+        return Limit(key, self._limit, self.expire_after, is_shared=not callable(self._key))
 
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[None]:

@@ -78,6 +78,7 @@ def failed_page(view: View) -> Rendering:
     """
     view.parameters.pop("q", None)  # arguments are searched on the page of all jobs: SQL alone could not group by them
     wanted, tables = view.filter(state="failed"), view.parts.database.tables
+    wanted.check_tables(view.parts.database.read, tables)
     where, failed = wanted.conditions(tables, tables.failed), tables.failed.c
     position = []
     if (before_id := view.integer("before_id")) is not None:

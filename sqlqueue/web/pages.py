@@ -13,6 +13,7 @@ import sqlalchemy as sa
 
 from .._admin.batch_queries import list_batches
 from .._admin.failed_queries import count_failed, group_failed
+from .._admin.fair_keys import largest_backlogs
 from .._admin.job_queries import QueueStats, by_state, limited_stats, queue_stats
 from .._admin.search import MAX_ID
 from .._admin.workers import WorkerInfo
@@ -49,6 +50,7 @@ def _overview(view: View) -> Rendering:
         "dead": len(workers) - len(alive),
         "failures": view.attempt("the recent failures", lambda: view.read(grouping), cached=True),
         "failed_count": view.attempt("the number of failed jobs", lambda: view.read(counting), cached=True),
+        "fair_keys": view.attempt("the largest backlogs", lambda: view.read(partial(largest_backlogs, limit=2 * FEW)), cached=True),
         "batches": queue.batches.list(unfinished=True, limit=FEW),
         "schedules": queue.schedules.upcoming(FEW),
         "moment": moment,

@@ -28,7 +28,10 @@ Page: TypeAlias = Callable[["View"], Rendering]
 
 PAGE_SIZE = 50
 TIME_LIMIT, PATIENT_TIME_LIMIT = 5.0, 120.0
-FILTER_FIELDS = ("state", "q", "queue", "name", "name_part", "key", "batch", "since", "before", "reason", "error", "error_class", "exact")
+FILTER_FIELDS = (
+    *("state", "q", "queue", "name", "name_part", "key", "fair_by", "batch"),
+    *("since", "before", "reason", "error", "error_class", "exact"),
+)
 
 
 class NotFound(Exception):
@@ -94,7 +97,7 @@ class View:
         Which jobs the parameters select.
         """
         given = self.parameters
-        same = ("state", "queue", "name", "name_part", "error", "error_class")
+        same = ("state", "queue", "name", "name_part", "error", "error_class", "fair_by")
         values: dict[str, Any] = {name: given[name] for name in same if name in given}
         values |= {name: parse_timestamp(given[name], name, now=self.parts.database.now()) for name in ("since", "before") if name in given}
         values |= {

@@ -177,6 +177,7 @@ SHAPES = {"plain": 74, "chain": 14, "batch": 12}
 BURST = ("instant",) * 120 + ("slow",) * 6 + ("steady",) * 20
 """No-op jobs make workers prefetch. The slow ones then block their slots, so that they have to return the rest."""
 BURST_EVERY = 60  # transactions of a producer, on average
+TENANTS = 3
 LINES = 5  # keys of jobs that run in order
 
 
@@ -308,7 +309,8 @@ def work(role: Role) -> int:
     logging.getLogger("sqlqueue").addFilter(partial(note_loss, journal))
     logging.getLogger("sqlqueue.jobs").addFilter(partial(note_return, journal))
     maintenance.CLEANING = 3.0  # workers find what dead ones have left, many times in a storm
-    worker = Worker(queue, QUEUES, concurrency=CONCURRENCY, lease=LEASE if role.may_die else LONG_LEASE)
+    queues = dict(zip(QUEUES, (4, 2, 1, 1), strict=True)) if int(role.name.rpartition("-")[2]) % 3 == 1 else QUEUES
+    worker = Worker(queue, queues, concurrency=CONCURRENCY, lease=LEASE if role.may_die else LONG_LEASE)
     worker.name = role.name  # so that rows tell who had them
     return worker.run()
 
@@ -510,7 +512,8 @@ class Producer:
     def _wishes(self) -> list[Wish]:
         if self._dice.randrange(BURST_EVERY) == 0:
             options = {"queue": QUEUES[0], "priority": 5, "max_attempts": 5}
-            return [replace(self._wish(), kind=kind, max_attempts=5, delay=0.0, options=options) for kind in BURST]
+            kinds = self._dice.choice(([options], [options, *(options | {"fair_by": f"tenant-{n}"} for n in range(TENANTS))]))
+            return [replace(self._wish(), kind=kind, max_attempts=5, delay=0.0, options=self._dice.choice(kinds)) for kind in BURST]
         return [self._wish() for _ in range(self._dice.choice((1, 1, 1, 2, 3)))]
 
     def _wish(self) -> Wish:
@@ -524,6 +527,8 @@ class Producer:
             options["unique"] = f"key-{dice.randrange(KEYS)}"
         if dice.random() < 0.2:
             options["ordered_by"] = f"line-{dice.randrange(LINES)}"
+        if dice.random() < 0.6:
+            options["fair_by"] = f"tenant-{dice.randrange(TENANTS)}"
         return Wish(job, kind, attempts, delay, options, push=_new_id(dice))
 
     def _is_behind(self) -> bool:

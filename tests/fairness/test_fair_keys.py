@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from sqlqueue import Fail, Fixed, OptionError, Queue, Worker, batch, chain
 from sqlqueue.testing import Clock
 from tests.support.internals import own_database, tables_of
-from tests.support.rows import Trap, at_commit, can_lock_rows, change, statements_of
+from tests.support.rows import Trap, at_commit, can_lock_rows, change, keys_in, statements_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import work_off
 
@@ -156,6 +156,23 @@ def test_a_newcomer_passes_tenants_with_limits_of_their_own(queue, ran):
     push(queue, job, dict.fromkeys("abcde", 10) | {"z": 1})
     assert work_off(queue, concurrency=4).counts == {"done": 51}
     assert "z" in ran[:12]
+
+
+@pytest.mark.parametrize(("limit", "backlog", "newcomer"), [(1, "a", "b"), (1, "b", "a"), (2, "-", "a"), (3, "b", "a")])
+def test_keys_take_turns_at_a_limit_that_they_share(queue, observer, ran, limit, backlog, newcomer):
+    job = queue.job(name="job", limit=limit)(lambda who, number: ran.append((who, number)))
+    push(queue, job, {backlog: 16})
+    with SteppedWorker(queue, concurrency=5) as worker:
+        worker.stalled = {"slots"}
+        worker.advance(0.2)
+        push(queue, job, {newcomer: 3})
+        worker.advance(0.2)
+        assert queue.stats()[0].blocked == 19 - limit
+        worker.stalled = set()
+        worker.run_until(lambda: len(ran) == 19)
+    assert (newcomer, 2) in ran[: 6 + 2 * limit]
+    assert [number for who, number in ran if who == backlog] == list(range(16))
+    assert not keys_in(observer, queue)
 
 
 def test_keys_share_chunks(queue):

@@ -14,7 +14,9 @@ from pathlib import Path
 import pytest
 
 from tests.model.simulation.tables import Tables
+from tests.model.simulation.workloads import WORKLOADS
 from tests.model.simulation.world import OLD_SNAPSHOT_SEEDS, World
+from tests.support.internals import FairLane, consumer_claims
 from tests.support.servers import Database
 
 SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
@@ -25,6 +27,7 @@ NIGHTLY_PARTS = 5
 TAIL = 100
 SITUATIONS = (
     *("prefetched", "returned", "handed over", "renewed", "parked", "chunk", "transactional", "callback", "schedule"),
+    *("fair key", "weighted queue"),
     *("retrying", "released", "skipped", "retried", "reclaimed", "expired lease"),
     *("failed as exception", "failed as cancelled", "failed as deadline_exceeded"),
     *("ended as shared", "ended as throttled", "ended as waited", "refused send", "unknown topic", "ended as unanswered"),
@@ -55,6 +58,17 @@ def simulate(fresh_database: Database, tmp_path: Path) -> Iterator[Callable[[int
 @pytest.mark.parametrize("seed", [1000, 1001])
 def test_a_short_simulation_keeps_the_guarantees(simulate, seed):
     assert simulate(seed).history.reached["done"]
+
+
+@pytest.mark.slow
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(("workload", "kind"), [("tenants", "fair key"), ("weighted_queues", "weighted queue")])
+def test_the_checks_notice_when_nobody_takes_turns(simulate, monkeypatch, workload, kind):
+    monkeypatch.setattr(FairLane, "is_contended", False)
+    monkeypatch.setattr(consumer_claims, "share_out", lambda count, contenders: [contenders[0].name] * count)
+    with pytest.raises(AssertionError, match=f"the {kind} .* has had no turn"):  # noqa: PT012
+        for round in range(5):
+            simulate(list(WORKLOADS).index(workload) + round * (len(WORKLOADS) + 1))
 
 
 @pytest.mark.slow

@@ -29,6 +29,7 @@ from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
 from sqlqueue._consumer import claims as consumer_claims
 from sqlqueue._consumer import job_source, lanes, leases, outcome_writer
 from sqlqueue._consumer.consumer import Consumer
+from sqlqueue._consumer.fairness import FairLane
 from sqlqueue._consumer.job_source import JobSource
 from sqlqueue._consumer.judging import Quarantine, judge, quarantine_of
 from sqlqueue._consumer.lanes import LaneCache
@@ -151,6 +152,7 @@ __all__ = [
     "Environment",
     "ErrorKind",
     "Failure",
+    "FairLane",
     "HandlerLoop",
     "HandlerRun",
     "HeldJob",

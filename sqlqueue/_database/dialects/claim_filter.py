@@ -96,10 +96,8 @@ class ClaimFilter:
         """
         The row's key. Where it has none, an empty string if its lane has keys: so a claim needs no other statement to notice them.
         """
-        if not self.reads_keys or self.unparks:
-            return column if self.reads_keys else "NULL"
         any_key = f"(SELECT '' FROM {jobs} WHERE fair_key > :low AND fair_key < :high ORDER BY fair_key LIMIT 1)"
-        return f"COALESCE({column}, {repr('') if self.ids else any_key})"
+        return f"COALESCE({column}, {any_key})" if self.reads_keys else "NULL"
 
     def conditions(self, length_in_bytes: str, among_ids: str = "") -> Iterator[str]:
         """

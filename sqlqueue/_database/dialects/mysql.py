@@ -32,7 +32,7 @@ from .claim_filter import CLAIMED, ClaimFilter
 from .pymysql_arguments import for_pymysql, query_for_pymysql
 from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
 
-__all__ = ["MySQL", "by_ordered_index", "by_primary_key", "by_ready_index", "joined_by_id"]
+__all__ = ["MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_ready_index", "joined_by_id"]
 
 # The server has rolled back the whole transaction: a deadlock, MariaDB's snapshot isolation, a full lock table, Group Replication.
 UNDOING = (1213, 1020, 1206, 3101)
@@ -317,6 +317,10 @@ def by_ordered_index(query: Query, tables: Tables) -> Query:
     see it.
     """
     return _hinted(query, tables.jobs, f"FORCE INDEX (`{tables.ordered_index}`)")
+
+
+def by_fair_index(query: Query, tables: Tables) -> Query:
+    return _hinted(query, tables.jobs, f"FORCE INDEX (`{tables.fair_index}`)")
 
 
 def joined_by_id(query: Query, listed: sa.FromClause, table: sa.Table) -> Query:

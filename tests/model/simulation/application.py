@@ -186,7 +186,7 @@ class Application:
         return self._bind_job(work) if work.next_link is None else chain(*map(self._bind_job, work.links()))
 
     def _bind_job(self, job: Job) -> Any:
-        options = {name: getattr(job, name) for name in ("queue", "priority", "max_attempts", "delay", "deadline", "ordered_by")}
+        options = {name: getattr(job, name) for name in ("queue", "priority", "max_attempts", "delay", "deadline", "ordered_by", "fair_by")}
         options |= {"unique": job.unique and Key(job.unique), "unique_until": job.until_started and "started"}
         key = options.pop("ordered_by") if job.is_message else None
         handler = self._handlers[job.handler].options(**{name: value for name, value in options.items() if value})

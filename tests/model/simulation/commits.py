@@ -111,6 +111,7 @@ class Commit:
         found = row.queue, row.priority, row.max_attempts, row.ordered_by is None, row.deadline is None, row.batch_id
         planned = job.queue, job.priority, job.max_attempts, job.ordered_by is None, job.deadline is None, job.batch and job.batch.id
         assert found == planned, f"I2 {job} has other options than it was pushed with: {row}"
+        assert row.fair_key == (job.fair_by and f"{job.queue}/{job.priority}/{job.fair_by}"), f"I2 {job} has another fair key: {row}"
         assert job.was_retried or row.due_at >= self.began + job.delay - self.world.slack, f"I4 {job} is due too early: {row}"
         self._keep(job, row._replace(attempts=0, reserved_until=None, available_at=row.due_at))
         if job.row != row:  # the same transaction has gone on with it
@@ -366,5 +367,5 @@ class Commit:
             raise AssertionError(f"W1 {worker} has not renewed {lease}")
 
 
-def _position(job: Job) -> tuple[str, int, float]:
-    return job.queue, job.priority, job.row.due_at
+def _position(job: Job) -> tuple[str, int, str | None, float]:
+    return job.queue, job.priority, job.fair_by, job.row.due_at

@@ -7,7 +7,7 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from tests.model.simulation.workers import Worker
 
 QUEUES = ("high", "low")
+WEIGHTS, FAIR_KEYS = {"high": 3, "low": 1}, (None, "ann", "bob", "cy")
 LIMITS = {"single": 1, "pair": 2}
 """By handler."""
 BACKOFF, RELEASE_DELAY = 0.3, 0.2
@@ -52,6 +53,7 @@ class Job:
     delay: float = 0.0
     deadline: float | None = None
     ordered_by: str | None = None
+    fair_by: str | None = None
     unique: str | None = None
     until_started: bool = False
     script: tuple[Act, ...] = (Act(),)
@@ -267,11 +269,13 @@ class History:
         """The jobs of the schedule, by due time."""
         self.outside: list[Trouble] = []
         """What goes wrong at the broker, and at the service that chunked handlers call."""
+        self.fair_keys: Callable[[], str | None] | None = None
+        """Draws the key of each job, in runs that have some."""
         self.reached: Counter[str] = Counter()
         """How often each situation has occurred that the simulation is there for."""
 
     def plan(self, **options: object) -> Job:
-        job = Job(f"job{len(self.jobs) + 1}", **options)
+        job = Job(f"job{len(self.jobs) + 1}", **{"fair_by": self.fair_keys and self.fair_keys(), **options})
         self.jobs[job.label] = job
         return job
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from sqlqueue import JobContext
 from sqlqueue.events import FinalEvent, JobDiscarded, JobProcessed, JobSettlementLost
+from tests.model.simulation import turns
 from tests.model.simulation.history import TWO_SECONDS, Job, Lease, Run
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ def begin(world: World, jobs: list[Job], context: JobContext | None) -> list[Run
         _check_neighbours(world, lease, call)
         if worker.is_healthy(now - TWO_SECONDS) and not lease.runs and job is jobs[0]:  # a chunk is filled by name
             _check_precedence(world, worker, job)
+            turns.check_start(world, worker, job)
         runs.append(run := Run(lease, context, call, len(jobs), now))
         for kept in (lease.runs, job.runs, history.running):
             kept.append(run)
@@ -116,8 +118,9 @@ def _check_precedence(world: World, worker: Worker, job: Job) -> None:
     overtaken: dict[Job, float] = {}
     for other in history.queued.values():
         if other.lease is None and other.row.available_at <= now and not other.is_abandoned and worker.serves(other):
-            is_ahead = (other.queue, other.priority) == (job.queue, job.priority) and (other.row.available_at, other.id) < position
-            if is_ahead or worker.precedence(other) < rank:
+            is_alike = (other.queue, other.priority, other.fair_by) == (job.queue, job.priority, job.fair_by)
+            is_urgent = worker.precedence(other) < rank and (other.queue == job.queue or not worker.weights)
+            if is_urgent or (is_alike and (other.row.available_at, other.id) < position):
                 overtaken[other] = first = worker.overtaken.get(other, now)
                 since = 0 if other.may_wait and not job.leases[-1].is_handover else first
                 waited = now - max(since, other.changed_at, other.row.available_at, history.open_since(other.queue))

@@ -38,6 +38,7 @@ class Row(NamedTuple):
     reserved_token: str | None
     queue: str
     ordered_by: str | None
+    fair_key: str | None
     unique_key: str | None
     headers: str | None
     payload: str
@@ -121,5 +122,5 @@ def virtual(timestamp: str) -> float:
 
 @lru_cache(maxsize=10_000)
 def _parse(kind: Any, text: str) -> Any:
-    parsers = (*[int] * 5, *[virtual] * 4, *[str] * 7) if kind is Row else (int, int, str, str)
+    parsers = (*[int] * 5, *[virtual] * 4, *[str] * 8) if kind is Row else (int, int, str, str)
     return kind(*(None if value == NULL else parse(value) for parse, value in zip(parsers, text.split(SEPARATOR), strict=True)))

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import sqlqueue
 from tests.model.simulation import audits
-from tests.model.simulation.history import TWO_SECONDS, Job, Run
+from tests.model.simulation.history import TWO_SECONDS, WEIGHTS, Job, Run
 from tests.model.simulation.scheduler import Process, Thread
 from tests.model.simulation.wakeups import VirtualWakeup
 from tests.support.internals import Environment, services_for
@@ -40,6 +40,8 @@ class Worker(Process):
         """Since when it has had a free slot and started nothing, and when a handler last ended."""
         self.overtaken: dict[Job, float] = {}
         """The jobs that all its starts have overtaken, each since when."""
+        self.weights = WEIGHTS if "weighted_queues" in world.workloads and len(queues) > 1 else {}
+        self.starts: list[tuple[float, Job]] = []
         self.was_killed = self.has_handed_back = self.has_crashed = False
         self.application = world.new_application()
         if world.schedule:
@@ -52,7 +54,7 @@ class Worker(Process):
         self._signal = self._is_closing = False
         self._periodic: list[Thread] = []
         queue = self.application.queue
-        worker = sqlqueue.Worker(queue, queues or None, concurrency=concurrency, lease=self.lease, notify=notify)
+        worker = sqlqueue.Worker(queue, self.weights or queues or None, concurrency=concurrency, lease=self.lease, notify=notify)
         worker.name = name
         environment = Environment(self._clock, self._random.random, partial(VirtualWakeup, self._scheduler))
         self._services = services_for(worker, environment)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
-from tests.model.simulation.history import DAMAGED, LIMITS, MISSPELT, QUEUES, UNKNOWN, Act, Batch, Job
+from tests.model.simulation.history import DAMAGED, FAIR_KEYS, LIMITS, MISSPELT, QUEUES, UNKNOWN, Act, Batch, Job
 from tests.model.simulation.scheduler import Trouble
 
 if TYPE_CHECKING:
@@ -92,6 +92,24 @@ def backlog(world: World) -> None:
     for _ in range(3):
         world.scheduler.sleep(random.uniform(0, 0.5))
         push(world, plan(queue=queue, priority=random.randint(1, 9), max_attempts=random.choice((1, 3))))
+
+
+@workload
+def tenants(world: World) -> None:
+    """Newcomers behind one key's backlog. In such a run the jobs of all workloads have fair keys."""
+    random, plan, where = world.random, world.history.plan, lane(world)
+    large, *small = random.sample(FAIR_KEYS, 3)
+    push(world, *(plan(**where, fair_by=large, script=(Act(0.25),)) for _ in range(120)))
+    for key in small:
+        push(world, *(plan(**where, fair_by=key, script=quick(world)) for _ in range(random.randint(1, 10))))
+        world.scheduler.sleep(random.uniform(0, 0.5))
+
+
+@workload
+def weighted_queues(world: World) -> None:
+    """A backlog in the first queue, and some jobs in the other. In such a run the workers that serve both have weights."""
+    queues = [QUEUES[0]] * 120 + [QUEUES[1]] * 15
+    push(world, *(world.history.plan(queue=queue, script=(Act(0.25),)) for queue in queues))
 
 
 @workload

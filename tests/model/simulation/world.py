@@ -20,7 +20,7 @@ from sqlqueue import Fixed
 from tests.model.simulation import audits, commits, keys
 from tests.model.simulation.application import Application
 from tests.model.simulation.faults import FAULTS
-from tests.model.simulation.history import BACKOFF, QUEUES, History
+from tests.model.simulation.history import BACKOFF, FAIR_KEYS, QUEUES, History
 from tests.model.simulation.network import Network
 from tests.model.simulation.operators import OPERATORS
 from tests.model.simulation.scheduler import Process, Scheduler, Thread
@@ -55,6 +55,8 @@ class World:
             return [] if first is None else [first, *random.sample(list(names), random.choice(more))]
 
         self.workloads = some(WORKLOADS, 1, 2, 3) or list(WORKLOADS)
+        if "tenants" in self.workloads:
+            self.history.fair_keys = partial(Random(seed).choice, FAIR_KEYS)
         self.operators, self.faults = some(OPERATORS, 0, 0, 1, 2), some(FAULTS, 0, 0, 1, 2)
         self.keys = keys.Keys() if keys.USERS & {*self.workloads, *self.operators, *self.faults} else None
         self.applications: list[Application] = []
@@ -196,6 +198,8 @@ class World:
         """The first worker serves all queues."""
         random, scheduler = self.random, self.scheduler
         queues = random.choice(((), QUEUES) if place == 0 else ((), (), QUEUES, QUEUES[:1], QUEUES[1:]))
+        if "weighted_queues" in self.workloads:
+            queues = queues or QUEUES
         concurrency, notify = random.choice((1, 2, 2, 3, 4)), random.random() < 0.85
         scheduler.sleep(random.choice((0, 0, 0, random.uniform(0, SECONDS / 2))) if place else 0)
         while not self._is_over:

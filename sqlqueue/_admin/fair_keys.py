@@ -1,0 +1,46 @@
+"""
+Finding and counting jobs by their fair keys.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._database.schema import Tables
+from .._database.versions import has_v3
+from .._jobs.stored_keys import PLAIN_KEY, stored_order
+from .states import QUEUED, in_state
+
+__all__ = ["has_fair_key", "largest_backlogs"]
+
+
+def has_fair_key(table: sa.Table, key: str) -> sa.ColumnElement[bool]:
+    """
+    Also takes the digest that is shown in place of a long or unusual key.
+    """
+    spellings = {str(stored_order(key))} | ({key} if PLAIN_KEY.fullmatch(key) else set())
+    return sa.or_(*(table.c.fair_key == _prefix(table) + spelling for spelling in sorted(spellings)))
+
+
+def largest_backlogs(connection: sa.Connection, tables: Tables, *, limit: int, queue: str | None = None) -> list[dict[str, Any]]:
+    """
+    The keys with the most pending and blocked jobs: `fair_by`, `queue`, and a count for each state.
+    """
+    if not has_v3(connection, tables):
+        return []
+    jobs = tables.jobs.c
+    key = sa.func.substr(jobs.fair_key, sa.func.length(_prefix(tables.jobs)) + 1).label("fair_by")
+    states = (sa.case((in_state(tables, state), 1)).label(state) for state in QUEUED)
+    where = jobs.fair_key.is_not(None), sa.true() if queue is None else jobs.queue == queue
+    keyed = sa.select(key, jobs.queue, *states).where(*where).subquery().c
+    counts = {state: sa.func.count(keyed[state]) for state in QUEUED}
+    query = sa.select(keyed.fair_by, keyed.queue, *(count.label(state) for state, count in counts.items()))
+    order = (counts["pending"] + counts["blocked"]).desc(), sa.func.count().desc(), keyed.fair_by, keyed.queue
+    return [dict(row) for row in connection.execute(query.group_by(keyed.fair_by, keyed.queue).order_by(*order).limit(limit)).mappings()]
+
+
+def _prefix(table: sa.Table) -> sa.ColumnElement[str]:
+    # No CAST: on MySQL its result would be compared without regard to case.
+    return table.c.queue + "/" + sa.type_coerce(table.c.priority, sa.String()) + "/"

@@ -1,0 +1,126 @@
+"""
+Fair keys and weights on the command line, in the dashboard, and on other tables.
+"""
+
+import json
+import re
+import sys
+
+import pytest
+from starlette.testclient import TestClient
+
+from sqlqueue import Fail, Queue, UnusableDatabase, chain
+from sqlqueue.install import migrate
+from sqlqueue.web import dashboard
+from tests.cli.test_cli import directory, done, refused  # noqa: F401  # a fixture
+from tests.compatibility.releases import TODAY
+from tests.migrations.test_install import connect
+from tests.migrations.test_version_3 import create_version_2
+from tests.support.workers import push
+
+APP = """
+import os, sqlqueue
+queue = sqlqueue.Queue(os.environ["SQLQUEUE_URL"])
+
+@queue.job(name="job", isolated=True)
+def job(who: str):
+    print(who, flush=True)
+"""
+
+
+@pytest.fixture
+def backlogs(queue):
+    queue.job(name="job")(lambda: None)
+    push(queue, "job", 2, fair_by="a/0/b")
+    push(queue, "job", 2, fair_by="<b>", priority=-7)
+    push(queue, "job", 1, fair_by="<b>")
+    push(queue, "job", 4, fair_by="b", delay=60)
+    push(queue, "job", 1, fair_by="B", queue="mail")
+    push(queue, "job", 1, fair_by="Zoë")
+    push(queue, "job", 5)
+
+
+def test_the_command_line_shows_the_largest_backlogs_and_filters_by_key(queue, database, backlogs):
+    def ask(*arguments):
+        return json.loads(done(*arguments, "--json", "--url", database.url))
+
+    keys = ask("jobs", "keys")
+    counts = [(row["fair_by"][:7], row["queue"], row["pending"], row["delayed"]) for row in keys]
+    assert (counts[:2], counts[-1]) == ([("<b>", "default", 3, 0), ("a/0/b", "default", 2, 0)], ("b", "default", 0, 4))
+    assert [row["fair_by"] for row in ask("jobs", "keys", "--queue", "mail")] == ["B"]
+    assert done("jobs", "keys", "--limit", "1", "--url", database.url).splitlines()[1].split() == ["<b>", "default", *"30000"]
+    for row in keys:
+        assert len(ask("jobs", "list", "--fair-by", row["fair_by"])) == row["pending"] + row["delayed"]
+    (job,) = ask("jobs", "list", "--fair-by", "Zoë")
+    queue.cancel(job["id"])
+    assert (len(ask("failed", "list", "--fair-by", "Zoë")), queue.failed.count(fair_by="b")) == (1, 0)
+    id = done("push", "job", "--fair-by", "pushed", "--url", database.url).split()[-1]
+    assert re.search("fair by:? +pushed", done("jobs", "show", id, "--url", database.url))
+
+
+@pytest.mark.databases("sqlite")
+def test_the_dashboard_does_too(queue, backlogs):
+    client = TestClient(dashboard(queue, authorize=lambda request: "ann"))
+    link, label = re.search(r'id="fair-key-1" href="(.*?)">(.*?)</a>', client.get("/").text).groups()
+    assert label == "&lt;b&gt;"
+    ids = re.findall(r'id="job-(\d+)"', client.get(link.replace("&amp;", "&")).text)
+    assert [queue.get(int(id)).fair_by for id in ids] == ["<b>"] * 3
+    assert "fair_by=%3Cb%3E" in client.get(f"/jobs/{ids[0]}").text
+    form = {"token": client.cookies["sqlqueue_token"], "do": "cancel", "fair_by": "b"}
+    assert "Cancel 4 jobs?" in client.post("/jobs/change", data=form).text
+
+
+def test_version_2_refuses_keys_until_it_is_migrated(fresh_database):
+    with Queue(create_version_2(fresh_database.url)) as queue:
+        job = queue.job(name="job", keep=60)(lambda: None)
+        fair = job.options(fair_by="a")
+
+        @queue.job(name="broken", on_failure=queue.job(name="hook", fair_by="a")(lambda: None))
+        def broken():
+            raise Fail("no")
+
+        with queue.begin() as session:
+            for attempt in (
+                lambda: fair.push(session),
+                lambda: queue.push_many(session, [job.bind(), fair.bind()]),
+                lambda: chain(job.bind(), fair.bind()).push(session),
+                lambda: queue.schedules.set(session, "hourly", fair.bind(), every=3600),
+                lambda: queue.failed.list(fair_by="a"),
+            ):
+                with pytest.raises(UnusableDatabase, match=r"fair_by needs version 3 of the tables.*sqlqueue migrate"):
+                    attempt()
+            job.push(session), broken.push(session)
+        assert [(run.name, run.status) for run in queue.drain()] == [("job", "done"), ("broken", "failed"), ("hook", "done")]
+        assert done("jobs", "keys", "--url", fresh_database.url) == "no jobs with a fair key\n"
+        migrate(connect(fresh_database.url), queue)
+        with queue.begin() as session:
+            id = fair.push(session).id
+        assert queue.get(id).fair_by == "a"
+
+
+def test_a_copy_keeps_the_keys(queue, database, backlogs, tmp_path):
+    old, new = create_version_2(f"sqlite:///{tmp_path}/old.db"), f"sqlite:///{tmp_path}/new.db"
+    assert "the target needs version 3" in refused(1, "copy", database.url, old)
+    done("migrate", "--url", new)
+    done("copy", database.url, new)
+    with Queue(new) as copy:
+        assert [job.fair_by for job in copy.find()] == [job.fair_by for job in queue.find()]
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("queues", ["a=x", "a=", "a=-1", "a=0", "a=1.5", "a=1,a=2", "=3", "a=²", "a=" + "9" * 5000])
+def test_bad_weights_are_refused(database, tmp_path, directory, queues):  # noqa: F811
+    (tmp_path / "weighted.py").write_text(APP)
+    assert "queue" in refused(2, "work", "--app", "weighted:queue", "--queue", queues, env={"SQLQUEUE_URL": database.url})
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.skipif(sys.platform == "win32", reason="--processes needs POSIX")
+def test_weights_reach_supervised_workers_with_isolated_jobs(queue, database, tmp_path):
+    (tmp_path / "weighted.py").write_text(APP)
+    with queue.begin() as session:
+        for name in ["low"] * 4 + ["high"] * 6:
+            queue.push_named(session, "job", {"who": name[0]}, queue=name, max_attempts=1)
+    options = ("--queue", "low,high=3", "--processes", "1", "--concurrency", "1", "--async-concurrency", "1", "--stop-when-empty")
+    started = TODAY.sqlqueue("work", "--app", "weighted:queue", *options, url=database.url, cwd=tmp_path)
+    assert "".join(started.split()) == "hhlhhhlhll"
