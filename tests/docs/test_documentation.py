@@ -259,6 +259,24 @@ def test_the_page_about_encryption_encrypts(shop, monkeypatch):
         assert [run.status for run in queue.drain()] == ["done"]
 
 
+@pytest.mark.databases("postgresql")
+def test_one_worker_serves_a_schema_for_each_tenant(fresh_database: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DATABASE_URL", fresh_database.url)
+    page = execute(blocks("docs/guides/tenants.md", "python")[-1], "docs/guides/tenants.md")
+    tenants = [f"tenant{number}" for number in range(20)]
+    with page["queue"] as queue:
+        with page["engine"].begin() as connection:
+            connection.exec_driver_sql("; ".join(f"CREATE SCHEMA {name}" for name in ("jobs", *tenants)))
+            queue.metadata.create_all(connection)
+            for name in tenants:
+                page["invoices"].create(connection.execution_options(schema_translate_map={None: name}))
+        for number, name in enumerate(tenants):
+            page["add_invoice"](name, number)
+        assert sqlqueue.Worker(queue, stop_when_empty=True).run() == 0
+    for number, name in enumerate(tenants):
+        assert fresh_database.committed(f"SELECT id, is_sent FROM {name}.invoices") == [(number, True)]
+
+
 def test_a_payment_ends_as_the_page_about_failures_says(shop: Any) -> None:
     names = execute(blocks("docs/guides/retries.md", "python")[0], "docs/guides/retries.md")
     with shop.queue.begin() as session:
