@@ -243,6 +243,9 @@ class Claim:
         if self._surplus:
             put_back(self._transition.connection, self._transition.tables, [(one.row, None) for one in self._surplus])
             self.passed.clear()
+            for one in self._surplus if self._took_turns else ():
+                if (fair := self._fairness.contended(Lane(one.delivery.queue, one.delivery.priority))) is not None:
+                    fair.rewind(one.row)
         if self._parked and not self.deliveries:
             self._parked_unread = admission.park_backlog()
         if request.starting:

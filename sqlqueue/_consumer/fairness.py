@@ -132,6 +132,13 @@ class FairLane:
         self._keys.update({self.key_of(row): START for row in leased} | positions | first)
         self._searched = lane
 
+    def rewind(self, row: ClaimedRow) -> None:
+        """
+        A leased row was put back at its position.
+        """
+        key = self.key_of(row)
+        self._keys[key] = min(self._keys.get(key, START), (in_utc(row.due), 0))
+
     def _find_keyless(self, connection: sa.Connection, since: datetime) -> list[tuple[Position, str]]:
         rows = connection.execute(_keyless(self._tables, False), self._keyless_values((since, 0), 1, ()))
         return [((row.available_at, row.id), self._keyless) for row in rows]
