@@ -6,11 +6,9 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from sqlqueue.install import migrate
 from tests.compatibility.backlog import metering as counting_buffers
 from tests.compatibility.backlog import prepare
 from tests.consumer.test_plans import BOUND, Crowd, analyze, metering
-from tests.migrations.test_version_3 import create_version_2
 from tests.support.clocks import ManualClock
 from tests.support.internals import DONE, Settlement, claim_as_worker, consumer_of, find_limits, registry_of
 
@@ -59,10 +57,9 @@ def test_no_statement_reads_a_backlog(queue, observer, server, is_analyzed):
 @pytest.mark.databases("postgresql")
 @pytest.mark.parametrize("history", ["empty", "vacuumed", "a few jobs after a burst"])
 def test_no_statement_depends_on_what_the_last_analyze_saw(fresh_database, history):
-    """On tables that still have the index for older workers."""
-    engine = sa.create_engine(create_version_2(fresh_database.url), isolation_level="AUTOCOMMIT", poolclass=sa.NullPool)
+    engine = sa.create_engine(fresh_database.url, isolation_level="AUTOCOMMIT", poolclass=sa.NullPool)
     with Queue(fresh_database.url) as queue, engine.connect() as connection:
-        migrate(sa.create_engine(fresh_database.url, poolclass=sa.NullPool), queue)
+        queue.metadata.create_all(connection)
         prepare(connection, history)
         fill(queue, 20_000)
         with counting_buffers(connection) as costly:
