@@ -34,7 +34,7 @@ MAX_LANES = 256
 ROUNDS = 4  # of asking other keys in place of those that had no more jobs
 SEARCH_EVERY = 0.05  # seconds
 UNKNOWN_SECONDS = 10.0  # a key's jobs count as slow until one has ended
-KEYS_SHARE, KEYLESS_SHARE = 10, 20  # a search may follow after so many times as long as the last one took
+KEYS_SHARE, KEYLESS_SHARE = 10, 50  # a search may follow after so many times as long as the last one took
 
 Position = tuple[datetime, int]
 """The due time and id from which on the jobs of a key are read."""
