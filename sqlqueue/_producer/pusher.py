@@ -305,7 +305,8 @@ class Pusher:
         if len(job.payload) > self._max_payload:
             self._check_size(job)
         job = job.for_push()
-        if self.registry.keyring.ids and self.registry.is_sensitive(job.name):
+        # Another queue may have bound it. A job of a stored schedule may have no pusher.
+        if self.registry.keyring.ids and any(one and one.registry.is_sensitive(job.name) for one in {self, job.pusher}):
             job = self._encrypted(job, self.registry.may_show(job.name))
         if not self.headers.functions and tracing.tracer is None:
             return job
@@ -316,7 +317,7 @@ class Pusher:
 
     def _encrypted(self, job: BoundJob, may_show: Callable[[str], bool]) -> BoundJob:
         self._check_size(job)
-        return replace(job, payload=self.registry.keyring.encrypt(job.payload, may_show))
+        return replace(job, payload=self.registry.keyring.encrypt(job.payload, may_show), pusher=self)
 
     def _check_size(self, job: BoundJob) -> None:
         """

@@ -187,7 +187,7 @@ def test_no_table_ever_holds_a_sensitive_value(app, got, stored):
 
 
 @once
-def test_a_declared_schedule_and_a_stored_one_from_before_push_encrypted_jobs(app, observer, got):
+def test_a_declared_schedule_and_a_stored_one_from_before_push_encrypted_jobs(app, observer, got, stored):
     before, one = app(), app(NEW)
     with before.queue.begin() as session:
         before.queue.schedules.set(session, "stored", before.send.bind(1, "s3cret-stored"), every=60)
@@ -197,6 +197,7 @@ def test_a_declared_schedule_and_a_stored_one_from_before_push_encrypted_jobs(ap
     assert ["s3cret" in row["payload"] for row in jobs(observer, one.queue)] == [False, False]
     one.queue.drain()
     assert got == ["s3cret-stored", "s3cret-declared"]
+    assert "s3cret-declared" not in stored()
 
 
 @once
@@ -249,6 +250,33 @@ def test_a_producer_without_the_code_encrypts_all_arguments_and_its_duplicates_a
     assert not one.push(one.public.options(unique=True).bind(7)).created
     one.queue.drain()
     assert got == ["s3cret", 7]
+
+
+@once
+def test_a_job_that_another_queue_has_bound_is_encrypted_by_the_one_that_pushes_it(app, engine, got, stored):
+    plain, one = app(), app(NEW)
+    job = plain.send.options(unique=True).bind(1, "s3cret")
+    with Queue(engine, encryption_keys=[NEW]) as bare, bare.begin() as session:
+        assert [side.push_many(session, [job]) for side in (bare, one.queue)] == [1, 0]
+    assert ("s3cret" in stored(), job.key[-64:] in stored()) == (False, False)
+    one.queue.drain()
+    assert got == ["s3cret"]
+
+
+def test_encrypted_rows_are_copied_without_a_key(fresh_database, tmp_path, got):
+    source, target = f"sqlite:///{tmp_path}/old.db", fresh_database.url
+    for url in (source, target):
+        assert run("migrate", "--url", url).exit_code == 0
+    old, new = App(source, [NEW], got), App(target, [NEW], got)
+    with old.queue, new.queue:
+        expected = old.push_everywhere()
+        id = old.push(old.send.options(unique=True).bind(2, "s3cret-unique")).id
+        assert run("copy", source, target).exit_code == 0
+        assert new.push(new.send.options(unique=True).bind(2, "s3cret-unique")) == Pushed(id, created=False)
+        with own_database(new.queue).engine.connect() as connection:
+            assert "s3cret" not in dump(connection, new.queue)
+        new.work_for_an_hour()
+    assert sorted(got) == sorted([*expected, "s3cret-unique"])
 
 
 @once
