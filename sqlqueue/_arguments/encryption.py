@@ -49,6 +49,7 @@ class Keyring:
 
     def __init__(self, keys: Sequence[str | bytes] | None = None) -> None:
         secrets = [] if keys is None else _checked(keys)
+        self._keys = None if keys is None else tuple(keys)
         self.ids: list[str] = [_derive(secret, "id", 8).hex() for secret in secrets]
         """They name the keys in stored values, and reveal nothing about them."""
         self._ciphers = [_cipher(secret) for secret in secrets]
@@ -56,6 +57,9 @@ class Keyring:
 
     def __bool__(self) -> bool:
         return bool(self.ids)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Keyring, (self._keys,)  # for a child process
 
     def encrypt(self, text: str, may_show: Callable[[str], bool]) -> str:
         """

@@ -9,7 +9,7 @@ import pickle
 import runpy
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from multiprocessing import spawn
 from types import ModuleType
@@ -17,6 +17,7 @@ from typing import ClassVar
 
 from sqlalchemy.engine import URL
 
+from ..._arguments.encryption import Keyring
 from ..._queue import Queue, parts_of
 from ...errors import OptionError, RegistrationError
 
@@ -27,7 +28,7 @@ USE_A_FACTORY = "give the Worker a queue_factory, or run «sqlqueue work»"
 
 @dataclass(frozen=True, slots=True)
 class QueueLoader:
-    factory: bytes
+    factory: bytes = field(repr=False)
     """Pickled, as it may be part of the main script, which has to be imported first."""
     main: dict[str, str]
     """Where that script is, if it is needed."""
@@ -44,7 +45,7 @@ class QueueLoader:
             database, modules = parts_of(queue).database, parts_of(queue).registry.modules()
             module, name = _find_global(queue, modules)
             url = database.source if isinstance(database.source, URL) else None
-            factory = partial(_import_queue, module, name, modules, str(database), url)
+            factory = partial(_import_queue, module, name, modules, str(database), url, keyring=parts_of(queue).registry.keyring)
             modules = [module, *modules]
         else:
             modules = [getattr(factory, "func", factory).__module__]  # of a partial, too
@@ -94,11 +95,13 @@ def _find_main() -> dict[str, str]:
     return {"init_main_from_path": str(main.__file__)}
 
 
-def _import_queue(module: str, name: str, job_modules: list[str], database: str, url: URL | None) -> Queue:
+def _import_queue(module: str, name: str, job_modules: list[str], database: str, url: URL | None, *, keyring: Keyring) -> Queue:
     queue = getattr(importlib.import_module(module), name, None)
     if not isinstance(queue, Queue):
         raise RegistrationError(f"importing {module} does not create the Queue {name}: {USE_A_FACTORY}")
-    parts_of(queue).registry.load(job_modules)
+    registry = parts_of(queue).registry
+    registry.keyring = registry.keyring or keyring  # `configure` may have been called after the import
+    registry.load(job_modules)
     if str(parts_of(queue).database) != database:
         if url is None:  # an Engine's URL alone would lose its connect_args, such as those for TLS
             raise RegistrationError(f"importing {module} does not give the queue the worker's engine: {USE_A_FACTORY}")
