@@ -95,7 +95,8 @@ class JobSource:
         elif known is not None:
             lanes = known.promising()
             known.come_back(known.next_search)  # or what is in other lanes would not be found before the next poll
-        if not lanes and may_search and not database_of(self._database.engine.dialect).locks_rows:
+        locks_rows = database_of(self._database.engine.dialect).locks_rows  # not SQLite, which also has no dead rows to avoid
+        if not lanes and may_search and not locks_rows:
             # A transaction that writes locks out everybody else, so open one only if a job is due.
             known = self._database.read(lambda connection: self._lanes.search(connection, request.queues))
             lanes, may_search = known.due(), False
@@ -109,7 +110,7 @@ class JobSource:
             claims.append(claim := Claim(transition, request, self._clock, self._fairness, lookahead))
             enough = known is not None and claim.take_from(known, lanes)
             if may_search and not enough:
-                found = self._lanes.search(connection, request.queues, best_effort=request.best_effort)
+                found = self._lanes.search(connection, request.queues, best_effort=request.best_effort and locks_rows)
                 claim.take_from(found, self._lanes.open(found.due()))
             claim.admit()
             return transition.finish()

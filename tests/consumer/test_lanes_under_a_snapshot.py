@@ -145,3 +145,14 @@ def test_a_slow_network_does_not_put_off_complete_searches(queue, observer):
             poll()
         job = put(observer, queue, due_in=-86400)
         assert poll() + poll() == job
+
+
+@pytest.mark.databases("sqlite")
+def test_sqlite_has_no_dead_rows_so_searches_that_look_slow_stay_complete(queue, observer, monkeypatch):
+    monkeypatch.setitem(globals(), "SEARCH_TIME", 0.01)
+    poller = Poller(queue, monkeypatch, ())
+    put_each(observer, queue, [{"queue": "paused"}])  # a lane that stays due
+    consumer_of(queue).lanes.pause(frozenset(["paused"]))
+    for _ in range(6):
+        job = put(observer, queue, due_in=-86400)
+        assert poller.poll() == job
