@@ -7,7 +7,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
-from dataclasses import dataclass, replace
+from copy import copy
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta, tzinfo
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
@@ -67,14 +68,14 @@ from ._jobs.options import (
 from ._jobs.parsing import parse_timezone
 from ._jobs.registry import Registry, check_event
 from ._jobs.session_types import AnySession
-from ._jobs.workflows import Batch, Chain
+from ._jobs.workflows import Batch, Chain, shards_in
 from ._producer.enqueuer import CurrentSession, check_current_session
 from ._producer.pusher import Pusher
 from ._schedules.declared import DeclaredSchedules
 from ._schedules.rules import cron_rule, interval_rule
 from ._schedules.schedules import Schedules
 from ._schedules.values import Schedule, make_schedule
-from ._telemetry.event_bus import Listeners, plain_function
+from ._telemetry.event_bus import Listeners, ShardListeners, plain_function
 from .errors import OptionError, RegistrationError
 from .events import Event
 from .relay import Destination, Relay
@@ -88,7 +89,7 @@ if TYPE_CHECKING:
     from ._jobs.session_types import AnyAsyncSession
     from .testing import Drained, InlineRuns, Pushes
 
-__all__ = ["Queue", "QueueParts", "parts_of"]
+__all__ = ["Queue", "QueueParts", "narrowed", "parts_of"]
 
 P = ParamSpec("P")
 R_co = TypeVar("R_co", covariant=True)
@@ -115,6 +116,10 @@ class QueueParts:
     reports: Reports
     schedules: DeclaredSchedules
     keep_failed: float | None
+    root: Queue
+    """The whole queue, if this is a shard."""
+    shards: Mapping[str, Queue] = field(default_factory=dict)
+    """Empty for a shard, as for a queue without any."""
 
 
 class Queue(QueueNames):
@@ -147,6 +152,7 @@ class Queue(QueueNames):
             the first of them runs, on their event loop, and closed when the worker ends.
         encryption_keys: `Sensitive` arguments are stored encrypted with the first, and all decrypt. Each is 32 bytes in URL-safe base64.
             Needs the extra `encryption`.
+        shards: several databases by name instead of `engine`, each with its own tables. See `shard`.
 
     Example:
         ```python
@@ -184,6 +190,7 @@ class Queue(QueueNames):
         queue_middleware: Mapping[str, Sequence[Middleware]] | None = None,
         lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None,
         encryption_keys: Sequence[str | bytes] | None = None,
+        shards: Mapping[str, str | URL | Engine | AsyncEngine] | None = None,
     ) -> None:
         if isinstance(imports, str):
             raise OptionError("imports must be a list of module names, got str")
@@ -205,15 +212,8 @@ class Queue(QueueNames):
         self._pusher = Pusher(self._database, self._registry, self._listeners, max_payload=max_payload)
         self._pusher.enqueuer.current_session = check_current_session(current_session)
         self._declared = DeclaredSchedules(self._pusher, parse_timezone(timezone))
-        self._deliveries = Deliveries(self._database, self._registry, self._listeners)
-        self._reports = Reports(self._database, self._registry)
-        self._controls = Controls(self._database, self._registry, self._deliveries.follow_up)
-        self.failed: FailedJobs = FailedJobs(self._database)
-        self.finished: FinishedJobs = FinishedJobs(self._reports)
-        self._results = Results(self._database, self._registry)
-        self.batches: Batches = Batches(self._database, self._pusher, self._results)
-        self.schedules: Schedules = Schedules(self._database, self._registry, self._pusher, self._declared)
         self.headers: Headers = self._pusher.headers
+        self._build_parts()
         self._parts = QueueParts(
             self._database,
             self._registry,
@@ -222,9 +222,34 @@ class Queue(QueueNames):
             self._reports,
             self._declared,
             keep_failed=None if keep_failed is None else seconds(keep_failed, "keep_failed", minimum=1),
+            root=self,
         )
-        if engine is not None:
-            self.configure(engine)
+        if engine is not None or shards is not None:
+            self.configure(engine, shards=shards)
+
+    def _build_parts(self) -> None:
+        """
+        Those that each shard has for itself.
+        """
+        self._deliveries = Deliveries(self._database, self._registry, self._listeners)
+        self._reports = Reports(self._database, self._registry)
+        self._controls = Controls(self._database, self._registry, self._deliveries.follow_up)
+        self.failed: FailedJobs = FailedJobs(self._database)
+        self.finished: FinishedJobs = FinishedJobs(self._reports)
+        self._results = Results(self._database, self._registry)
+        self.batches: Batches = Batches(self._database, self._pusher, self._results)
+        self.schedules: Schedules = Schedules(self._database, self._registry, self._pusher, self._declared)
+
+    def _become_shard(self, name: str) -> Queue:
+        """
+        Turn a copy of the queue into one of its shards. It shares everything that does not depend on the database.
+        """
+        self._database, self._listeners = self._database.on_shard(name), ShardListeners(self._listeners, name)
+        self._pusher, self._declared = self._pusher.add_shard(name, self._listeners), self._declared.on_shard(name)
+        self._build_parts()
+        own: dict[str, Any] = {part: getattr(self, f"_{part}") for part in ("database", "listeners", "pusher", "reports")}
+        self._parts = replace(self._parts, schedules=self._declared, **own)
+        return self
 
     def __repr__(self) -> str:
         return f"<Queue {self._database}>"
@@ -238,14 +263,15 @@ class Queue(QueueNames):
 
     def configure(
         self,
-        engine: str | URL | Engine | AsyncEngine,
+        engine: str | URL | Engine | AsyncEngine | None = None,
         *,
         session_factory: SessionFactory | None = None,
         current_session: CurrentSession | None = None,
         encryption_keys: Sequence[str | bytes] | None = None,
+        shards: Mapping[str, str | URL | Engine | AsyncEngine] | None = None,
     ) -> None:
         """
-        Set the database of the queue, and the sources of sessions and the encryption keys that are given.
+        Set the database of the queue or its shards, and the sources of sessions and the encryption keys that are given.
 
         Raises:
             NotConfigured: it has a different database already.
@@ -253,10 +279,39 @@ class Queue(QueueNames):
         """
         check_current_session(current_session)
         keyring = Keyring(encryption_keys) or self._registry.keyring
-        self._database.configure(engine, session_factory=session_factory)
+        if shards is None:
+            self._database.configure(engine, session_factory=session_factory)
+        elif engine is not None:
+            raise OptionError("engine, shards: give one of the two")
+        else:
+            self._database.configure_shards(shards, session_factory)
+            made = self._parts.shards or {name: copy(self)._become_shard(name) for name in shards}  # noqa: SLF001  # a Queue
+            self._parts = replace(self._parts, shards=made)
         self._registry.keyring = keyring
         if current_session is not None:
             self._pusher.enqueuer.current_session = current_session
+
+    @property
+    def shards(self) -> tuple[str, ...]:
+        """
+        The names of the queue's shards. Empty if it has none, or is one.
+        """
+        return tuple(self._parts.shards)
+
+    def shard(self, name: str | None) -> Queue:
+        """
+        One shard, as a queue with one database: for all that reads or steers, and for a worker of its own. It has the jobs, listeners
+        and settings of the whole queue. A queue without shards returns itself for None, so `context.shard` and `Pushed.shard` always fit.
+
+        Raises:
+            OptionError: there is no such shard.
+
+        Example:
+            `queue.shard("eu").failed.retry(name="send_receipt")`
+        """
+        if name is None and not self._database.shards:
+            return self
+        return parts_of(self._parts.root).shards[str(self._database.on_shard(name).shard)]
 
     def reconfigure(self, engine: str | URL | Engine | AsyncEngine) -> None:
         """
@@ -296,7 +351,7 @@ class Queue(QueueNames):
             ```
         """
         zope.refuse_managed(made := self._database.new_session())
-        with made as session, session.begin():
+        with made as session, self._database.pin(session), session.begin():
             yield session
 
     @asynccontextmanager
@@ -309,8 +364,10 @@ class Queue(QueueNames):
         """
         from sqlalchemy.ext.asyncio import AsyncSession
 
-        async with await self._database.new_async_session(AsyncSession) as session, session.begin():
-            yield session
+        async with await self._database.new_async_session(AsyncSession) as session:
+            with await self._database.pin_async(session):
+                async with session.begin():
+                    yield session
 
     # --- jobs -------------------------------------------------------------------------------------------------------------
 
@@ -391,14 +448,14 @@ class Queue(QueueNames):
 
         def register(function: Callable[..., Any]) -> Job[..., Any]:
             known_as = _name_of(function, name)
-            job: Job[..., Any] = JobFunction(self._pusher, function, known_as, row, code)
+            job: Job[..., Any] = JobFunction(self._pusher.root, function, known_as, row, code)
             self._registry.add(job)
             if schedule is not None:
                 if job.signature.required:
                     raise RegistrationError(f"{known_as} needs arguments: use queue.schedule(…, {function.__name__}.bind(…))")
                 zone = self._declared.timezone
                 rule = cron_rule(known_as, schedule, default=zone) if isinstance(schedule, str) else interval_rule(known_as, schedule)
-                self._declared.add(Schedule(known_as, rule, job.bind))
+                self._declared.add(Schedule(known_as, rule, job.bind, shard=row.shard))
             return job
 
         return register if function is None else register(function)
@@ -431,7 +488,7 @@ class Queue(QueueNames):
         row, code = read_options(options)
 
         def register(function: Callable[..., Any]) -> Any:
-            job = ChunkedJob(self._pusher, function, _name_of(function, name), row, code, size=size)
+            job = ChunkedJob(self._pusher.root, function, _name_of(function, name), row, code, size=size)
             self._registry.add(job)
             return job
 
@@ -474,7 +531,7 @@ class Queue(QueueNames):
         """
         queue = check_queue_name(name, "name") if queue is None else queue
         options = read_options({"queue": queue, "backoff": backoff, "max_attempts": max_attempts, "keep": keep})
-        return add_relay(self._registry, self._pusher, check_job_name(name), destination, options, size=size, connections=connections)
+        return add_relay(self._registry, self._pusher.root, check_job_name(name), destination, options, size=size, connections=connections)
 
     @overload
     def schedule(
@@ -487,10 +544,19 @@ class Queue(QueueNames):
         timezone: str | tzinfo | None = None,
         catch_up: bool = False,
         overlap: bool = True,
+        shard: str | None = None,
     ) -> None: ...
     @overload
     def schedule(
-        self, name: str, job: BoundJob | Chain | Batch, /, *, every: float | timedelta | str, catch_up: bool = False, overlap: bool = True
+        self,
+        name: str,
+        job: BoundJob | Chain | Batch,
+        /,
+        *,
+        every: float | timedelta | str,
+        catch_up: bool = False,
+        overlap: bool = True,
+        shard: str | None = None,
     ) -> None: ...
     def schedule(
         self,
@@ -501,6 +567,7 @@ class Queue(QueueNames):
         timezone: str | tzinfo | None = None,
         catch_up: bool = False,
         overlap: bool = True,
+        shard: str | None = None,
     ) -> None:
         """
         Push a job, a chain or a batch again and again.
@@ -516,6 +583,7 @@ class Queue(QueueNames):
             catch_up: True to make up once for times at which no worker was there. Otherwise a time that passed more than five minutes ago
                 is skipped.
             overlap: False to skip due times while the last job, chain or batch is unfinished.
+            shard: the only shard on which it fires. Without it, the one that its job names, or else each.
 
         Raises:
             OptionError: the expression, the interval or the time zone is not valid.
@@ -528,7 +596,10 @@ class Queue(QueueNames):
         """
         # "UTC" was the default of earlier releases, and still yields to a CRON_TZ= prefix.
         zone, default = (None, UTC) if timezone == "UTC" else (timezone, self._declared.timezone)
-        self._declared.add(make_schedule("schedule", name, what, every, zone, default_zone=default, catch_up=catch_up, overlap=overlap))
+        made = make_schedule("schedule", name, what, every, zone, default_zone=default, catch_up=catch_up, overlap=overlap)
+        if len(named := {shard, self._database.shard, *shards_in(made.work())} - {None}) > 1:
+            raise OptionError(f"shard: schedule {name} and its jobs name different shards")
+        self._declared.add(replace(made, shard=check_queue_name(named.pop(), "shard")) if named else made)
 
     def route(self, job: Job[..., Any] | str, **options: Unpack[JobOptionValues]) -> None:
         """
@@ -1132,6 +1203,15 @@ def parts_of(queue: Queue) -> QueueParts:
     For the layers above the queue, which hand its parts to their own. Not an attribute, so that editors do not offer it to users.
     """
     return queue._parts  # noqa: SLF001  # see above
+
+
+def narrowed(queue: Queue, names: Iterable[str]) -> Queue:
+    """
+    The queue for workers and reports that cover only some of its shards.
+    """
+    view = copy(queue)
+    view._parts = replace(parts_of(queue), shards={name: queue.shard(name) for name in names})  # noqa: SLF001  # a Queue
+    return view
 
 
 def _name_of(function: Callable[..., Any], given: str | None) -> str:

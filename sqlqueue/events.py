@@ -66,6 +66,9 @@ class Event:
     Something that happened in this process.
     """
 
+    shard: str | None = field(default=None, repr=False)
+    """Where it happened. None if the queue has no shards."""
+
 
 # --- jobs -------------------------------------------------------------------------------------------------------------
 

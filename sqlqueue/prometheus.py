@@ -7,11 +7,12 @@ It needs the extra `prometheus`. `sqlqueue work --metrics-port 9000` serves them
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
+from itertools import product
 from typing import Any, TypeVar
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, make_asgi_app, make_wsgi_app
@@ -23,11 +24,13 @@ from sqlalchemy.exc import SQLAlchemyError
 from ._admin.failed_queries import count_failed
 from ._admin.job_queries import QueueStats, oldest_unfinished, queue_stats
 from ._admin.report_cache import Cache
+from ._admin.shards import ask_shards
 from ._database.connections.reporting import OutOfTime, reporting
 from ._jobs.registry import Registry
 from ._queue import Queue, parts_of
 from .errors import SqlQueueError
 from .events import (
+    Event,
     FinalEvent,
     JobAttempted,
     JobDiscarded,
@@ -61,7 +64,8 @@ class Metrics:
     Collects the metrics of a queue in a registry.
 
     Args:
-        queue: the queue. Runs are counted in this process, so make this in the process of the worker.
+        queue: the queue. Runs are counted in this process, so make this in the process of the worker. If it has shards by now,
+            all metrics have the label `shard`.
         registry: where to collect. Without it, a new one.
 
     Example:
@@ -70,14 +74,23 @@ class Metrics:
 
     def __init__(self, queue: Queue, registry: CollectorRegistry | None = None) -> None:
         self.registry: CollectorRegistry = registry or CollectorRegistry()
-        runs = Counter("sqlqueue_runs", "Ended runs. Lost ones ended after their lease.", ["name", "status"], registry=None)
-        seconds = Histogram("sqlqueue_run_seconds", "How long handlers have run.", ["name"], registry=None, buckets=SECONDS)
-        queue.on(FinalEvent)(lambda event: runs.labels(event.name, STATUSES[type(event)]).inc())
-        queue.on(JobAttempted)(lambda event: seconds.labels(event.name).observe(event.seconds))
-        errors = Counter("sqlqueue_settlement_errors", "Failed tries at writing the outcome of a job.", registry=self.registry)
-        queue.on(SettlementFailed)(lambda event: errors.inc(event.jobs))
-        self.registry.register(_Runs(parts_of(queue).registry, runs, seconds))
-        self.registry.register(_Queues(queue))
+        parts = parts_of(queue)
+        shards = parts.shards or ({} if parts.database.shard is None else {parts.database.shard: queue})
+        label = ["shard"] if shards else []
+        runs = Counter("sqlqueue_runs", "Ended runs. Lost ones ended after their lease.", ["name", "status", *label], registry=None)
+        seconds = Histogram("sqlqueue_run_seconds", "How long handlers have run.", ["name", *label], registry=None, buckets=SECONDS)
+        errors = Counter("sqlqueue_settlement_errors", "Failed tries at writing the outcome of a job.", label, registry=self.registry)
+
+        def on(kind: type[Event], count: Callable[..., object]) -> None:
+            queue.on(kind)(lambda event: count(event, event.shard) if event.shard in shards else None if shards else count(event))
+
+        on(FinalEvent, lambda event, *shard: runs.labels(event.name, STATUSES[type(event)], *shard).inc())
+        on(JobAttempted, lambda event, *shard: seconds.labels(event.name, *shard).observe(event.seconds))
+        on(SettlementFailed, lambda event, *shard: (errors.labels(*shard) if shard else errors).inc(event.jobs))
+        for name in shards:
+            errors.labels(name)
+        self.registry.register(_Runs(parts.registry, runs, seconds, [(name,) for name in shards] or [()]))
+        self.registry.register(_Shards(shards) if shards else _Queues(queue))
 
     def asgi_app(self) -> Callable[..., Any]:
         """
@@ -125,7 +138,8 @@ class _Runs(Collector):
     Exports zeros for registered jobs that have not run: `increase()` misses a counter that first appears at 1.
     """
 
-    def __init__(self, jobs: Registry, runs: Counter, seconds: Histogram) -> None:
+    def __init__(self, jobs: Registry, runs: Counter, seconds: Histogram, shards: Sequence[tuple[str, ...]]) -> None:
+        self._shards = shards
         self._jobs = jobs
         self._runs = runs
         self._seconds = seconds
@@ -135,10 +149,10 @@ class _Runs(Collector):
 
     def collect(self) -> list[Metric]:
         for names in self._jobs.queues().values():  # at each scrape, as jobs may be registered later
-            for name in names:
-                self._seconds.labels(name)
+            for name, shard in product(names, self._shards):
+                self._seconds.labels(name, *shard)
                 for status in STATUSES.values():
-                    self._runs.labels(name, status)
+                    self._runs.labels(name, status, *shard)
         return [*self._runs.collect(), *self._seconds.collect()]
 
 
@@ -186,7 +200,7 @@ class _Queues(Collector):
         except (SQLAlchemyError, SqlQueueError):
             is_up = 0
         yield from (jobs, blocked, oldest, lag, failed, exact, workers)
-        yield GaugeMetricFamily("sqlqueue_database_up", "Whether the database has answered this scrape.", value=is_up)
+        yield _up(is_up)
 
     def _count_queued(self) -> tuple[dict[str, QueueStats], bool]:
         """
@@ -235,6 +249,31 @@ class _Queues(Collector):
         self._seen = dict.fromkeys([*(name for name in self._seen if name not in stats), *stats][-MAX_REMEMBERED_QUEUES:])
         names = {*stats, *self._seen, *parts_of(self._queue).registry.queues()}
         return [stats.get(name) or QueueStats(name, 0, 0, 0, 0, None) for name in sorted(names)]
+
+
+class _Shards(Collector):
+    """
+    The gauges of all shards. One that does not answer has only `sqlqueue_database_up`.
+    """
+
+    def __init__(self, shards: Mapping[str, Queue]) -> None:
+        self._collectors = {name: _Queues(shard) for name, shard in shards.items()}
+
+    def describe(self) -> list[Any]:
+        return []
+
+    def collect(self) -> list[Metric]:
+        merged: dict[str, Metric] = {}
+        for name, answer in ask_shards(self._collectors, lambda name: list(self._collectors[name].collect())).items():
+            for family in [_up(0)] if isinstance(answer, Exception) else answer:
+                total = merged.setdefault(family.name, Metric(family.name, family.documentation, family.type))
+                for sample in family.samples:
+                    total.add_sample(sample.name, {**sample.labels, "shard": name}, sample.value)
+        return list(merged.values())
+
+
+def _up(value: int) -> GaugeMetricFamily:
+    return GaugeMetricFamily("sqlqueue_database_up", "Whether the database has answered this scrape.", value=value)
 
 
 def _age(since: datetime | None, moment: datetime) -> float:

@@ -100,7 +100,7 @@ class Batches:
         running = current_job()
         if running is None or id is None or running.batch != id:
             raise OptionError(f"only a running member can add jobs to a batch, and this code does not run in a member of batch {id}")
-        return self._pusher.push_workflows(session, members, id).count
+        return self._pusher.routed(session, "add", [running.shard]).push_workflows(session, members, id).count
 
     async def add_async(self, session: AnyAsyncSession, id: int | None, jobs: Iterable[Workflow], /) -> int:
         """

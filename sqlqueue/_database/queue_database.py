@@ -5,19 +5,24 @@ The database that a queue lives in, and the sessions and connections to it.
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext
+from copy import copy
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
+from .._jobs.options import check_queue_name
 from ..errors import NotConfigured, NotTransactional, OptionError
-from . import consumer_url, producer_engine
+from . import consumer_url, producer_engine, schema_of
 from .connections import zope
+from .connections.addresses import Likeness, likeness
 from .connections.async_engines import OwnAsyncEngines, pool_capacity
-from .connections.sessions import jobs_bind
+from .connections.sessions import is_sharded, jobs_bind, pinned, sync_session
 from .connections.transactions import TRIES, OwnEngine, Run, Transactions
 from .expressions import now
 from .schema import Tables
@@ -50,11 +55,18 @@ class QueueDatabase:
         """The tables for built-in middleware. None if the queue has no database."""
         self.lost_claims: list[Any] = []
         """Claims of this process whose COMMIT got no answer. They outlive their worker's run, so that the next one returns their jobs."""
+        self.shard: str | None = None
+        self.shards: dict[str, QueueDatabase] = {}
+        """Those of the queue, this one included if it is one. A queue with shards has no database of its own."""
+        self._likeness: WeakKeyDictionary[sa.Pool, dict[str | None, Likeness]] = WeakKeyDictionary()
+        """By pool and schema."""
         self._transactions: Transactions | None = None
         self._producer: OwnEngine | None = None
         self._async_source: AsyncEngine | OwnAsyncEngines | None = None
 
     def __str__(self) -> str:
+        if self.has_shards:
+            return ", ".join(f"{name}={one}" for name, one in self.shards.items())
         url = self.source if isinstance(self.source, URL) else getattr(self.source, "url", None)
         return url.render_as_string(hide_password=True) if url is not None else "not configured"
 
@@ -62,7 +74,62 @@ class QueueDatabase:
     def is_configured(self) -> bool:
         return self.source is not None
 
-    def configure(self, engine: str | URL | Engine | AsyncEngine, *, session_factory: SessionFactory | None = None) -> None:
+    @property
+    def has_shards(self) -> bool:
+        return self.shard is None and bool(self.shards)
+
+    def on_shard(self, name: str | None) -> QueueDatabase:
+        """
+        Raises:
+            OptionError: there is no such shard.
+        """
+        if not isinstance(name, str) or name not in self.shards:
+            raise OptionError(f"shard must be one of {', '.join(self.shards)}" if self.shards else "shard: this queue has no shards")
+        return self.shards[name]
+
+    def configure_shards(self, engines: Mapping[str, Any], session_factory: SessionFactory | None) -> None:
+        """
+        Raises:
+            NotConfigured: it was configured differently before.
+            OptionError: a name or a database is not valid.
+        """
+        if not isinstance(engines, Mapping) or not engines:
+            raise OptionError('shards must be URLs or engines by name, as in {"eu": eu_engine, "us": us_url}')
+        if self.source is not None or (self.shards and self.shards.keys() != engines.keys()):
+            raise NotConfigured(f"this queue is configured for {self} already")
+        shards: dict[str, QueueDatabase] = {}
+        for name, engine in engines.items():
+            shard = self.shards.get(check_queue_name(name, "shards: each key")) or copy(self)
+            if shard.shard is None:
+                shard.shard, shard.lost_claims = name, []
+            try:
+                shard.configure(engine)
+            except OptionError as error:
+                raise OptionError(f"shard {name}: {error}") from None
+            if twin := next((other for other, one in shards.items() if _same(one.source, shard.source)), None):
+                raise OptionError(f"shards: {twin} and {name} are the same database")
+            shards[name] = shard
+        self.shards.update(shards)
+        for one in (self, *shards.values()):
+            one.session_factory = session_factory or one.session_factory
+
+    def likeness(self, bind: Engine | sa.Connection) -> Likeness:
+        """
+        How much speaks for it that this leads to the queue's tables.
+        """
+        known, schema = self._likeness.setdefault(bind.engine.pool, {}), schema_of(bind, self.tables.jobs)
+        if schema not in known:
+            ours = schema_of(self.source, self.tables.jobs) if isinstance(self.source, Engine) else self.tables.jobs.schema
+            known[schema] = likeness(self.source, bind.engine) if schema == ours else Likeness.NOTHING
+        return known[schema]
+
+    def recognize(self, bind: Engine | sa.Connection) -> None:
+        """
+        Remember that this has been found to lead to the queue's tables.
+        """
+        self._likeness.setdefault(bind.engine.pool, {})[schema_of(bind, self.tables.jobs)] = Likeness.LOGIN
+
+    def configure(self, engine: Any, *, session_factory: SessionFactory | None = None) -> None:
         """
         Set the database of the queue.
 
@@ -71,7 +138,7 @@ class QueueDatabase:
             OptionError: not the URL of a database that sqlqueue serves.
         """
         source = _source(engine)
-        if self.source is not None and not _same(self.source, source):
+        if self.has_shards or (self.source is not None and not _same(self.source, source)):
             raise NotConfigured(f"this queue is configured for {self} already; use a second Queue for a second database")
         if self.source is None:
             self._set_source(engine)
@@ -82,6 +149,8 @@ class QueueDatabase:
         """
         Change the database of the queue while it is not in use.
         """
+        if self.has_shards:
+            raise OptionError("url: this queue has shards, and each has its own database")
         self.close()
         self.lost_claims.clear()
         self._set_source(engine)
@@ -90,6 +159,8 @@ class QueueDatabase:
         """
         Close the queue's own connections. The application's engine stays open.
         """
+        for shard in self.shards.values() if self.has_shards else ():
+            shard.close()
         if self._transactions is not None:
             self._transactions.close()
         if self._producer is not None:
@@ -113,6 +184,7 @@ class QueueDatabase:
 
     def _set_source(self, engine: str | URL | Engine | AsyncEngine) -> None:
         self.source = source = _source(engine)
+        self._likeness = WeakKeyDictionary()
         self._async_source = OwnAsyncEngines(engine) if isinstance(engine, str | URL) else None if isinstance(engine, Engine) else engine
         self._transactions = Transactions(source)
         self.store = KeyStore(self.tables, self._transactions.read, self._transactions.write)
@@ -161,8 +233,13 @@ class QueueDatabase:
 
     def _configured(self) -> Transactions:
         if self._transactions is None:
-            raise NotConfigured(NOT_CONFIGURED)
+            raise self._lack_of_database()
         return self._transactions
+
+    def _lack_of_database(self) -> NotConfigured:
+        if self.shards:
+            return NotConfigured(f"this queue has shards, and this needs one of them: use queue.shard(…) with {', '.join(self.shards)}")
+        return NotConfigured(NOT_CONFIGURED)
 
     def new_session(self, kind: type[Session] = Session) -> Session:
         """
@@ -173,6 +250,34 @@ class QueueDatabase:
         """
         session: Session | None = self._from_factory(is_async=False)
         return kind(self._writing_engine()) if session is None else session
+
+    def pin(self, session: Session) -> AbstractContextManager[None]:
+        """
+        On a shard, keep a session from `new_session` there inside the block.
+        """
+        return nullcontext() if self.shard is None else pinned(session, self.shard, self._writing_engine())
+
+    async def pin_async(self, session: AsyncSession) -> AbstractContextManager[None]:
+        if self.shard is None:
+            return nullcontext()
+        return pinned(session, self.shard, None if self._async_source is None else await self._async_engine())
+
+    def factory_engine(self, *, is_async: bool) -> Engine | None:
+        """
+        Where a sessionmaker of this kind sends jobs. None if that does not show before a job runs: a function may need the job.
+
+        Raises:
+            NotTransactional: it makes a ShardedSession that has no such shard.
+        """
+        factory: Any = getattr(self.session_factory, "session_factory", self.session_factory)  # a scoped session has one inside
+        if not (is_async_instance(factory, "async_sessionmaker") if is_async else isinstance(factory, sessionmaker)):
+            return None
+        try:
+            session: Any = sync_session(factory())
+        except Exception:  # a class of the application's may need the job too
+            return None
+        bind = jobs_bind(session, self.tables, self.shard) if is_sharded(session) else session.bind
+        return bind if isinstance(bind, Engine) else None
 
     def check_sessions(self) -> None:
         """
@@ -193,7 +298,7 @@ class QueueDatabase:
         """
         if (made := self._from_factory(is_async=False)) is None:
             return self._writing_engine().connect()
-        with made as session:
+        with made as session, self.pin(session):
             engine = self._engine_of(session)
         return engine.connect()
 
@@ -213,7 +318,9 @@ class QueueDatabase:
 
         if (session := self._from_factory(is_async=True)) is None:
             return await (await self._async_engine()).connect()
-        return await AsyncEngine(self._engine_of(session.sync_session)).connect()
+        with await self.pin_async(session):
+            engine = self._engine_of(session.sync_session)
+        return await AsyncEngine(engine).connect()
 
     def check_async_sessions(self) -> None:
         """
@@ -249,7 +356,7 @@ class QueueDatabase:
 
     def _checked_async_source(self) -> AsyncEngine | OwnAsyncEngines:
         if self._async_source is None:
-            raise NotConfigured(NOT_CONFIGURED if self.source is None else NOT_ASYNC)
+            raise self._lack_of_database() if self.source is None else NotConfigured(NOT_ASYNC)
         return self._async_source
 
     def _engine_of(self, session: Session) -> Engine:
@@ -261,7 +368,7 @@ class QueueDatabase:
     def _writing_engine(self) -> Engine:
         source = self.source
         if source is None or self._producer is None:
-            raise NotConfigured(NOT_CONFIGURED)
+            raise self._lack_of_database()
         return source if isinstance(source, Engine) and not source.dialect.is_async else self._producer.get()
 
 
@@ -284,7 +391,7 @@ def _source(engine: Any) -> URL | Engine:
     raise OptionError(f"engine must be a database URL, an Engine or an AsyncEngine, got {type(engine).__name__}")
 
 
-def _same(one: URL | Engine, other: URL | Engine) -> bool:
+def _same(one: URL | Engine | None, other: URL | Engine | None) -> bool:
     return one is other or (isinstance(one, URL) and one == other)
 
 

@@ -60,7 +60,11 @@ def open_session(database: QueueDatabase, kind: SessionType) -> HandlerSession:
     if is_async_type(kind):
         return await_only(_open_async(database, kind))
     session = database.new_connection() if issubclass(kind, sa.Connection) else checked_session(database.new_session(kind))
-    return HandlerSession(session, session)
+    opened = HandlerSession(session, session)
+    if database.shard is not None and isinstance(session, Session):
+        (scope := contextlib.ExitStack()).enter_context(database.pin(session))
+        opened.on_close = scope.close
+    return opened
 
 
 def open_within_share(database: QueueDatabase, kind: SessionType) -> HandlerSession:
@@ -96,12 +100,10 @@ async def _open_async(database: QueueDatabase, kind: SessionType) -> HandlerSess
         assert connection.sync_connection is not None
         return HandlerSession(connection, connection.sync_connection)
     session = await database.new_async_session(kind)
-    opened = HandlerSession(session, session.sync_session)
+    (scope := contextlib.ExitStack()).enter_context(await database.pin_async(session))
     if isinstance(scoped := database.session_factory, async_scoped_session):
-        scope = contextlib.ExitStack()
         scope.enter_context(registered(scoped, session))
-        opened.on_close = scope.close
-    return opened
+    return HandlerSession(session, session.sync_session, scope.close)
 
 
 def checked_session(made: Any) -> Session:

@@ -18,6 +18,7 @@ from sqlalchemy.orm import Session
 from sqlalchemy.pool import Pool, QueuePool
 
 from .._database.connections.async_engines import pool_capacity
+from .._database.connections.sessions import is_sharded, jobs_bind
 from .._database.schema import Tables
 from .greenlets import await_only
 from .loop_pools import has_separate_pools
@@ -36,7 +37,7 @@ def take_share(session: Session, tables: Tables) -> Callable[[], object]:
     Raises:
         sqlalchemy.exc.TimeoutError: the pool's timeout has passed.
     """
-    engine = session.bind or session.get_bind(clause=sa.update(tables.jobs))
+    engine = jobs_bind(session, tables) if is_sharded(session) else session.bind or session.get_bind(clause=sa.update(tables.jobs))
     if not isinstance(engine, sa.Engine) or not isinstance(pool := engine.pool, QueuePool) or not (capacity := pool_capacity(engine)):
         return lambda: None
     loop = asyncio.get_running_loop() if engine.dialect.is_async else None

@@ -18,11 +18,13 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from .._database import database_of, failover_during, is_temporary
+from .._database.connections.addresses import Likeness
 from .._database.connections.sessions import producer_connection
 from .._database.dialects.orphans import mark, unmark
 from .._database.errors import is_serialization_failure
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
+from .._database.shards import has_row, leads_elsewhere
 from .._jobs.delivery import Delivery
 from .._jobs.failure import chain
 from .._jobs.findings import Fault
@@ -63,7 +65,7 @@ def run_in_session(
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
     delivery = run.delivery
-    opened, connection, is_locked = _begin(partial(open_session, database, kind), database.tables, delivery, run.host)
+    opened, connection, is_locked = _begin(partial(open_session, database, kind), database, run)
     transaction = _Transaction(database.tables, delivery, opened.sync, connection, run.host, is_locked=is_locked)
     run.held.has_lock, opened.commit_page = transaction.has_lock, transaction.commit_page
     try:
@@ -239,7 +241,7 @@ def was_committed(
 
 
 def _begin(
-    open_session: Callable[[], HandlerSession], tables: Tables, delivery: Delivery, host: Host
+    open_session: Callable[[], HandlerSession], database: QueueDatabase, run: HandlerRun
 ) -> tuple[HandlerSession, sa.Connection, bool]:
     """
     Open a session or Connection in a transaction. Returns it, the connection it uses, and whether the job's row is locked.
@@ -247,9 +249,15 @@ def _begin(
     A lock costs a statement, and keeps the job from being renewed and returned, so it is taken only where it is needed.
     """
     opened: HandlerSession | None = None
+    tables, delivery, host = database.tables, run.delivery, run.host
     try:
         opened = open_session()
         connection = _connection_of(opened.sync, tables)
+        is_unknown = database.session_factory is not None and database.likeness(connection) < Likeness.LOGIN
+        if is_unknown and host.store is not None and host.test_connection is None:
+            _check_destination(connection, database, run)
+            opened.sync.rollback()  # or that read would have fixed the handler's snapshot
+            connection = _connection_of(opened.sync, tables)
         database_of(connection.dialect).guard(connection)
         if host.is_child:
             mark(connection, (delivery.id, delivery.token))
@@ -267,6 +275,19 @@ def _begin(
         if is_temporary(error):
             raise NotStarted(str(getattr(error, "orig", None) or error)) from error
         raise
+
+
+def _check_destination(connection: sa.Connection, database: QueueDatabase, run: HandlerRun) -> None:
+    """
+    Look for the job through an engine of `session_factory` that is new to the queue. Its URL cannot tell: it may be that of a pooler.
+
+    Raises:
+        NotStarted: the job is not there.
+    """
+    jobs = database.tables.jobs.c
+    if not has_row(connection, sa.select(jobs.id).where(jobs.id == run.delivery.id, jobs.reserved_token == run.delivery.token)):
+        raise NotStarted(f"{leads_elsewhere(database, connection)}, or the job's lease has ended")
+    database.recognize(connection)
 
 
 def _connection_of(session: Session | sa.Connection, tables: Tables) -> sa.Connection:

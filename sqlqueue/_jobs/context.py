@@ -44,6 +44,7 @@ class JobContext:
     _lost: bool = field(default=False, init=False, repr=False, compare=False)
     _cursor: str | None = field(default=None, init=False, repr=False, compare=False)
     _stopping: bool = field(default=False, init=False, repr=False, compare=False)
+    _shard: str | None = field(default=None, init=False, repr=False, compare=False)
 
     def __init__(
         self,
@@ -59,6 +60,7 @@ class JobContext:
         cursor: Any = None,
         stopping: bool = False,
         _job: HandlerRun | None = None,
+        shard: str | None = None,
     ) -> None:
         """
         Workers make contexts. A test can make one to call a handler with, also one that is `lost` or `stopping`, or has a `cursor`.
@@ -67,7 +69,7 @@ class JobContext:
         self.attempt, self.max_attempts = attempt, max_attempts
         self.headers = {} if headers is None else headers
         self.deadline = deadline
-        self._lost, self._job = lost, _job
+        self._lost, self._job, self._shard = lost, _job, shard
         self._cursor, self._stopping = None if cursor is None else _encode_cursor(cursor), stopping
 
     @property
@@ -94,6 +96,13 @@ class JobContext:
         Why the lease is lost, for people. `"it was cancelled"` after a call of `queue.cancel`.
         """
         return None if self._job is None else self._job.held.lost_because
+
+    @property
+    def shard(self) -> str | None:
+        """
+        The shard that the job is on, for `queue.shard`. None if the queue has no shards.
+        """
+        return self._shard if self._job is None else self._job.host.shard
 
     @property
     def batch(self) -> int | None:

@@ -39,6 +39,8 @@ class Pushed:
     """The id of the new job, or of the job that holds the unique key."""
     created: bool
     """False when another job holds the unique key. Then nothing was written, or with `on_conflict="replace"` that job was changed."""
+    shard: str | None = field(default=None, repr=False)
+    """The shard on which the id is valid. None if the queue has no shards."""
 
 
 class Routes(Protocol):
@@ -75,7 +77,7 @@ class PushTarget(Protocol):
     def check_session(self, session: object, method: str, /) -> None: ...
     def push(self, session: AnySession, job: BoundJob, /) -> Pushed: ...
     def push_workflow(self, session: AnySession, workflow: Any, /) -> Pushed | None: ...
-    def delete(self, session: AnySession, wanted: int | str, /) -> bool: ...
+    def delete(self, session: AnySession, wanted: int | str, shard: str | None, /) -> bool: ...
     async def run_sync(self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T], /) -> T: ...
 
 
@@ -249,6 +251,7 @@ class Job(Generic[P, R_co]):
             ordered_by: a text. Jobs with the same one run one at a time, in the order of their pushes.
             fair_by: a text, such as a tenant's id. Among the due jobs of one queue and priority, these keys take turns.
             timeout: how long the handler may run, in seconds or as a timedelta. It wins over that of the code.
+            shard: the shard to push on, where the session does not tell: for a ShardedSession, and for `enqueue_now`.
 
         Raises:
             OptionError: an option is not valid. Options that contradict each other are found at the push.
@@ -356,7 +359,7 @@ class Job(Generic[P, R_co]):
         """
         self._pusher.check_session(session, "delete")
         check_text(unique.text if isinstance(unique, Key) else unique, "unique", "Key(…) or a text that is not empty")
-        return self._pusher.delete(session, stored_key(unique, self.name))
+        return self._pusher.delete(session, stored_key(unique, self.name), self._push_options().shard)
 
     async def delete_async(self, session: AnyAsyncSession, /, *, unique: str | Key) -> bool:
         """

@@ -287,6 +287,8 @@ class PushOptions:
     timeout: float | None = _option(_check_timeout)
     """Only that of a push. A decorator's or a route's is read from the code."""
     fair_by: str | None = _option(lambda value, name: check_text(value, name, "a text that is not empty"))
+    shard: str | None = _option(check_queue_name)
+    """Where the row is written. It is not stored."""
 
     @property
     def stored_headers(self) -> Mapping[str, str] | None:
@@ -381,6 +383,7 @@ class PushOptionValues(TypedDict, total=False):
     ordered_by: str
     fair_by: str
     timeout: float | timedelta
+    shard: str
 
 
 class JobOptionValues(PushOptionValues, total=False):

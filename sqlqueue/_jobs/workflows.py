@@ -10,7 +10,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar, cast
 
 from ..errors import ArgumentError, OptionError
 from .job import NOTHING, BoundJob, Job, Pushable, Pushed, PushTarget
@@ -34,10 +34,12 @@ __all__ = [
     "pack",
     "replace_jobs",
     "replace_payloads",
+    "shards_in",
     "split",
     "starting",
     "unpack",
     "with_headers",
+    "with_shard",
 ]
 
 MAX_LINKS = 100
@@ -120,6 +122,7 @@ class Batch(_Workflow):
 
 
 Workflow: TypeAlias = BoundJob | Chain | Batch
+W = TypeVar("W", bound=Workflow)
 CALLBACKS = ("on_success", "on_failure", "on_finish")
 
 
@@ -262,6 +265,17 @@ def with_headers(item: Workflow, headers: Mapping[str, str]) -> Workflow:
     return replace_jobs(item, add)
 
 
+def with_shard(item: W, shard: str | None) -> W:
+    return cast(W, replace_jobs(item, lambda job: replace(job, options=replace(job.options, shard=shard)))) if shard else item
+
+
+def shards_in(*items: Workflow) -> set[str]:
+    """
+    The shards that the jobs name.
+    """
+    return {job.options.shard for item in items for job in jobs_in(item) if job.options.shard is not None}
+
+
 def starting(item: Workflow) -> Iterator[BoundJob]:
     """
     The jobs that can start as soon as the workflow is pushed.
@@ -286,7 +300,7 @@ def split(item: Workflow) -> tuple[BoundJob | Batch, str | None]:
 
 # --- as it is stored --------------------------------------------------------------------------------------------------
 
-STORED = tuple(one.name for one in fields(PushOptions) if one.name not in ("unique", "unique_until", "unique_for", "on_conflict"))
+STORED = tuple(one.name for one in fields(PushOptions) if one.name not in ("unique", "unique_until", "unique_for", "on_conflict", "shard"))
 
 
 def pack(item: Workflow) -> str:

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, cast
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
@@ -20,6 +20,7 @@ from .._database.connections.sessions import check_session, jobs_bind, sync_sess
 from .._database.queue_database import QueueDatabase, is_async_instance
 from .._jobs.context import current_run
 from .._jobs.job import Pushable, Pushed
+from .._jobs.workflows import Workflow, shards_in, with_shard
 from ..errors import LockTimeout, NotTransactional, OptionError
 from .after_commit import OpenTransaction, following
 from .run_sessions import RunSessions, sessions_of
@@ -89,10 +90,11 @@ class Enqueuer:
         if sessions is None or sessions.handler is None:
             return None
         database, argument, session = sessions.handler
-        if database is self._database or not self._database.is_configured:
+        if database.shards is self._database.shards or not (self._database.is_configured or self._database.shards):  # of one queue
             return argument
         bind = jobs_bind(session, database.tables) if isinstance(session, Session) else session
-        return argument if is_same_database(self._database.source, bind.engine) else None
+        ours = self._database.shards.values() or [self._database]
+        return argument if any(is_same_database(one.source, bind.engine) for one in ours) else None
 
     def _current(self, method: str) -> object:
         """
@@ -134,19 +136,30 @@ class Enqueuer:
         """
         Returns the call that pushes and commits, and the application's engine if it has to use that.
         """
-        sessions = _run_sessions()
+        sessions, database, run = _run_sessions(), self._database, current_run()
+        if database.shards:
+            database, work = self._choose_shard(cast(Workflow, work), None if run is None else run.host.shard)
         if self._is_faked():
             return partial(work.push, None), None  # type: ignore[arg-type]
-        if sessions is not None and (connection := sessions.test_connection) is not None:
+        is_here = run is not None and database.shard in (None, run.host.shard)
+        if is_here and sessions is not None and (connection := sessions.test_connection) is not None:
             return partial(work.push, connection), connection.engine
-        if (engine := self._database.in_memory_engine) is not None:
+        if (engine := database.in_memory_engine) is not None:
             return partial(_push_in_memory, work, engine), engine
-        if not database_of(self._database.engine.dialect).locks_rows and self._holds_write_lock(sessions):
+        if not database_of(database.engine.dialect).locks_rows and self._holds_write_lock(sessions, database):
             raise _own_lock_error()
-        push = partial(self._push_and_commit, work)
-        return push if (run := current_run()) is None else run.shielded(push), None
+        push = partial(self._push_and_commit, work, database)
+        return push if run is None else run.shielded(push), None
 
-    def _holds_write_lock(self, sessions: RunSessions | None) -> bool:
+    def _choose_shard(self, work: Workflow, running: str | None) -> tuple[QueueDatabase, Workflow]:
+        """
+        The one that the work names, or else that of the running job.
+        """
+        if len(names := shards_in(work) or {running} & self._database.shards.keys()) != 1:
+            raise OptionError("shard: enqueue_now() has no session that tells the shard, so name one with options(shard=…)")
+        return self._database.on_shard(name := names.pop()), with_shard(work, name)
+
+    def _holds_write_lock(self, sessions: RunSessions | None, database: QueueDatabase) -> bool:
         """
         Whether the caller is known to have locked the whole database. Otherwise that shows after the wait for the lock.
         """
@@ -156,17 +169,17 @@ class Enqueuer:
                 bind = jobs_bind(session, self._database.tables)
                 # Asked for its connection, a session may begin, and a BEGIN recipe may take the lock.
                 session = None if bind.engine.dispatch.begin else session.connection(bind_arguments={"bind": bind})
-            if isinstance(session, sa.Connection) and is_same_database(self._database.source, session.engine):
+            if isinstance(session, sa.Connection) and is_same_database(database.source, session.engine):
                 return database_of(session.dialect).holds_write_lock(session)
         return False
 
-    def _push_and_commit(self, work: Pushable) -> Pushed:
+    def _push_and_commit(self, work: Pushable, database: QueueDatabase) -> Pushed:
         """
         Not in the application's pool: requests that each hold a connection and wait for a second one would exhaust it.
         """
-        locks_rows = database_of(self._database.engine.dialect).locks_rows
+        locks_rows = database_of(database.engine.dialect).locks_rows
         try:
-            pushed, opened = self._database.write(partial(_push, work), tries=2 if locks_rows else 1)  # again on a new connection
+            pushed, opened = database.write(partial(_push, work), tries=2 if locks_rows else 1)  # again on a new connection
         except DBAPIError as error:
             if kind_of(error) is not ErrorKind.CONFLICT:
                 raise

@@ -7,6 +7,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from copy import copy
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -23,6 +24,7 @@ from .._database import database_of
 from .._database.connections.sessions import check_async, check_session, producer_connection
 from .._database.expressions import microseconds
 from .._database.queue_database import QueueDatabase
+from .._database.shards import find_shard
 from .._database.versions import require_v3
 from .._jobs.backoff import seconds
 from .._jobs.headers import Headers
@@ -31,7 +33,7 @@ from .._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_j
 from .._jobs.registry import Registry
 from .._jobs.session_types import AnySession
 from .._jobs.stored_keys import former_once_key, stored_once_key
-from .._jobs.workflows import Workflow, jobs_in, replace_jobs, starting
+from .._jobs.workflows import Workflow, jobs_in, replace_jobs, shards_in, starting, with_shard
 from .._lifecycle.deleting import delete_job
 from .._lifecycle.enqueue import Written, enqueue
 from .._telemetry import tracing
@@ -40,7 +42,7 @@ from .._unique.taking import is_taken, take_once
 from .._workflows.chains import check_stored_size
 from .._workflows.counts import Change, append_changes
 from .._workflows.nesting import check_may_add
-from ..errors import ArgumentError, UnknownJob
+from ..errors import ArgumentError, OptionError, UnknownJob
 from ..events import Event, JobCommitted, JobPushed, JobPushing
 from .after_commit import LocalWakeups, OpenTransaction, follow_transaction, open_transaction
 from .enqueuer import Enqueuer
@@ -81,7 +83,7 @@ class Interceptor(Protocol):
 
 class Pusher:
     """
-    Writes jobs on the caller's connection, in the caller's transaction.
+    Writes jobs on the caller's connection, in the caller's transaction. That of a queue with shards hands each call to that of a shard.
     """
 
     def __init__(self, database: QueueDatabase, registry: Registry, listeners: Listeners, *, max_payload: int) -> None:
@@ -91,11 +93,38 @@ class Pusher:
         self.registry = registry
         self.has_pushed: bool = False
         self.enqueuer: Enqueuer = Enqueuer(database, lambda: self._takes_any_session)
+        self.root: Pusher = self
+        """That of the whole queue."""
+        self.shard: str | None = None
+        self._shards: Mapping[str, Pusher] = {}
+        self._database = database
         self._tables = database.tables
         self._listeners = listeners
         self._max_payload = max_payload
         self._lock = threading.Lock()
         self._interceptors: tuple[Interceptor, ...] = ()
+
+    def add_shard(self, name: str, listeners: Listeners) -> Pusher:
+        pusher = copy(self)
+        pusher.shard, pusher.local_wakeups = name, LocalWakeups()
+        pusher._shards, pusher._listeners, pusher._interceptors = {}, listeners, ()  # noqa: SLF001  # a Pusher
+        self._shards = {**self._shards, name: pusher}
+        return pusher
+
+    def routed(self, session: object, method: str, named: Iterable[str | None] = ()) -> Pusher:
+        """
+        The pusher of the shard that a call is for, or else this one.
+        """
+        name = find_shard(self._database, session, named, method, connects=not self._takes_any_session) if self._shards else None
+        return self if name is None else self._shards[name]
+
+    def connection(self, session: object, method: str) -> sa.Connection:
+        """
+        The caller's connection. See `producer_connection`.
+        """
+        if self.shard is not None:
+            find_shard(self._database, session, [self.shard], method)
+        return producer_connection(session, self._tables, method, self.shard)
 
     @contextmanager
     def intercepted_by(self, interceptor: Interceptor) -> Iterator[None]:
@@ -167,19 +196,21 @@ class Pusher:
         """
         Write one job.
         """
+        if self._shards and (pusher := self.routed(session, "push", [job.options.shard])) is not self:
+            return pusher.push(session, job)
         job = self._prepare(job, {})
         if (recipient := self.recipient(session)) is not None:
-            return recipient.push(session, job)
+            return self._placed(recipient.push(session, with_shard(job, self.shard)))
         if isinstance(session, scoped_session):
             session = session()
         opened = open_transaction(session)
-        connection = opened.connection() if opened is not None and opened.tables is self._tables else None
+        connection = opened.connection() if opened is not None and opened.tables is self._tables and self.shard is None else None
         # Checked at the first push of the transaction. A savepoint only exists once the session was asked for the connection in it.
         # A listener of the commit may push before ours has forgotten the transaction.
         if opened and connection and connection.in_transaction() and not cast(Session, session).in_nested_transaction():
             wakes = opened.wakes
         else:
-            connection = producer_connection(session, self._tables, "push")
+            connection = self.connection(session, "push")
             wakes = database_of(connection.dialect).wakes_by_push(connection)
         if self._listeners.kinds:
             self._emit(JobPushing, job)
@@ -190,19 +221,21 @@ class Pusher:
         if pushed.created or job.options.on_conflict == "replace":
             opened = opened or follow_transaction(session, connection, self._tables, wakes)
             self._after_writing(opened, [job], [(job, pushed.id)] if pushed.created else [])
-        return pushed
+        return pushed if self.shard is None else self._placed(pushed)
 
     def push_many(self, session: AnySession, jobs: Sequence[BoundJob], method: str) -> int:
         """
         Write many jobs. Returns how many are new.
         """
+        if (pusher := self.routed(session, method, (job.options.shard for job in jobs if isinstance(job, BoundJob)))) is not self:
+            return pusher.push_many(session, jobs, method)
         filled: dict[tuple[str, int], PushOptions] = {}
         jobs = [self._prepare(job, filled) for job in jobs]
         if (recipient := self.recipient(session)) is not None:
-            return sum(recipient.push(session, job).created for job in jobs)
+            return sum(recipient.push(session, with_shard(job, self.shard)).created for job in jobs)
         if isinstance(session, scoped_session):
             session = session()
-        connection = producer_connection(session, self._tables, method)
+        connection = self.connection(session, method)
         wakes = database_of(connection.dialect).wakes_by_push(connection)
         if self._listeners.kinds:
             for job in jobs:
@@ -216,7 +249,7 @@ class Pusher:
 
     def push_workflows(self, session: AnySession, workflows: Iterable[Workflow], batch: int | None = None) -> Written:
         """
-        Write what can start now of chains, batches and jobs. The rest is written when its time comes.
+        Write what can start now of chains, batches and jobs. The rest is written when its time comes. Call it on a `routed` pusher.
 
         Args:
             batch: the running batch that they become members of.
@@ -224,11 +257,11 @@ class Pusher:
         filled: dict[tuple[str, int], PushOptions] = {}
         workflows = [replace_jobs(workflow, lambda job: self._prepare(job, filled)) for workflow in workflows]
         if (recipient := self.recipient(session)) is not None:
-            pushed = [recipient.push_workflow(session, workflow) for workflow in workflows]
+            pushed = [recipient.push_workflow(session, with_shard(workflow, self.shard)) for workflow in workflows]
             return Written(len(pushed), pushed[-1] if pushed else None)
         if isinstance(session, scoped_session):
             session = session()
-        connection = producer_connection(session, self._tables, "push")
+        connection = self.connection(session, "push")
         wakes = database_of(connection.dialect).wakes_by_push(connection)
         if JobPushing in self._listeners.kinds:
             for job in (job for workflow in workflows for job in starting(workflow)):
@@ -252,15 +285,23 @@ class Pusher:
         """
         `push_workflows` for one chain or batch.
         """
-        return self.push_workflows(session, [workflow]).pushed
+        if self._shards and (pusher := self.routed(session, "push", shards_in(workflow))) is not self:
+            return pusher.push_workflow(session, workflow)
+        pushed = self.push_workflows(session, [workflow]).pushed
+        return pushed and self._placed(pushed)
 
-    def delete(self, session: AnySession, wanted: int | str, /) -> bool:
+    def _placed(self, pushed: Pushed) -> Pushed:
+        return replace(pushed, shard=self.shard)
+
+    def delete(self, session: AnySession, wanted: int | str, shard: str | None = None, /) -> bool:
         """
         Remove a job that is not leased, by its id or its stored unique key.
         """
+        if (pusher := self.routed(session, "delete", [shard])) is not self:
+            return pusher.delete(session, wanted)
         if (recipient := self.recipient(session)) is not None:
             return recipient.delete(session, wanted)
-        connection = producer_connection(session, self._tables, "delete")
+        connection = self.connection(session, "delete")
         with _writing(connection):
             return delete_job(connection, self._tables, self.registry, wanted)
 
@@ -268,11 +309,13 @@ class Pusher:
         """
         Take a key of `Queue.once`. Returns whether it was free.
         """
+        if (pusher := self.routed(session, "once")) is not self:
+            return pusher.once(session, key, expire_after)
         stored = stored_once_key(key)
         kept_for = None if expire_after is None else microseconds(seconds(expire_after, "expire_after"))
         if self._interceptors:
             return self._interceptors[-1].once(session, key, None if kept_for is None else kept_for / 1e6)
-        connection = producer_connection(session, self._tables, "once")  # the keys are where the jobs are
+        connection = self.connection(session, "once")  # the keys are where the jobs are
         with _writing(connection):
             if (former := former_once_key(key)) is not None and is_taken(connection, self._tables, former):
                 return False
@@ -302,6 +345,8 @@ class Pusher:
         """
         if not isinstance(job, BoundJob):
             raise TypeError(f"a bound job is made with job.bind(…), got {type(job).__name__}")
+        if job.options.shard is not None and self._database.on_shard(job.options.shard).shard != self.shard:
+            raise OptionError(f"shard: {job.name} names another shard than {self.shard}")
         if len(job.payload) > self._max_payload:
             self._check_size(job)
         job = job.for_push()
@@ -336,7 +381,7 @@ class Pusher:
             jobs: those that were written or have replaced another job.
             created: those that were written, with their ids if these are known.
         """
-        self.has_pushed = True
+        self.root.has_pushed = True
         if JobPushed in self._listeners.kinds:
             self._emit_all(JobPushed, created)
         if opened is not None and jobs:

@@ -45,6 +45,7 @@ class Host(Protocol):
 
     store: Store | None = None
     """Where checkpoints and built-in middleware write."""
+    shard: str | None = None
     is_stopping: bool = False
     is_child: bool = False
     """Its process may be killed in the middle of a run."""

@@ -9,6 +9,7 @@ import threading
 import traceback
 from collections.abc import Mapping
 from contextlib import suppress
+from copy import copy
 from datetime import tzinfo
 from types import FrameType
 
@@ -28,11 +29,29 @@ class DeclaredSchedules:
     def __init__(self, pusher: Pusher, timezone: tzinfo) -> None:
         self.timezone = timezone
         """That of all cron schedules that name none."""
-        self.by_name: Mapping[str, Schedule] = {}
-        self.has_worker = False
-        """A worker was started in this process. It picks up what is declared later, too."""
+        self.shard: str | None = None
+        self._all: dict[str, Schedule] = {}
+        self._has_worker = threading.Event()
         self._pusher = pusher
         self._lock = threading.Lock()
+
+    @property
+    def by_name(self) -> Mapping[str, Schedule]:
+        return {name: one for name, one in self._all.copy().items() if self.shard is None or one.shard in (None, self.shard)}
+
+    def on_shard(self, name: str) -> DeclaredSchedules:
+        """
+        A view of those that fire on a shard.
+        """
+        view = copy(self)
+        view.shard = name
+        return view
+
+    def note_worker(self) -> None:
+        """
+        A worker was started in this process. It picks up what is declared later, too.
+        """
+        self._has_worker.set()
 
     def add(self, schedule: Schedule) -> None:
         """
@@ -40,10 +59,10 @@ class DeclaredSchedules:
             RegistrationError: another schedule has the name.
         """
         with self._lock:
-            known = self.by_name.get(schedule.name)
-            if known is not None and known.rule != schedule.rule:
+            known = self._all.get(schedule.name)
+            if known is not None and (known.rule, known.shard) != (schedule.rule, schedule.shard):
                 raise RegistrationError(f"two schedules are named {schedule.name}: {known.rule.text}, and {schedule.rule.text}")
-            self.by_name = {**self.by_name, schedule.name: schedule}
+            self._all[schedule.name] = schedule
         if known is None and self._is_late():
             warn(
                 f"schedule {schedule.name} was declared after start-up, so workers in other processes will never run it: declare it in "
@@ -69,7 +88,7 @@ class DeclaredSchedules:
             return False
         if any(_serves_a_request(frame) for frame in frames):
             return True
-        return not self.has_worker and (self._pusher.has_pushed or threading.current_thread() is not threading.main_thread())
+        return not self._has_worker.is_set() and (self._pusher.has_pushed or threading.current_thread() is not threading.main_thread())
 
 
 def _serves_a_request(frame: FrameType) -> bool:

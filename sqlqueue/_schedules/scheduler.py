@@ -51,7 +51,7 @@ class Scheduler:
         self._tables = database.tables
         self._pusher = pusher
         self._declared = declared
-        declared.has_worker = True
+        declared.note_worker()
         self._started: datetime | None = None
         self._in_force_since: dict[str, datetime] = {}
         """For each schedule that this worker has declared, when it last did."""

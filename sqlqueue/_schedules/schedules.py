@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 
 from .._database import database_of
-from .._database.connections.sessions import producer_connection
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Query
 from .._database.versions import has_v2, require_v2
@@ -24,7 +23,7 @@ from .._jobs.options import JOB_NAME, check_integer, check_job_name
 from .._jobs.parsing import parse_timezone
 from .._jobs.registry import Registry
 from .._jobs.session_types import AnySession
-from .._jobs.workflows import Workflow, jobs_in
+from .._jobs.workflows import Workflow, jobs_in, shards_in
 from .._producer.pusher import Pusher
 from ..errors import OptionError
 from .declared import DeclaredSchedules
@@ -86,11 +85,12 @@ class Schedules:
         schedule = make_schedule("set", name, what, every, zone, default_zone=self._declared.timezone, catch_up=catch_up, overlap=overlap)
         if name in self._declared.by_name:
             raise OptionError(f"name: the code declares a schedule {name}, so a stored one needs another name")
-        work = self._pusher.prepared(schedule.work())
+        pusher = self._pusher.routed(session, "set", shards_in(schedule.work()))
+        work = pusher.prepared(schedule.work())
         schedule = replace(schedule, work=lambda: work)
         definition = encode(schedule)
-        if (recipient := self._pusher.recipient(session)) is None:
-            with self._writing(session, "set") as connection:
+        if (recipient := pusher.recipient(session)) is None:
+            with self._writing(pusher.connection(session, "set")) as connection:
                 require_v2(connection, self._tables, "queue.schedules.set")
                 self._pusher.check_tables(connection, jobs_in(work))
                 store(connection, self._tables, schedule, definition)
@@ -121,9 +121,10 @@ class Schedules:
         """
         self._pusher.check_session(session, "delete")
         check_job_name(name)
-        if (recipient := self._pusher.recipient(session)) is not None:
+        pusher = self._pusher.routed(session, "delete")
+        if (recipient := pusher.recipient(session)) is not None:
             return isinstance(recipient, ScheduleRecorder) and recipient.delete_schedule(name)
-        with self._writing(session, "delete") as connection:
+        with self._writing(pusher.connection(session, "delete")) as connection:
             return self._delete_stored(connection, name)
 
     async def delete_async(self, session: AnyAsyncSession, name: str, /) -> bool:
@@ -219,7 +220,7 @@ class Schedules:
                 return run_stored(connection, tables, self._pusher, row).result
             raise OptionError(f"the code of this process has no schedule {name}; it has: {', '.join(sorted(declared)) or 'none'}")
 
-        return self._database.write(push)
+        return replace(self._database.write(push), shard=self._database.shard)
 
     def forget(self, name: str) -> bool:
         """
@@ -273,8 +274,7 @@ class Schedules:
         return _is_name(name) and self._database.write(change_both)
 
     @contextmanager
-    def _writing(self, session: AnySession, method: str) -> Iterator[sa.Connection]:
-        connection = producer_connection(session, self._tables, method)
+    def _writing(self, connection: sa.Connection) -> Iterator[sa.Connection]:
         try:
             with database_of(connection.dialect).writing(connection):
                 yield connection

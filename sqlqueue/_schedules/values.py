@@ -31,6 +31,8 @@ class Schedule:
     """A function, because routes may be added after a decorator has declared the schedule."""
     catch_up: bool = False
     overlap: bool = True
+    shard: str | None = None
+    """Without it a declared schedule fires on every shard."""
 
 
 def make_schedule(

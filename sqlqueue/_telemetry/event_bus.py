@@ -31,7 +31,7 @@ from ..events import (
 )
 from .logs import log
 
-__all__ = ["Listeners", "complain", "plain_function"]
+__all__ = ["Listeners", "ShardListeners", "complain", "plain_function"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -128,6 +128,21 @@ class Listeners:
                 self.emit(JobRetrying, delivery, worker=worker, delay=outcome.delay, failure=outcome.failure)
             case Status.FAILED if outcome.failure is not None:
                 self.emit(JobFailed, delivery, worker=worker, reason=outcome.failure.reason, failure=outcome.failure)
+
+
+class ShardListeners(Listeners):
+    """
+    The listeners of a queue, for the events of one of its shards.
+    """
+
+    __slots__ = ("_shard",)
+
+    def __init__(self, listeners: Listeners, shard: str) -> None:
+        self.__dict__ = vars(listeners)  # shared, so that a listener that is added to one is added to all
+        self._shard = shard
+
+    def emit(self, kind: type[Event], delivery: Delivery | None = None, /, **fields: Any) -> None:
+        super().emit(kind, delivery, shard=self._shard, **fields)
 
 
 def plain_function(function: F, what: str) -> F:

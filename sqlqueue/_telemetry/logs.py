@@ -7,13 +7,17 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import Mapping
+from contextvars import ContextVar
 from typing import Any, Protocol
 
 from .._jobs.failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
 
-__all__ = ["JOB_FIELDS", "fields_of", "job_log", "log", "log_ended"]
+__all__ = ["JOB_FIELDS", "fields_of", "job_log", "log", "log_ended", "logged_shard"]
 
 JOB_FIELDS = ("job_id", "job_name", "queue", "attempt")
+
+logged_shard: ContextVar[str | None] = ContextVar("sqlqueue_shard", default=None)
+"""Set in the threads of a shard's worker, whose lines then name it."""
 
 
 class Attempt(Protocol):
@@ -48,6 +52,8 @@ class QuietLogger:
         with contextlib.suppress(BaseException):
             if job is not None:
                 options["extra"] = fields_of(job)
+            if (shard := logged_shard.get()) is not None:
+                text, options["extra"] = f"shard {shard}: {text}", {**options.get("extra", {}), "shard": shard}
             self._logger.log(level, text, *map(_truncated, values), stacklevel=2, **options)
 
     def info(self, text: str, *values: object) -> None:

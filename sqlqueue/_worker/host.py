@@ -36,6 +36,7 @@ class WorkerHost(Host):
     Args:
         find_loader: how a child process finds the queue. Without it, isolated jobs run in this process.
         task: the application's task, whose event loop runs async handlers.
+        loop: one that the workers of several shards share. Its owner closes it.
         fail: ends the worker with an error of its own.
         on_stuck: called when a handler does not react to its timeout.
     """
@@ -50,16 +51,17 @@ class WorkerHost(Host):
         *,
         find_loader: Callable[[], QueueLoader] | None = None,
         task: asyncio.Task[None] | None = None,
+        loop: HandlerLoop | None = None,
         fail: Callable[[BaseException], None] = _raise,
         on_stuck: Callable[[Delivery], None] = lambda delivery: None,
     ) -> None:
-        self.store = parts.database.store
+        self.store, self.shard = parts.database.store, parts.database.shard
         self._name = settings.name
         self._parts = parts
         self._registry, self._listeners = parts.registry, parts.listeners
         self._renew = renew
         self._timeouts = Timeouts(on_stuck)
-        self._loop = HandlerLoop(task, lifespan=parts.registry.lifespan, on_death=fail)
+        self._loop, self._owns_loop = loop or HandlerLoop(task, lifespan=parts.registry.lifespan, on_death=fail), loop is None
         self._children = (
             None if find_loader is None else ChildPool(settings, app=parts, listeners=parts.listeners, find_loader=find_loader, fail=fail)
         )
@@ -111,7 +113,8 @@ class WorkerHost(Host):
         repeated would be settled as a retry.
         """
         self._timeouts.close()
-        self._loop.close(GRACE)
+        if self._owns_loop:
+            self._loop.close(GRACE)
         self._registry.close_outlets()
         if self._children is not None:
             self._children.close()

@@ -6,22 +6,27 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
+from contextlib import ExitStack, suppress
 from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from .. import migrations
+from .._admin.workers import deregister_worker, register_worker
 from .._consumer.server_check import find_obstacle
-from .._database import DATABASE_ERRORS, database_label, kind_of
+from .._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of
+from .._database.connections.addresses import Likeness
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
+from .._database.shards import has_row, leads_elsewhere
 from .._database.versions import HOW_TO_MIGRATE, table_version
+from .._execution.handler_sessions import is_async_type
 from .._jobs.job import Job
 from .._jobs.registry import Registry
 from .._telemetry.logs import log
 from .._version import __version__
-from ..errors import UnusableDatabase
+from ..errors import NotTransactional, OptionError, UnusableDatabase
 from ..events import WorkerStarting
 from .outages import OutageMonitor
 from .settings import Emit, Settings
@@ -45,6 +50,7 @@ def start_up(
             with outages.asking():
                 label = database.read(lambda connection: _check_tables(connection, database.tables))
                 _check_server(database)
+                _check_factory(settings, database, registry)
             _announce(settings, registry, label)
             emit(WorkerStarting, concurrency=settings.concurrency)
             return True
@@ -81,6 +87,30 @@ def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, asy
                 async_concurrency,
                 capacity,
             )
+
+
+def _check_factory(settings: Settings, database: QueueDatabase, registry: Registry) -> None:
+    """
+    A URL cannot tell where a sessionmaker leads, as it may be that of a pooler. So look for the worker's own row through its engine.
+
+    Raises:
+        NotTransactional: it leads to another database.
+    """
+    tables, name = database.tables, settings.name
+    kinds = {is_async_type(kind) for job in registry.jobs(settings.queues) if (kind := job.signature.session_type) is not None}
+    for engine in (database.factory_engine(is_async=is_async) for is_async in kinds):
+        if engine is None or database.likeness(engine) >= Likeness.LOGIN:
+            continue
+        database.write(lambda connection: register_worker(connection, tables, name, settings.queues))
+        with ExitStack() as cleanup, suppress(*DATABASE_ERRORS, OptionError):  # then each job checks for itself
+            cleanup.callback(database.write, lambda connection: deregister_worker(connection, tables, name))
+            if (probe := consumer_engine(engine) if engine.dialect.is_async else engine) is not engine:
+                cleanup.callback(probe.dispose)
+            with probe.connect() as connection:
+                if not has_row(connection, sa.select(tables.workers.c.id).where(tables.workers.c.id == name)):
+                    remedy = "leave it without a bind" if database.shard else "bind it to the queue's database"
+                    raise NotTransactional(f"{leads_elsewhere(database, engine)}, so handlers could not complete their jobs: {remedy}")
+            database.recognize(engine)
 
 
 def _check_server(database: QueueDatabase) -> None:

@@ -12,6 +12,7 @@ import queue as stdlib_queue  # gevent replaces its classes, maybe after this im
 import signal
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
@@ -20,11 +21,12 @@ from sqlalchemy import Engine
 
 from .._database import database_of
 from .._database.connections.connecting import check_copying
+from .._execution.event_loop import HandlerLoop
 from .._execution.loop_pools import use_separate_pools
 from .._jobs.delivery import Delivery
 from .._queue import QueueParts
 from .._runs.held_job import HeldJob
-from .._telemetry.logs import log
+from .._telemetry.logs import log, logged_shard
 from .._telemetry.tracing import untraced
 from ..events import WorkerInterrupted, WorkerStopping
 from .host import WorkerHost
@@ -59,6 +61,7 @@ class Supervisor:
         find_loader: Callable[[], QueueLoader],
         is_embedded: bool = False,
         host: asyncio.Task[None] | None = None,
+        loop: HandlerLoop | None = None,
     ) -> None:
         self.host_loop = None if host is None else host.get_loop()
         """The application's event loop, if async handlers run there."""
@@ -80,7 +83,7 @@ class Supervisor:
         self._error: BaseException | None = None
         self._stuck: set[HeldJob] = set()
         self._watchdog = Watchdog(None)
-        make_host = partial(WorkerHost, find_loader=find_loader, task=host, fail=self.fail, on_stuck=self._note_stuck)
+        make_host = partial(WorkerHost, find_loader=find_loader, task=host, loop=loop, fail=self.fail, on_stuck=self._note_stuck)
         self.services = services = Services(
             settings, parts, Environment(new_wakeup=SocketWakeup), make_host=make_host, patience=patience, restart=self._restart
         )
@@ -94,6 +97,31 @@ class Supervisor:
         ]
         self._running = [self._thread(f"slot-{number + 1}", self._serve_slot) for number in range(settings.concurrency)]
 
+    @property
+    def reason(self) -> str | None:
+        return self.services.reason
+
+    @property
+    def counts(self) -> Counter[str]:
+        return self.services.in_flight.counts
+
+    @property
+    def status(self) -> str:
+        if self.reason is not None:
+            return "stopping"
+        if (trouble := self.services.outages.trouble) is not None:
+            return f"no database: {trouble}"
+        return "running" if self.services.has_started else "starting"
+
+    def check(self) -> None:
+        """
+        Check the configuration, which needs no database.
+        """
+        self.services.host.check()
+        if self.host_loop is not None:
+            self._check_connecting()
+        self.checked.set_result(None)
+
     def run(self) -> bool:
         """
         Work until the worker has to end. Returns False if running jobs were cut short.
@@ -101,10 +129,8 @@ class Supervisor:
         Raises:
             UnusableDatabase: the database cannot be used.
         """
-        self.services.host.check()
-        if self.host_loop is not None:
-            self._check_connecting()
-        self.checked.set_result(None)
+        if not self.checked.done():
+            self.check()
         with in_main_thread(self.signals):
             self._watchdog = Watchdog(self._settings.lease if self._settings.exit_on_stuck else None)
             self._watchdog.reset()  # before the first job can start
@@ -177,6 +203,7 @@ class Supervisor:
     def _thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
         @untraced()
         def work() -> None:
+            logged_shard.set(self._database.shard)
             try:
                 run()
             except BaseException as error:

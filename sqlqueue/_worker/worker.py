@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import timedelta
 from functools import partial
+from typing import Any
 
 from .._consumer.consumer import host_name
 from .._consumer.deliveries import check_lease, check_queues, check_weights
@@ -27,6 +28,7 @@ from .._queue import Queue, parts_of
 from .._telemetry.logs import log
 from .._telemetry.tracing import untraced
 from ..errors import OptionError, RegistrationError
+from .all_shards import AllShards
 from .isolation.loading import QueueLoader, check_factory
 from .settings import Settings
 from .startup import check_async_jobs, check_sessions
@@ -36,6 +38,8 @@ __all__ = ["Summary", "Worker", "request_stop"]
 
 DEFAULT_ASYNC, MAX_ASYNC = 100, 10_000
 SHORTEST_POLL, LONGEST_POLL = 0.005, 86_400.0
+
+AnySupervisor = Supervisor | AllShards
 
 
 @dataclass(slots=True)
@@ -58,7 +62,7 @@ class Worker:
     Runs the jobs of a queue.
 
     Args:
-        queue: the queue to take jobs from.
+        queue: the queue to take jobs from. If it has shards, each gets a worker of its own with these options.
         queues: the names of the queues to take jobs from, in order of precedence. Or their weights: with `{"high": 3, "default": 1}`
             three starts of four go to `high` while both have jobs. Without it the worker takes jobs from all queues, also from new ones:
             the highest priority first, then the job that has been due for longest.
@@ -131,12 +135,12 @@ class Worker:
         self.exit_on_stuck = exit_on_stuck
         self.isolated = isolated
         self.max_child_memory: int | None = None if max_child_memory is None else check_integer(max_child_memory, "max_child_memory")
-        self._find_loader = partial(QueueLoader.of, queue, check_factory(queue_factory))
+        self._queue_factory = check_factory(queue_factory)
         self.name: str = f"{host_name()}:{secrets.token_hex(3)}"
         self.summary: Summary | None = None
         """What the last run did."""
         self._guard = threading.Lock()
-        self._supervisor: Supervisor | None = None
+        self._supervisor: AnySupervisor | None = None
         self._has_run = self._stopped_early = False
         self._error: BaseException | None = None
 
@@ -144,16 +148,12 @@ class Worker:
     def status(self) -> str:
         """
         "running", for a health check. Otherwise "starting", "stopping" or "stopped", or what keeps it from working: "no database: …"
-        while it waits for one that can be used, "stopped: …" after an error.
+        while it waits for one that can be used, "stopped: …" after an error. With shards, those that do not run are named.
         """
         supervisor = self._running
         if supervisor is None:
             return "stopped" if self._error is None else f"stopped: {self._error}"
-        if supervisor.services.reason is not None:
-            return "stopping"
-        if (trouble := supervisor.services.outages.trouble) is not None:
-            return f"no database: {trouble}"
-        return "running" if supervisor.services.has_started else "starting"
+        return supervisor.status
 
     def run(self) -> int:
         """
@@ -176,7 +176,7 @@ class Worker:
         Raises:
             UnusableDatabase: the database cannot be used.
         """
-        supervisor = self._begin(self.wait_for_database)
+        supervisor = self._begin(self.wait_for_database, once=True)
         return self._run(supervisor, supervisor.run_once)
 
     def start(self) -> None:
@@ -192,7 +192,7 @@ class Worker:
         """
         self._start(None)
 
-    def _start(self, host: asyncio.Task[None] | None) -> Supervisor | None:
+    def _start(self, host: asyncio.Task[None] | None) -> AnySupervisor | None:
         if QueueLoader.is_loading:  # the application starts a worker on import, and this is a child of that worker
             return None
         self._stopped_early = False
@@ -245,7 +245,7 @@ class Worker:
             with contextlib.closing(BlockingCalls(1)) as calls:
                 await calls.run(supervisor.finished.wait, on_cancel=supervisor.abort)
 
-    def _needs_this_loop(self, supervisor: Supervisor) -> bool:
+    def _needs_this_loop(self, supervisor: AnySupervisor) -> bool:
         """
         Whether blocking this thread would keep async handlers from finishing.
         """
@@ -254,33 +254,39 @@ class Worker:
         return False
 
     @property
-    def _running(self) -> Supervisor | None:
+    def _running(self) -> AnySupervisor | None:
         supervisor = self._supervisor
         # The child of a fork has none of its threads.
         return None if supervisor is None or supervisor.process != os.getpid() else supervisor
 
-    def _begin(self, patience: float, host: asyncio.Task[None] | None = None) -> Supervisor:
+    def _begin(self, patience: float, host: asyncio.Task[None] | None = None, *, once: bool = False) -> AnySupervisor:
         if QueueLoader.is_loading:
             raise RegistrationError('the process of an isolated job imports your script: run the worker under if __name__ == "__main__":')
         with self._guard:
             if self._running is not None:
                 raise RuntimeError("this worker is running already")
-            self._supervisor = supervisor = Supervisor(
-                settings_of(self),
-                parts_of(self.queue),
-                patience,
-                find_loader=self._find_loader,
-                is_embedded=math.isinf(patience),
-                host=host,
-            )
+            self._supervisor = supervisor = self._new_supervisor(patience, host, once)
         self.summary = self._error = None
         if self._stopped_early:
             supervisor.stop("asked to")
         self._has_run, self._stopped_early = True, False
         return supervisor
 
+    def _new_supervisor(self, patience: float, host: asyncio.Task[None] | None, once: bool) -> AnySupervisor:
+        def make(queue: Queue, **options: Any) -> Supervisor:
+            find_loader = partial(QueueLoader.of, queue, self._queue_factory)
+            return Supervisor(settings_of(self), parts_of(queue), patience, find_loader=find_loader, host=host, **options)
+
+        parts, is_embedded = parts_of(self.queue), math.isinf(patience)
+        if not parts.shards:
+            return make(self.queue, is_embedded=is_embedded)
+        if not (self.stop_when_empty or once):
+            patience = math.inf  # nobody would restart the worker of one shard while the others go on
+        makers = {name: partial(make, shard, is_embedded=is_embedded) for name, shard in parts.shards.items()}
+        return AllShards(makers, host, parts.registry.lifespan, self.lease if self.exit_on_stuck else None)
+
     @untraced()
-    def _run(self, supervisor: Supervisor, run: Callable[[], bool]) -> bool:
+    def _run(self, supervisor: AnySupervisor, run: Callable[[], bool]) -> bool:
         began = time.monotonic()
         supervisor.thread = threading.get_ident()
         try:
@@ -290,8 +296,8 @@ class Worker:
             self._error = error
             raise
         finally:
-            reason = "error" if self._error is not None else supervisor.services.reason or "once"
-            self.summary = Summary(reason, time.monotonic() - began, supervisor.services.in_flight.counts)
+            reason = "error" if self._error is not None else supervisor.reason or "once"
+            self.summary = Summary(reason, time.monotonic() - began, supervisor.counts)
             if self._error is None:
                 log.info("%s", self.summary)
             self._supervisor = None
@@ -314,10 +320,14 @@ def check_jobs(worker: Worker) -> None:
     """
     Import the jobs, and check that their sessions can be opened.
     """
-    registry, database = parts_of(worker.queue).registry, parts_of(worker.queue).database
-    registry.load()
-    check_sessions(registry.jobs(worker.queues), database)
-    check_async_jobs(registry.async_jobs(worker.queues), database, worker.async_concurrency)
+    parts = parts_of(worker.queue)
+    (registry := parts.registry).load()
+    for database in [parts_of(shard).database for shard in parts.shards.values()] or [parts.database]:
+        check_sessions(registry.jobs(worker.queues), database)
+        check_async_jobs(registry.async_jobs(worker.queues), database, worker.async_concurrency)
+    for name, schedule in parts_of(parts.root).schedules.by_name.items():
+        if schedule.shard not in (None, *parts.database.shards):
+            raise OptionError(f"shard: schedule {name} names a shard that the queue does not have")
 
 
 def settings_of(worker: Worker) -> Settings:

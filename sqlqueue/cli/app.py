@@ -14,27 +14,29 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from types import ModuleType
-from typing import Any, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 import click
-from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
 from .._database import missing_file
-from .._database.advice import unusable
-from .._queue import Queue, parts_of
+from .._queue import Queue, narrowed, parts_of
 from .._version import __version__
-from ..errors import ArgumentError, OptionError, RegistrationError, SqlQueueError, UnknownJob
+from ..errors import OptionError, SqlQueueError
+from .errors import PASSWORD, Failure, NotHere, WrongUsage, in_one_line
 from .output import printable
+from .shards import CURRENT_SHARD, HasShards, on_all_shards
 
 __all__ = [
     "Decorator",
     "Failure",
+    "NotHere",
     "Program",
     "WrongUsage",
     "configure",
     "find_queue",
     "main",
     "open_queue",
+    "open_whole_queue",
     "setting",
     "takes_app",
     "takes_database",
@@ -46,30 +48,10 @@ Decorator: TypeAlias = Callable[[Any], Any]
 
 PREFIX = "sqlqueue_"
 APP = re.compile(r"(?P<module>[^\W\d]\w*(\.[^\W\d]\w*)*):(?P<path>[^\W\d]\w*(\.[^\W\d]\w*)*)(?P<call>\(\))?")
-PASSWORD = re.compile(r"(://[^/\s:@]*):(?!password@)[^\s]*@")  # an example may have the word itself
 IMPORTING = (f"{Path(__file__).parent.parent}{os.sep}", f"{Path(importlib.__file__).parent}{os.sep}", "<frozen importlib")
 
 
 # --- errors
-
-
-class Failure(click.ClickException):
-    """
-    One line that says why the command has failed. The program exits 1.
-    """
-
-    exit_code = 1
-
-    def __init__(self, message: str) -> None:
-        super().__init__(printable(PASSWORD.sub(r"\1:***@", " ".join(message.split()))))
-
-
-class WrongUsage(Failure):
-    """
-    One line that says what is wrong with the command line, the settings or the application. The program exits 2.
-    """
-
-    exit_code = 2
 
 
 class Program(click.Group):
@@ -81,22 +63,8 @@ class Program(click.Group):
         for stream in (sys.stdout, sys.stderr):
             if (reconfigure := getattr(stream, "reconfigure", None)) is not None:
                 reconfigure(errors="backslashreplace")  # for terminals that cannot show every character
-        try:
+        with in_one_line():
             return super().invoke(ctx)
-        except (ArgumentError, OptionError, RegistrationError, UnknownJob) as error:
-            raise WrongUsage(str(error)) from error
-        except SqlQueueError as error:
-            raise Failure(str(error)) from error
-        except DBAPIError as error:
-            raise Failure(str(unusable(error))) from error
-        except SQLAlchemyError as error:
-            raise Failure(f"the database cannot be used: {error}") from error
-        except (TypeError, ValueError) as error:
-            # Drivers raise these for an option of the URL that they do not know.
-            frames = traceback.extract_tb(error.__traceback__)
-            if not any(frame.name == "connect" and "sqlalchemy" in frame.filename for frame in frames):
-                raise
-            raise WrongUsage(f"url: the driver does not take these options: {error}") from error
 
 
 @contextmanager
@@ -156,7 +124,11 @@ def with_options(*options: Decorator) -> Decorator:
     return decorate
 
 
-def _remember(context: click.Context, option: click.Parameter, value: str | None) -> None:
+def _remember(context: click.Context, option: click.Parameter, value: Any) -> None:
+    if option.name == "url":
+        if len(value) > 1:
+            click.echo("warning: only the last --url counts. For several databases, give your Queue shards=…", err=True)
+        value = value[-1] if value else None
     context.ensure_object(dict)[option.name] = value
 
 
@@ -169,19 +141,36 @@ def _common(name: str, metavar: str, help: str, **settings: Any) -> Decorator:
 
 takes_app: Decorator = with_options(
     _common("--app", "MODULE:NAME", "Your Queue, an object with a .queue, or a function that returns one, as in shop:create()."),
-    _common("--url", "URL", "The database. env:NAME reads the URL from that environment variable."),
+    _common("--url", "URL", "The database. env:NAME reads the URL from that environment variable.", multiple=True),
+    _common("--shard", "NAME", "Only this shard of your Queue. Repeatable.  [default: all]", multiple=True),
 )
 takes_database: Decorator = with_options(
     takes_app,
     _common("--prefix", "TEXT", "The prefix of the table names. Only without --app.", default=PREFIX, show_default=True),
     _common("--schema", "NAME", "The schema of the tables. Only without --app."),
+    on_all_shards,
 )
 
 
 # --- the queue
 
 
-def open_queue(*, needs_app: bool = False, may_create: bool = False) -> Queue:
+def open_queue(*, needs_app: bool = False, may_create: bool = False, shards: Literal["all", "any", "one"] = "all") -> Queue:
+    """
+    `open_whole_queue` for a command that works on one database at a time. See `on_all_shards`.
+
+    Args:
+        shards: on how many the command has to succeed; or "one" if it cannot run on several.
+    """
+    queue = open_whole_queue(needs_app=needs_app, may_create=may_create)
+    if queue.shards and shards == "one":
+        raise WrongUsage(f"this needs one --shard: {', '.join(queue.shards)}")
+    if queue.shards:
+        raise HasShards(queue, one_is_enough=shards == "any")
+    return queue
+
+
+def open_whole_queue(*, needs_app: bool = False, may_create: bool = False) -> Queue:
     """
     Find the queue that the options name, and make sure that it has a database.
 
@@ -189,6 +178,8 @@ def open_queue(*, needs_app: bool = False, may_create: bool = False) -> Queue:
         may_create: a file of SQLite need not be there yet.
     """
     queue = find_queue(needs_app=needs_app)
+    if queue.shards:
+        return queue
     if (source := parts_of(queue).database.source) is None:
         raise WrongUsage(
             "no database: name it, as in --url sqlite:///shop.db, or let your application set it, as in --app 'shop:create_app()'"
@@ -203,6 +194,8 @@ def find_queue(*, needs_app: bool = False) -> Queue:
     Find the queue that the options name. Without an application it is a plain one.
     """
     context = click.get_current_context()
+    if isinstance(shard := context.meta.get(CURRENT_SHARD), Queue):
+        return shard
     prefix, schema = context.obj.get("prefix", PREFIX), context.obj.get("schema")
     names_tables = (prefix, schema) != (PREFIX, None)
     if names_tables and context.obj["app"] is not None:
@@ -214,6 +207,8 @@ def find_queue(*, needs_app: bool = False) -> Queue:
     if (url := setting("url")) is not None:
         configure(queue, *url)
     context.call_on_close(queue.close)
+    if names := dict.fromkeys(context.obj["shard"]):
+        return narrowed(queue, names) if len(names) > 1 else queue.shard(*names)
     return queue
 
 

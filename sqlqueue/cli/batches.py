@@ -13,7 +13,7 @@ from .._admin.batch_queries import BatchInfo
 from .._queue import Queue
 from .app import Failure, main, open_queue, takes_database
 from .job_options import LIMIT
-from .output import cut, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
+from .output import add_to_total, cut, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
 
 __all__ = ["batches"]
 
@@ -42,6 +42,7 @@ def list_batches(unfinished: bool, limit: int, as_json: bool) -> None:
     if as_json:
         print_json([asdict(batch) | {"progress": batch.progress} for batch in found])
         return
+    add_to_total("listed", len(found))
     rows = [(one.id, printable(one.name) or "-", _state(one), f"{one.progress} %", one.total, one.failed, one.skipped) for one in found]
     head = ("id", "name", "state", "ended", "members", "failed", "skipped")
     print_lines(cut(line, width) for line in (table(head, rows, numbers=(0, 3, 4, 5, 6)) if rows else ["no batches"]))

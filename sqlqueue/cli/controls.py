@@ -11,7 +11,7 @@ import click
 
 from .._consumer.deliveries import check_queues
 from .app import WrongUsage, main, open_queue, takes_database
-from .output import plural, printable
+from .output import add_to_total, plural, printable
 
 
 @main.command()
@@ -30,7 +30,8 @@ def clear(queues: Sequence[str], force: bool) -> None:
     queue = open_queue()
     with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in names:
-        click.echo(f"{name}: {plural(queue.clear(name), 'job')} deleted")
+        add_to_total("deleted", count := queue.clear(name))
+        click.echo(f"{name}: {plural(count, 'job')} deleted")
         _suggest(name, with_jobs, "has jobs")
 
 

@@ -24,7 +24,7 @@ def copy(source: str, target: str) -> None:
     Copy a queue to another database: waiting, failed and finished jobs, keys, batches, schedules and statistics.
 
     Stop workers and everything that pushes first. After an interruption, run the same command again: it goes on where it was. env:NAME
-    takes a URL from an environment variable.
+    takes a URL from an environment variable. Shards are copied one at a time, by their URLs.
     """
     tables = parts_of(find_queue()).database.tables
     with Queue() as old, Queue() as new, click.progressbar(length=1, label="copying", show_pos=True) as bar:

@@ -24,7 +24,7 @@ from .._queue import Queue, parts_of
 from .._schedules.declared_rows import find_conflicts
 from .._schedules.stored_rows import scheduled_jobs
 from .app import main, open_queue, setting, takes_database, user_code
-from .output import plural, printable
+from .output import add_to_total, plural, printable
 
 __all__ = ["doctor"]
 
@@ -48,6 +48,7 @@ def doctor() -> None:
     """
     queue = open_queue()
     findings = list(_examine(queue))
+    add_to_total("problems", len(findings))
     for problem, remedy in findings:
         click.echo(f"{printable(problem)}\n    {printable(remedy)}")
     if findings:

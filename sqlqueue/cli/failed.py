@@ -20,7 +20,19 @@ from ..errors import ArgumentError
 from ._types import TIMESTAMP, choice
 from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, with_options
 from .job_options import JOB_ID, LIMIT, arguments_of, change_each, takes_arguments, takes_json
-from .output import cut, first_line_of, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
+from .output import (
+    add_to_total,
+    cut,
+    first_line_of,
+    format_time,
+    plural,
+    print_fields,
+    print_json,
+    print_lines,
+    printable,
+    table,
+    terminal_width,
+)
 
 
 @main.group()
@@ -67,6 +79,7 @@ def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:
         times = ("failed_at", "created_at", "due_at", "deadline")
         print_json([{name: getattr(job, name) for name in (*names, *times)} for job in jobs])
         return
+    add_to_total("listed", len(jobs))
     if not jobs:
         click.echo("no failed jobs")
         return
@@ -88,6 +101,7 @@ def _list_groups(limit: int, as_json: bool, filters: dict[str, Any]) -> None:
     if as_json:
         print_json([asdict(group) for group in groups])
         return
+    add_to_total("jobs in these groups", sum(one.count for one in groups))
     rows = [(one.count, one.name, one.reason, printable(one.error_class or "-"), format_time(one.last_failed_at)) for one in groups]
     head = ("jobs", "name", "reason", "error", "last")
     print_lines(cut(line, width) for line in (table(head, rows, numbers=[0]) if rows else ["no failed jobs"]))
@@ -166,7 +180,7 @@ def retry(
         may_match = filters["reason"] in (None, Reason.CANCELLED)
         cancelled, wanted = _count(failures, (), filters | {"reason": Reason.CANCELLED}) if may_match else 0, []
     if dry_run:
-        click.echo(f"{plural(_count(failures, ids, filters) - skip_cancelled * cancelled, 'job')} would be put back")
+        _print_count(_count(failures, ids, filters) - skip_cancelled * cancelled, "would be put back")
     elif wanted or not ids:
         _change(partial(failures.retry, rate=rate, skip_cancelled=skip_cancelled), "put back", wanted, filters, everything)
     if cancelled and skip_cancelled:
@@ -190,7 +204,7 @@ def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: b
     _check_selection(ids, filters, everything)
     failures = open_queue().failed
     if dry_run:
-        click.echo(f"{plural(_count(failures, ids, filters), 'job')} would be deleted")
+        _print_count(_count(failures, ids, filters), "would be deleted")
         return
     if everything and not yes and (newest := failures.list(limit=1)):
         # Jobs that fail while the question is open were not confirmed.
@@ -198,6 +212,11 @@ def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: b
         count = failures.count(**filters)
         click.confirm(f"Delete {plural(count, 'failed job')} for good? (--yes does not ask)", abort=True, err=True)
     _change(failures.forget, "deleted", ids, filters, everything)
+
+
+def _print_count(count: int, done: str) -> None:
+    add_to_total(done, count)
+    click.echo(f"{plural(count, 'job')} {done}")
 
 
 def _count(failures: FailedJobs, ids: Sequence[int], filters: dict[str, Any]) -> int:
@@ -217,7 +236,7 @@ def _change(change: Callable[..., int], done: str, ids: Sequence[int], filters: 
         change_each(ids, lambda id: change(id=id), done, "there is no failed job")
     else:
         count = change(**filters, all=everything)
-        click.echo(f"{plural(count, 'job')} {done}")
+        _print_count(count, done)
         if not count and filters["name"]:
             names = sorted({str(group.name) for group in open_queue().failed.groups()})
             if names and filters["name"] not in names:

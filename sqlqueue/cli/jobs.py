@@ -27,6 +27,7 @@ from .controls import clear, pause, restart, resume
 from .failed import failed
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
 from .output import (
+    add_to_total,
     cut,
     describe_progress,
     format_time,
@@ -61,7 +62,7 @@ def push(name: str, arguments: str, **options: Any) -> None:
         payload = from_json(arguments)
     except ArgumentError:
         raise WrongUsage(f"""the arguments must be a JSON object, as in '{{"order_id": 7}}'{_syntax_error(arguments)}""") from None
-    queue = open_queue()
+    queue = open_queue(shards="one")
     with user_code("imports"):
         parts_of(queue).registry.load()
     try:
@@ -125,6 +126,7 @@ def list_jobs(
         states = (info_of(row, job).state if job.state in QUEUED else job.state for row, job in zip(rows, found, strict=False))
         print_json([_as_json(job, state, with_arguments=with_arguments) for job, state in zip(found, states, strict=True)])
         return
+    add_to_total("listed", len(found))
     moment = parts.database.now()
     head = ("id", "queue", "name", "state", "attempts", "ran for", "when", *["matched"] * bool(search), *["arguments"] * with_arguments)
     cells = [
@@ -178,6 +180,7 @@ def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None
     if as_json:
         print_json([asdict(one) | {"runs": one.runs, "failure_rate": one.failure_rate} for one in found])
         return
+    add_to_total("runs", sum(one.runs for one in found))
     head = ("name", "runs", "failure rate", "run median", "run p95", "wait median", "wait p95")
     rows = [
         (

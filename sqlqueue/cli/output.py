@@ -8,7 +8,9 @@ import json
 import shutil
 import sys
 import unicodedata
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 import click
@@ -16,6 +18,9 @@ import click
 from .._runs.held_job import Progress
 
 __all__ = [
+    "COLLECTED",
+    "Collected",
+    "add_to_total",
     "cut",
     "describe_progress",
     "first_line_of",
@@ -31,6 +36,26 @@ __all__ = [
 ]
 
 HARMFUL = ("Cc", "Cf", "Cs", "Cn", "Co", "Zl", "Zp")  # control, invisible and bidirectional characters, lone surrogates
+COLLECTED = "sqlqueue.collected"
+
+
+@dataclass(slots=True)
+class Collected:
+    """
+    What a command has found on one shard, for the summary of all.
+    """
+
+    json: object = None
+    totals: Counter[str] = field(default_factory=Counter)
+    exit_code: int = 0
+
+
+def add_to_total(what: str, count: int) -> None:
+    """
+    Count something for the last line of a command that runs on several shards.
+    """
+    if (collected := click.get_current_context().meta.get(COLLECTED)) is not None:
+        collected.totals[what] += count
 
 
 def printable(text: str, *, keep_newlines: bool = False) -> str:
@@ -131,8 +156,11 @@ def print_fields(fields: Mapping[str, object]) -> None:
 
 def print_json(value: object) -> None:
     """
-    Print JSON. It has no datetime, so times are text in ISO format.
+    Print JSON. It has no datetime, so times are text in ISO format. That of one shard among several is kept for the summary.
     """
+    if (collected := click.get_current_context().meta.get(COLLECTED)) is not None:
+        collected.json = value
+        return
     click.echo(json.dumps(value, indent=2, default=lambda one: one.isoformat() if isinstance(one, datetime) else str(one)))
 
 

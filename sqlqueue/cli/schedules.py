@@ -9,9 +9,10 @@ from dataclasses import asdict
 
 import click
 
+from .._queue import parts_of
 from .._schedules.values import ScheduleInfo
-from .app import Failure, WrongUsage, main, open_queue, setting, takes_database
-from .output import format_time, print_json, print_lines, printable, table
+from .app import NotHere, WrongUsage, main, open_queue, setting, takes_database
+from .output import add_to_total, format_time, print_json, print_lines, printable, table
 
 __all__ = ["schedules"]
 
@@ -42,6 +43,7 @@ def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool)
         return
     limit = limit or DEFAULT_LIMIT
     found = queue.schedules.list(search=search, failing=failing, limit=limit + 1)
+    add_to_total("listed", len(found[:limit]))
     if not found:
         click.echo("no schedule matches" if search or failing else f"no schedules: {WRITTEN_BY}")
         return
@@ -59,7 +61,7 @@ def pause(name: str) -> None:
     Pause a schedule until it is resumed.
     """
     if not open_queue().schedules.pause(name):
-        raise Failure(f"there is no schedule {name}: {WRITTEN_BY}")
+        raise NotHere(f"there is no schedule {name}: {WRITTEN_BY}")
     click.echo(f"{name} is paused: sqlqueue schedules resume {name}")
 
 
@@ -71,7 +73,7 @@ def resume(name: str) -> None:
     Resume a paused schedule.
     """
     if not open_queue().schedules.resume(name):
-        raise Failure(f"there is no schedule {name}: {WRITTEN_BY}")
+        raise NotHere(f"there is no schedule {name}: {WRITTEN_BY}")
     click.echo(f"{name} goes on")
 
 
@@ -87,6 +89,10 @@ def run(name: str) -> None:
     queue = open_queue()
     if setting("app") is None and not ((found := queue.schedules.get(name)) and found.stored):
         raise WrongUsage(f"no application, and no stored schedule {name}: name your Queue, as in --app shop.jobs:queue")
+    parts = parts_of(queue)
+    parts.registry.import_all()
+    if parts.database.shard is not None and name not in parts.schedules.by_name and queue.schedules.get(name) is None:
+        raise NotHere(f"there is no schedule {name}")
     pushed = queue.schedules.run(name)
     click.echo(f"pushed {name} as job {pushed.id}" if pushed.created else "nothing pushed: its last run is unfinished or its key is taken")
 
@@ -99,7 +105,7 @@ def forget(name: str) -> None:
     Delete a schedule that was made at run time, or that is no longer in your code.
     """
     if not open_queue().schedules.forget(name):
-        raise Failure(f"there is no schedule {name}")
+        raise NotHere(f"there is no schedule {name}")
     click.echo(f"{name} is deleted")
 
 

@@ -18,7 +18,7 @@ from .._queue import Queue, parts_of
 from .._worker.maintenance import MAX_LISTED
 from .app import Failure, main, open_queue, takes_database
 from .job_options import takes_json
-from .output import cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
+from .output import add_to_total, cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
 
 MOST_BATCHES, MOST_RUNNING = 10, 20
 WATCH_PAUSE = 2.0
@@ -33,7 +33,7 @@ def status(watch: bool, as_json: bool) -> None:
     """
     Count the jobs of each queue, and the failed jobs.
     """
-    queue = open_queue()
+    queue = open_queue(shards="one" if watch else "all")
     if as_json:
         stats, workers = queue.stats(), queue.workers()
         queues = [asdict(row) | {"oldest_due_seconds": age} for row, age in zip(stats, _ages(queue, stats), strict=True)]
@@ -60,6 +60,10 @@ def _status(queue: Queue) -> list[str]:
     lines.append(f"{failures} failed{': sqlqueue failed list' if failures else ''}")
     lines += [f"{name} is paused: sqlqueue resume {name}" for name in queue.paused()]
     live = [worker for worker in queue.workers() if worker.alive]
+    for state in QUEUED:
+        add_to_total(state, sum(by_state(row)[state] for row in stats))
+    add_to_total("failed", failures)
+    add_to_total("workers", len(live))
     running = sum(len(worker.running) for worker in live)
     at_least = "at least " if any(len(worker.running) >= MAX_LISTED for worker in live) else ""
     lines.append(f"{plural(len(live), 'worker')} with {at_least}{plural(running, 'running job')}" if live else "no workers")
@@ -114,6 +118,8 @@ def workers(as_json: bool) -> None:
     if as_json:
         print_json([asdict(worker) for worker in found])
         return
+    add_to_total("alive", sum(worker.alive for worker in found))
+    add_to_total("dead", sum(not worker.alive for worker in found))
     rows = [
         (
             worker.name,
@@ -133,8 +139,10 @@ def workers(as_json: bool) -> None:
 def health() -> None:
     """
     Exit 0 if a worker of this host is alive, for the health check of a container.
+
+    With shards, one is enough: a restart for a shard that is down would stop the others.
     """
-    queue = open_queue()
+    queue = open_queue(shards="any")
     host = host_name().rpartition(":")[0]
     here = [worker for worker in queue.workers() if worker.name.startswith(f"{host}:")]
     if not any(worker.alive for worker in here):

@@ -10,7 +10,7 @@ from contextlib import suppress
 import click
 
 from .._queue import Queue, parts_of
-from .app import Failure, WrongUsage, main, open_queue, takes_database, user_code
+from .app import Failure, WrongUsage, main, open_whole_queue, takes_database, user_code
 
 __all__ = ["demo", "web"]
 
@@ -33,7 +33,7 @@ def web(host: str, port: int, read_only: bool) -> None:
     if host not in LOCAL and not read_only:
         why = "others could change the queue at this address"
         raise WrongUsage(f"{why}: add --read-only, or use dashboard(queue, authorize=…) in your application")
-    queue = open_queue()
+    queue = open_whole_queue()
     with user_code("imports"):
         parts_of(queue).registry.load()
     _serve(queue, host, port, read_only=read_only)

@@ -12,7 +12,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -24,11 +24,11 @@ from .._worker import Worker
 from .._worker.channel import Channel
 from .._worker.group.cores import usable_cores
 from .._worker.group.group import Group, GroupSettings
-from .._worker.group.messages import Failed
+from .._worker.group.messages import Failed, Shards
 from .._worker.group.reporter import Reporter
 from ..events import Event
 from ._types import DURATION, MEBIBYTES, Parsed, choice
-from .app import Failure, Program, WrongUsage, main, open_queue, takes_app, user_code
+from .app import Failure, Program, WrongUsage, main, open_whole_queue, takes_app, user_code
 from .logs import log_to_stderr
 
 __all__ = ["work"]
@@ -107,6 +107,8 @@ def work(
     After SIGTERM or SIGINT (Ctrl-C) the worker takes no more jobs, lets the running ones finish and exits 0. A second signal, or the
     end of --shutdown-timeout, returns the running jobs to their queues. Then the worker exits 1.
 
+    For a queue with shards it supervises a worker process for each shard, or --processes of them. The other options apply to each.
+
     A DURATION is a number of seconds, or has units as in 1h30m. A SIZE is a number of MiB, or has a unit as in 2G.
     """
     if once:
@@ -120,9 +122,13 @@ def work(
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)  # for what handlers print
     app = _Application(dict(click.get_current_context().obj), imports, verbose, as_json=log_format == "json")
-    if processes is not None or reload:
-        sys.exit(_supervise(app, options, processes or 1, reload=reload, metrics_port=metrics_port))
-    worker = app.worker(options)
+    supervises = processes is not None or reload
+    queue = Queue() if supervises and metrics_port is None else app.load()  # a supervisor needs the application only for metrics
+    if once and queue.shards:
+        raise WrongUsage(f"--once needs one --shard: {', '.join(queue.shards)}")
+    if supervises or queue.shards:
+        sys.exit(_supervise(app, queue, options, processes or 1, reload=reload, metrics_port=metrics_port))
+    worker = app.worker(queue, options)
     registry = parts_of(worker.queue).registry
     isolates = worker.isolated or any(registry.code(name).isolated for names in registry.queues().values() for name in names)
     with app.logging(), _serving_metrics(worker.queue, metrics_port, has_children=isolates):
@@ -142,13 +148,13 @@ class _Application:
     as_json: bool
 
     def load(self) -> Queue:
-        queue = open_queue(needs_app=True, may_create=True)  # the application may create it later
+        queue = open_whole_queue(needs_app=True, may_create=True)  # the application may create it later
         with user_code("imports"):
             parts_of(queue).registry.load(self.imports)
         return queue
 
-    def worker(self, options: dict[str, Any]) -> Worker:
-        return Worker(self.load(), queue_factory=self.load_in_child, **options)
+    def worker(self, queue: Queue, options: dict[str, Any]) -> Worker:
+        return Worker(queue, queue_factory=self.load_in_child, **options)
 
     def load_in_child(self) -> Queue:
         until_exit = ExitStack()
@@ -171,12 +177,13 @@ def _exit_if_cut_short(exit_code: int) -> None:
         os._exit(exit_code)
 
 
-def _supervise(app: _Application, options: dict[str, Any], processes: int, *, reload: bool, metrics_port: int | None) -> int:
+def _supervise(app: _Application, queue: Queue, options: dict[str, Any], processes: int, *, reload: bool, metrics_port: int | None) -> int:
     if os.name != "posix":
-        raise WrongUsage("--processes and --reload need a POSIX system")
-    queue = Queue() if metrics_port is None else app.load()  # only the metrics need the application in this process
+        raise WrongUsage("--processes, --reload and several shards need a POSIX system")
     checked = Worker(queue, **options)
-    settings = GroupSettings(processes, checked.lease, checked.max_time, checked.shutdown_timeout, reload)
+    settings = GroupSettings(
+        processes, checked.lease, checked.max_time, checked.shutdown_timeout, reload, checked.stop_when_empty, queue.shards
+    )
     listeners = parts_of(queue).listeners
     listeners.kinds = {}  # the application's own listeners are called in the workers
 
@@ -193,13 +200,20 @@ def _supervise(app: _Application, options: dict[str, Any], processes: int, *, re
     return exit_code
 
 
-def _work_in_group(app: _Application, options: dict[str, Any], forwarded: Sequence[type[Event]], channel: Channel) -> None:
+def _work_in_group(
+    app: _Application, options: dict[str, Any], forwarded: Sequence[type[Event]], shard: str | None, channel: Channel
+) -> None:
     """
     The main function of a supervised worker process.
     """
+    if shard is not None:
+        app = replace(app, common_options=app.common_options | {"shard": (shard,)})
 
     def run() -> None:
-        worker = app.worker(options)
+        if (queue := app.load()).shards:
+            channel.send(Shards(queue.shards))
+            return
+        worker = app.worker(queue, options)
         with app.logging(), Reporter(channel, worker, parts_of(worker.queue).listeners, forwarded):
             exit_code = worker.run()
         _exit_if_cut_short(exit_code)

@@ -26,7 +26,7 @@ from .._schedules.declared_rows import shift_declared
 from .._schedules.rules import EPOCH
 from .._schedules.stored_rows import shift_stored
 from ..errors import ArgumentError
-from ._transactions import Target, call_async, database_on
+from ._transactions import Target, call_async, database_on, shards_on
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
@@ -81,8 +81,9 @@ class Clock:
         await call_async(self._on, "advance", lambda on: self._move(on, length))
 
     def _move(self, on: Target, length: float) -> None:
-        with database_on(self._queue, on, "advance") as database:
-            database.write(lambda connection: _move_back(connection, database.tables, length))
+        for shard in shards_on(self._queue, on, "advance"):
+            with database_on(shard, on, "advance") as database:
+                database.write(lambda connection: _move_back(connection, database.tables, length))
         for outlet in parts_of(self._queue).registry.outlets.values():
             outlet.shorten_pause(length)
 

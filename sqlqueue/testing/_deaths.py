@@ -10,7 +10,7 @@ from typing import Literal, get_args
 
 from .._jobs.delivery import Delivery
 from .._jobs.job import Job
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from ..errors import OptionError
 
 __all__ = ["Death", "WorkerDied", "dies_now", "worker_dies"]
@@ -32,7 +32,7 @@ class Death:
         self._name = name
 
     def applies_to(self, queue: Queue, at: Moment, name: str) -> bool:
-        return not self.died and self._queue is queue and self.at == at and self._name in (None, name)
+        return not self.died and self._queue in (queue, parts_of(queue).root) and self.at == at and self._name in (None, name)
 
 
 class WorkerDied(BaseException):

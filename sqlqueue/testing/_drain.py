@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import closing
 from datetime import timedelta
+from itertools import cycle
 from typing import TYPE_CHECKING, Any
 
 from .._consumer.deliveries import Queues
@@ -14,8 +15,8 @@ from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
 from .._queue import Queue, parts_of
 from ._records import JobRun, Recorded
-from ._stepped_worker import SteppedWorker
-from ._transactions import Target, call_async, database_on
+from ._stepped_worker import DIED, ENDLESS, SteppedWorker
+from ._transactions import Target, call_async, database_on, shards_on
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
@@ -70,11 +71,19 @@ def drain(
     if limit is not None:
         check_integer(limit, "limit")
     parts_of(queue).registry.load()
-    with database_on(queue, on, "drain") as database, closing(SteppedWorker(queue, database, queues, lease)) as worker:
-        worker.host.stops_at_checkpoints = stopping
-        worker.services.scheduler.run_stored_once()
-        runs = worker.drain(limit)
-        worker.services.chores.write_history()
+    shards, runs, idle = shards_on(queue, on, "drain"), list[JobRun](), 0
+    for shard in cycle(shards):  # until all are idle, as a job may push on another shard
+        left = None if limit is None else limit - sum(run.reason is None for run in runs)
+        with database_on(shard, on, "drain") as database, closing(SteppedWorker(shard, database, queues, lease)) as worker:
+            worker.host.stops_at_checkpoints = stopping
+            worker.services.scheduler.run_stored_once()
+            runs += (more := worker.drain(left))
+            worker.services.chores.write_history()
+        idle = 1 if more else idle + 1
+        if idle == len(shards) or (more and more[-1].status == DIED) or sum(run.reason is None for run in more) == left:
+            break
+        if len(runs) > ENDLESS + (limit or 0):
+            raise RuntimeError(f"after {ENDLESS:,} deliveries there is still a job due: do they push each other from shard to shard?")
     return Drained(runs)
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 import itertools
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -27,7 +27,7 @@ __all__ = ["IDS", "Pushes", "RecordedSchedule", "fake", "follow_unwritten"]
 
 IDS = itertools.count(1)
 MAX_LISTED = 20
-SHOWN = ("queue", "priority", "delay", "available_at", "max_attempts", "unique", "deadline", "headers", "fair_by")
+SHOWN = ("queue", "priority", "delay", "available_at", "max_attempts", "unique", "deadline", "headers", "fair_by", "shard")
 
 Predicate = Callable[[Any], object]
 AnyJob = Job[..., Any] | Chain | Batch | str
@@ -66,7 +66,8 @@ class Pushes(Recorded[PushedJob]):
         self.deleted: list[PushedJob] = []
         """The recorded pushes that `delete` has removed again."""
         self._guard = threading.Lock()
-        self._keys: dict[str, int] = {}
+        self._keys: dict[tuple[str | None, str], int] = {}
+        """By shard and key."""
         self._once_keys: list[str] = []
         self._uncommitted: set[int] = set()
         self._workflows: list[tuple[Workflow, list[PushedJob]]] = []
@@ -86,7 +87,7 @@ class Pushes(Recorded[PushedJob]):
         Record a push that has passed all checks. The queue calls this.
         """
         with self._guard:
-            key = job.key
+            key = None if job.key is None else (job.options.shard, job.key)
             holder = None if key is None else self._keys.get(key)
             if holder is not None:
                 if job.options.on_conflict == "replace":
@@ -114,7 +115,7 @@ class Pushes(Recorded[PushedJob]):
         Remove a recorded push by its id or stored key. The queue calls this.
         """
         with self._guard:
-            id = wanted if isinstance(wanted, int) else self._keys.get(wanted)
+            id = wanted if isinstance(wanted, int) else next((id for (_, key), id in self._keys.items() if key == wanted), None)
             found = [one for one in self._records if one.id == id]
             self._records = [one for one in self._records if one.id != id]
             self._keys = {key: holder for key, holder in self._keys.items() if holder != id}
@@ -240,7 +241,9 @@ def fake(queue: Queue) -> Iterator[Pushes]:
     See `Queue.fake`.
     """
     pushes = Pushes(parts_of(queue).registry)
-    with parts_of(queue).pusher.intercepted_by(pushes):
+    with ExitStack() as stack:
+        for one in (queue, *parts_of(queue).shards.values()):
+            stack.enter_context(parts_of(one).pusher.intercepted_by(pushes))
         yield pushes
 
 

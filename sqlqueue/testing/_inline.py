@@ -10,7 +10,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import cache, partial
@@ -21,7 +21,7 @@ from sqlalchemy.orm import Session
 from .._consumer.requests import ClaimRequest
 from .._database import now
 from .._database.connections.addresses import is_same_database
-from .._database.connections.sessions import jobs_bind, producer_connection
+from .._database.connections.sessions import jobs_bind
 from .._execution.greenlets import await_only, can_await
 from .._jobs.endings import LEAVING
 from .._jobs.outcomes import Status
@@ -34,7 +34,7 @@ from ..errors import NotTransactional
 from ._commits import Commits
 from ._records import JobRun, Recorded
 from ._stepped_worker import SteppedWorker
-from ._transactions import Target, TargetDatabase, database_on
+from ._transactions import Target, TargetDatabase, database_on, shards_on
 from ._without_tables import WithoutTables
 
 __all__ = ["InlineRuns", "inline"]
@@ -120,14 +120,14 @@ class _Inline:
         self._drain_on = cache(lambda outer: partial(self._drain, outer))
 
     def recipient(self, session: object, /) -> Recipient | None:
-        connection = producer_connection(session, self._tables, "push")
+        connection = parts_of(self._queue).pusher.connection(session, "push")
         if not self._uses_tables(session, connection):
             return self._without_tables
         self._commits.add(session, connection, committed=self._drain_on(self._outer_connection(session, connection)))
         return None
 
     def once(self, session: object, key: str, expire_after: float | None, /) -> bool:
-        connection = producer_connection(session, self._tables, "once")
+        connection = parts_of(self._queue).pusher.connection(session, "once")
         if self._uses_tables(session, connection) and is_taken(connection, self._tables, stored_once_key(key)):
             return False
         if self._once_keys.get(key, -math.inf) > time.monotonic():
@@ -145,7 +145,9 @@ class _Inline:
         """
         own = self._commits.session_of(session, connection)
         with suppress(NotTransactional, sa.exc.UnboundExecutionError):  # a session with several binds has lent one connection
-            if own is not None and (own.bind is connection or jobs_bind(own, self._tables) is connection):
+            if own is not None and (
+                own.bind is connection or jobs_bind(own, self._tables, parts_of(self._queue).database.shard) is connection
+            ):
                 self._outer_connections.add(connection)
         return connection if connection in self._outer_connections else None
 
@@ -218,7 +220,10 @@ def inline(queue: Queue, *, raise_errors: bool = True) -> Iterator[InlineRuns]:
     records, errors = list[JobRun](), list[BaseException]()
     runs = InlineRuns(records, errors)
     try:
-        with closing(_Inline(queue, records, errors)) as interceptor, parts_of(queue).pusher.intercepted_by(interceptor):
+        with ExitStack() as stack:
+            for shard in shards_on(queue, None, "inline"):
+                interceptor = stack.enter_context(closing(_Inline(shard, records, errors)))
+                stack.enter_context(parts_of(shard).pusher.intercepted_by(interceptor))
             yield runs
     except BaseException as error:
         for run in runs:

@@ -11,6 +11,7 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 
+from .._database.connections.sessions import is_sharded, pinned
 from .._database.dialects.sqlite import TEST_SAVEPOINTS
 from .._database.queue_database import QueueDatabase, is_async_instance
 from .._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
@@ -31,10 +32,14 @@ def open_joined(outer: sa.Connection, database: QueueDatabase, kind: SessionType
         opened = (_open_async if is_async_type(kind) else _open)(outer, kind, database.session_factory, scope)
         scope.callback((session := opened.sync).close)
         assert isinstance(session, Session)
+        if database.shard is not None:
+            scope.enter_context(pinned(session, database.shard, None))
+            if is_sharded(session):
+                session.bind_shard(database.shard, outer)  # type: ignore[attr-defined]
         sa.event.listen(session, "after_begin", _note_savepoint)
         if not session.in_transaction():
             session.begin()  # not every session begins by itself
-        if session.connection() is not outer:
+        if session.connection(bind_arguments={"shard_id": database.shard} if is_sharded(session) else None) is not outer:
             raise NotTransactional(
                 "the session of a transactional handler is not on the connection that its queue is drained on: "
                 "session_factory has to be a sessionmaker, a scoped_session or a class of sessions, or lead there"

@@ -111,6 +111,8 @@ class PushedJob:
     """A moment, or seconds from the push."""
     headers: Mapping[str, str] = field(repr=False)
     fair_by: str | None = None
+    shard: str | None = field(default=None, repr=False)
+    """None also if neither the options nor the session tell it."""
 
     def __str__(self) -> str:
         due = f", available_at={self.available_at.isoformat()}" if self.available_at else f", delay={self.delay:g}" if self.delay else ""
@@ -138,6 +140,7 @@ class JobRun:
     """Why the job failed without being run."""
     result: Any = field(default=None, repr=False, hash=False)
     """What `Queue.result` would return. None unless the job is done and its result is kept."""
+    shard: str | None = field(default=None, repr=False)
 
     def __str__(self) -> str:
         return f"{self.name}({self.arguments!r}), attempt {self.attempt}: {self.status}{f' ({self.note})' if self.note else ''}"

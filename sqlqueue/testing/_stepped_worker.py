@@ -32,7 +32,7 @@ from ._host import KitHost
 from ._records import Arguments, JobRun, arguments_of, result_of
 from ._transactions import TargetDatabase
 
-__all__ = ["SteppedWorker"]
+__all__ = ["DIED", "ENDLESS", "SteppedWorker"]
 
 DIED = "died"
 ENDLESS = 10_000
@@ -67,7 +67,7 @@ class SteppedWorker:
                 break
             if claim > ENDLESS + (limit or 0):
                 raise RuntimeError(f"after {ENDLESS:,} deliveries there is still a job due: do they push or release themselves?")
-        return runs
+        return [replace(run, shard=self.host.shard) for run in runs]
 
     def _claim(self, max_jobs: int) -> tuple[list[Delivery], list[JobRun]]:
         """

@@ -15,14 +15,15 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.orm import Session, scoped_session
 
 from .._database import database_of
-from .._database.connections.sessions import check_async, producer_connection
+from .._database.connections.sessions import check_async, is_sharded, sync_session
 from .._database.dialects.sqlite import TEST_SAVEPOINTS
 from .._database.queue_database import KeyStore, QueueDatabase
+from .._database.shards import find_shard, shard_at
 from .._execution.greenlets import await_only, can_await, greenlet_spawn
 from .._jobs.session_types import AnySession
 from .._queue import Queue, parts_of
 
-__all__ = ["Target", "TargetDatabase", "call_async", "database_on"]
+__all__ = ["Target", "TargetDatabase", "call_async", "database_on", "shards_on"]
 
 
 T = TypeVar("T")
@@ -36,7 +37,7 @@ class TargetDatabase(QueueDatabase):
 
     def __init__(self, database: QueueDatabase, on: Engine | sa.Connection | None) -> None:
         super().__init__(database.tables, database.session_factory)
-        self._own, self._on = database, on
+        self._own, self._on, self.shard = database, on, database.shard
         self.store = KeyStore(self.tables, self.read, self.write)
         self.joined: sa.Connection | None = on if isinstance(on, sa.Connection) else None
         """The test's own connection. Transactional handlers work on it too."""
@@ -75,6 +76,17 @@ def _off_the_loop(call: Callable[[], T]) -> T:
     return await_only(asyncio.to_thread(call)) if can_await() else call()  # another task may hold a lock that this waits for
 
 
+def shards_on(queue: Queue, on: Target, method: str) -> list[Queue]:
+    """
+    The shards that an engine, session or connection reaches: all for None or a ShardedSession. The queue itself if it has none.
+    """
+    parts = parts_of(queue)
+    if not parts.shards or on is None or is_sharded(sync_session(on)):
+        return list(parts.shards.values()) or [queue]
+    name = shard_at(parts.database, on) if isinstance(on, Engine) else find_shard(parts.database, on, (), method)
+    return [queue.shard(name)]
+
+
 @contextmanager
 def database_on(queue: Queue, on: Target, method: str) -> Iterator[TargetDatabase]:
     """
@@ -94,7 +106,7 @@ def database_on(queue: Queue, on: Target, method: str) -> Iterator[TargetDatabas
         session = on() if isinstance(on, scoped_session) else on
         if isinstance(session, Session):
             session.flush()  # as a commit would
-        connection = producer_connection(session, database.tables, method)
+        connection = parts_of(queue).pusher.connection(session, method)
         database_of(connection.dialect).begin(connection)
         yield TargetDatabase(database, connection)
         if isinstance(session, Session):

@@ -8,12 +8,12 @@ import math
 import time
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from .._arguments.serialization import from_json
 from .._consumer.settlements import Results
-from .._database.connections.sessions import producer_connection
 from .._jobs.delivery import Delivery
 from .._jobs.job import BoundJob, Pushed
 from .._jobs.outcomes import Status
@@ -45,7 +45,7 @@ class WithoutTables:
         """The ids of jobs, by their unique keys."""
 
     def push(self, session: object, job: BoundJob, /) -> Pushed:
-        on_end = partial(self._commits.add, session, producer_connection(session, parts_of(self._queue).database.tables, "push"))
+        on_end = partial(self._commits.add, session, parts_of(self._queue).pusher.connection(session, "push"))
         key = job.key
         holder = self._holders.get(key)
         if holder is not None and job.options.on_conflict != "replace":
@@ -66,7 +66,7 @@ class WithoutTables:
         raise NotConfigured("chains and batches need the queue's database and tables, also in inline(): queue.metadata.create_all(engine)")
 
     def delete(self, session: object, wanted: int | str, /) -> bool:
-        connection = producer_connection(session, parts_of(self._queue).database.tables, "delete")
+        connection = parts_of(self._queue).pusher.connection(session, "delete")
         id = wanted if isinstance(wanted, int) else self._holders.get(wanted, 0)
         if (job := self._waiting.pop(id, None)) is None:
             return False
@@ -87,7 +87,7 @@ class WithoutTables:
             self._free(key, id)
         with closing(_RowlessWorker(self._queue)) as worker:
             [run] = worker.work([delivery := _delivery(id, job)])
-        self._record(run)
+        self._record(replace(run, shard=worker.host.shard))
         self._free(key, id)
         if run.status == Status.FAILED and (target := parts_of(self._queue).registry.code(job.name).on_failure) is not None:
             self._waiting[following := next(IDS)] = target.bind_failure(id, job.payload, delivery.headers)

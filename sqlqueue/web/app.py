@@ -7,7 +7,7 @@ from __future__ import annotations
 import inspect
 import re
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from hmac import compare_digest
 from pathlib import Path
@@ -28,7 +28,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from .._admin.report_cache import Cache
 from .._admin.search import MAX_ID
 from .._database.connections.reporting import OutOfTime
-from .._queue import Queue
+from .._queue import Queue, parts_of
 from .._telemetry.logs import log
 from .._version import __version__
 from ..errors import OptionError, SqlQueueError
@@ -78,7 +78,8 @@ def dashboard(queue: Queue, *, authorize: Authorize | None = None, read_only: bo
     routes: list[Route | Mount] = [Route(path, site.show(page)) for path, page in pages.PAGES.items()]
     routes += [Route(path, site.change(partial(_change_one, change)), methods=["POST"]) for path, change in changes.CHANGES.items()]
     routes += [Route(path, site.change(_change_many), methods=["POST"]) for path in ("/jobs/change", "/failed/change")]
-    return Starlette(routes=[*routes, Mount("/static", StaticFiles(directory=HERE / "static"))], middleware=[Middleware(_limit_paths)])
+    routes.append(Mount("/static", StaticFiles(directory=HERE / "static")))
+    return Starlette(routes=[*routes, Mount("/shards/{shard}", routes=routes)], middleware=[Middleware(_limit_paths)])
 
 
 class _Site:
@@ -103,10 +104,18 @@ class _Site:
 
         return answer
 
+    def _view(self, request: Request, parameters: Mapping[str, str]) -> View:
+        queue = parts_of(self._queue).shards.get(request.path_params.get("shard", ""), self._queue)
+        return View(queue, self._cache, request.path_params, parameters)
+
     def _show(self, page: Page, request: Request) -> Response:
-        view = View(self._queue, self._cache, request.path_params, request.query_params)
+        view = self._view(request, request.query_params)
         try:
             view.parts.registry.import_all()
+            if view.parts.shards:
+                if page is not pages.PAGES["/"] or "shard" in view.path:
+                    raise NotFound("Choose one of the shards. Each has its own jobs and ids.")
+                page = pages.shards_page
             rendering, status = page(view), 200
         except NotFound as error:
             rendering, status = ("problem.html", {"title": "Not found", "problem": str(error)}), 404
@@ -130,6 +139,7 @@ class _Site:
 
         given = {"root": root, "token": token, "read_only": self._read_only, "path": path, "note": note, "query": request.query_params}
         given |= {"view": view, "url": url, "same_page": lambda **changed: url(path, **view.parameters | changed)}
+        given |= {"shards": self._queue.shards, "top": root.rpartition("/shards/")[0] if "shard" in view.path else root}
         given["parts"] = self._templates.get_template("parts.html").make_module(given)
         template, values = rendering
         html = self._templates.get_template(template).render(given | values)
@@ -162,7 +172,7 @@ class _Site:
     def _change(self, change: Callable[[View, Form, str], Rendering | str], request: Request, form: Form, user: str) -> Response:
         fields = {name: values[0] for name, values in form.items()}
         back = fields["back"] if re.fullmatch(r"/(?![/\\])[!-~]*", fields.get("back", "")) else "/"
-        view = View(self._queue, self._cache, request.path_params, fields | {"back": back, "patient": "yes"})
+        view = self._view(request, fields | {"back": back, "patient": "yes"})
         try:
             view.parts.registry.import_all()
             if not isinstance(outcome := change(view, form, user), str):

@@ -15,19 +15,23 @@ from .._admin.batch_queries import list_batches
 from .._admin.failed_queries import count_failed, group_failed
 from .._admin.job_queries import QueueStats, by_state, limited_stats, queue_stats
 from .._admin.search import MAX_ID
+from .._admin.shards import ask_shards
+from .._admin.states import QUEUED
 from .._admin.workers import WorkerInfo
 from .._database import database_of
 from .._database.schema import Tables
 from .._finished.statistics import done_by_queue, period_of, read_history, read_job_stats
 from ..errors import OptionError
 from .chart import RANGES, Range, build_chart
+from .format import describe_error
 from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs
 from .schedules import schedules_page
 from .view import PAGE_SIZE, NotFound, Page, Rendering, View
 
-__all__ = ["PAGES"]
+__all__ = ["PAGES", "shards_page"]
 
 FEW = 5
+SHARD_TIME_LIMIT = 2.5  # for each of two counts
 FALLBACK_COUNT_LIMIT = 10_000
 SORT_KEYS = ("run_p95", "run_median", "wait_p95", "wait_median", "runs", "failure_rate", "name")
 
@@ -86,6 +90,34 @@ def _queues(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[str
 def _failed_by_queue(connection: sa.Connection, tables: Tables) -> dict[str, int]:
     queue = tables.failed.c.queue
     return {str(name): count for name, count in connection.execute(sa.select(queue, sa.func.count()).group_by(queue))}
+
+
+def shards_page(view: View) -> Rendering:
+    """
+    The overview of all shards.
+    """
+    capped = set[str]()
+
+    def count(name: str) -> dict[str, int]:
+        shard = view.of_shard(name)
+        shard.time_limit = SHARD_TIME_LIMIT
+        alive = [worker for worker in shard.queue.workers() if worker.alive]
+        queues = _queues(shard, shard.parts.database.now(), alive)["queues"]
+        if shard.left_out:
+            capped.add(name)
+        view.cache_age = max(view.cache_age, shard.cache_age)
+        return {column: sum(queue[column] or 0 for queue in queues) for column in (*QUEUED, "failed")} | {"workers": len(alive)}
+
+    answers = ask_shards(view.parts.shards, count)
+    counted = {name: answer for name, answer in answers.items() if not isinstance(answer, Exception)}
+    return "shards.html", {
+        "title": "All shards",
+        "live": True,
+        "rows": {name: describe_error(answer) if isinstance(answer, Exception) else answer for name, answer in answers.items()},
+        "total": {column: sum(counts[column] for counts in counted.values()) for column in (*QUEUED, "failed", "workers")},
+        "missing": [name for name in answers if name not in counted],
+        "capped": capped,
+    }
 
 
 def _range(view: View) -> Range:

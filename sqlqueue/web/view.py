@@ -53,6 +53,9 @@ class View:
         self.cache_age: float = 0.0
         self._cache = cache
 
+    def of_shard(self, name: str) -> View:
+        return View(self.parts.shards[name], self._cache, self.path, self.parameters)
+
     def search(self) -> Search:
         """
         A search whose time limit starts now.
@@ -79,7 +82,7 @@ class View:
             except OutOfTime:
                 return None
 
-        key = what, *(self.parameters.get(name) for name in (*FILTER_FIELDS, "range", "patient"))
+        key = what, self.parts.database.shard, *(self.parameters.get(name) for name in (*FILTER_FIELDS, "range", "patient"))
         value, age = self._cache.get(key, or_none) if cached else (or_none(), 0.0)
         self.cache_age = max(self.cache_age, age)
         if value is None:

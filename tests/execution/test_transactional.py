@@ -442,9 +442,8 @@ def test_a_session_on_another_database_cannot_complete_the_job(
     other = sa.create_engine(fresh_database.url)
     queue.metadata.create_all(other)
     Base.metadata.create_all(other)
-    assert run(queue, write_once, factory=sessionmaker(other)) == {"retrying": 1}
-    assert run_again(queue, observer) == {"failed": 1}
-    assert "it is in another database" in failures(observer, queue)[0]["error_message"]
+    assert run(queue, write_once, factory=lambda: Session(other)) == {"retrying": 1}
+    assert jobs(observer, queue)[0]["attempts"] == 0
     with other.connect() as connection:
         assert connection.scalar(sa.select(sa.func.count()).select_from(EFFECTS)) == 0
     other.dispose()

@@ -390,6 +390,11 @@ def supervisor_of(worker: Worker) -> Supervisor:
     return worker._supervisor
 
 
+def wait_for_shards(monkeypatch: Any, seconds: float) -> None:
+    """How long reports wait for a shard."""
+    monkeypatch.setattr("sqlqueue._admin.shards.PATIENCE", seconds)
+
+
 def has_claimed(worker: Worker) -> bool:
     return worker._supervisor is not None and len(worker._supervisor.services.consumer.lanes) > 0
 

@@ -4,14 +4,37 @@ Whether two engines lead to the same database, judged without connecting.
 
 from __future__ import annotations
 
+from enum import IntEnum
 from pathlib import Path
 
 import sqlalchemy as sa
 
-__all__ = ["is_same_database"]
+__all__ = ["Likeness", "is_same_database", "likeness"]
 
 LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 DEFAULT_PORTS = (5432, 3306)
+
+
+class Likeness(IntEnum):
+    """
+    How much two engines have in common. At one address, the user and the options of a URL may still select different schemas.
+    """
+
+    NOTHING = 0
+    ADDRESS = 1
+    LOGIN = 2
+    POOL = 3
+
+
+def likeness(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> Likeness:
+    if source is None or not is_same_database(source, engine):
+        return Likeness.NOTHING
+    if isinstance(source, sa.Engine) and source.pool is engine.pool:
+        return Likeness.POOL
+    ours, theirs = (
+        (url.username, url.query.get("options")) for url in (source.url if isinstance(source, sa.Engine) else source, engine.url)
+    )
+    return Likeness.LOGIN if ours == theirs else Likeness.ADDRESS
 
 
 def is_same_database(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> bool:

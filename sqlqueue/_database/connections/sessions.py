@@ -5,8 +5,8 @@ From the session that a caller gives us to the connection on which the push belo
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from functools import wraps
 from typing import Any, TypeVar, cast
 
@@ -19,15 +19,31 @@ from .. import database_of
 from ..schema import Tables, built_once
 from . import zope
 
-__all__ = ["check_async", "check_session", "jobs_bind", "producer_connection", "session_first", "sync_session"]
+__all__ = [
+    "SHARD",
+    "check_async",
+    "check_session",
+    "is_sharded",
+    "jobs_bind",
+    "pinned",
+    "producer_connection",
+    "session_first",
+    "sync_session",
+]
 
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+SHARD = "sqlqueue_shard"
+"""The key in `Session.info` of the shard that a session is pinned to."""
 
-def producer_connection(session: object, tables: Tables, method: str) -> sa.Connection:
+
+def producer_connection(session: object, tables: Tables, method: str, shard: str | None = None) -> sa.Connection:
     """
     The caller's connection, in the caller's transaction, for a write.
+
+    Args:
+        shard: which connection of a ShardedSession.
 
     Raises:
         TypeError: not a session or connection, or one for the asynchronous twin of `method`.
@@ -36,7 +52,9 @@ def producer_connection(session: object, tables: Tables, method: str) -> sa.Conn
     own: Any = session() if isinstance(session, scoped_session) else session
     check_session(own, method)
     # The bind is passed on, as a router that is asked again may answer at random.
-    connection: sa.Connection = own if isinstance(own, sa.Connection) else own.connection(bind_arguments={"bind": jobs_bind(own, tables)})
+    connection: sa.Connection = (
+        own if isinstance(own, sa.Connection) else own.connection(bind_arguments={"bind": jobs_bind(own, tables, shard)})
+    )
     zope.mark_changed(own)
     if connection.in_transaction():
         database_of(connection.dialect).check_transactional(connection)
@@ -50,19 +68,15 @@ def producer_connection(session: object, tables: Tables, method: str) -> sa.Conn
     return connection
 
 
-def jobs_bind(session: Session, tables: Tables) -> sa.Engine | sa.Connection:
+def jobs_bind(session: Session, tables: Tables, shard: str | None = None) -> sa.Engine | sa.Connection:
     """
     The Engine or Connection to which a session writes jobs.
 
     Raises:
         NotTransactional: the other work of the session goes elsewhere.
     """
-    sharding = sys.modules.get("sqlalchemy.ext.horizontal_shard")
-    if sharding is not None and isinstance(session, sharding.ShardedSession):
-        raise NotTransactional(
-            "a ShardedSession has a transaction in each shard; "
-            "push on the connection of your work: session.connection(bind_arguments={'shard_id': …})"
-        )
+    if is_sharded(session):
+        return _bind_of_shard(session, shard or session.info.get(SHARD))
     has_router = getattr(session.get_bind, "__func__", None) is not Session.get_bind
     public: Any = getattr(session, "binds", None)  # since SQLAlchemy 2.1
     binds: Mapping[Any, Any] = getattr(session, "_Session__binds", {}) if public is None else public
@@ -85,6 +99,57 @@ def jobs_bind(session: Session, tables: Tables) -> sa.Engine | sa.Connection:
                 "or push on the connection of your work: session.connection(…)"
             )
     return target
+
+
+def is_sharded(session: object) -> bool:
+    sharding = sys.modules.get("sqlalchemy.ext.horizontal_shard")
+    return sharding is not None and isinstance(session, sharding.ShardedSession)
+
+
+def _bind_of_shard(session: Session, shard: str | None) -> sa.Engine | sa.Connection:
+    if shard is None:
+        raise NotTransactional(
+            "a ShardedSession has a transaction in each shard; name that of your work with options(shard=…) on a Queue(shards=…), "
+            "or push on its connection: session.connection(bind_arguments={'shard_id': …})"
+        )
+    try:
+        return session.get_bind(shard_id=shard)
+    except KeyError:
+        raise NotTransactional(f"this ShardedSession has no shard {shard}: give it the same names as the queue") from None
+
+
+@contextmanager
+def pinned(made: Any, shard: str, engine: Any) -> Iterator[None]:
+    """
+    Keep a Session or AsyncSession on one shard inside the block. Afterwards it is as before: a scoped_session hands it out again.
+
+    Args:
+        engine: that of the shard, for a session that has none.
+    """
+    session: Any = sync_session(made)
+    changes: list[tuple[Any, str, Any]] = []
+    if is_sharded(session):
+        choose = session.shard_chooser
+
+        def choose_own(mapper: Any, instance: Any, *args: Any, **kwargs: Any) -> str:
+            if instance is not None and (chosen := choose(mapper, instance, *args, **kwargs)) != shard:
+                raise NotTransactional(f"this session is on shard {shard}, and a {type(instance).__name__} belongs to shard {chosen}")
+            return shard
+
+        changes = [(session, name, lambda *args, **kwargs: [shard]) for name in ("identity_chooser", "execute_chooser")]
+        changes.append((session, "shard_chooser", choose_own))
+    elif session.bind is None and engine is not None:
+        changes = [(made, "bind", engine), (session, "bind", getattr(engine, "sync_engine", engine))]
+    before, outer = [(target, name, getattr(target, name, None)) for target, name, _ in changes], session.info.get(SHARD)
+    session.info[SHARD] = shard
+    for change in changes:
+        setattr(*change)
+    try:
+        yield
+    finally:
+        session.info[SHARD] = outer
+        for change in before:
+            setattr(*change)
 
 
 def _binds_of_classes(session: Session) -> list[tuple[Any, Any]]:

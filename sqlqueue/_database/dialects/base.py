@@ -91,7 +91,7 @@ def not_among(ids: Sequence[int]) -> str:
     return f" AND id NOT IN ({', '.join(map(str, ids))})" if ids else ""
 
 
-def schema_of(engine: Engine, table: sa.Table) -> str | None:
+def schema_of(engine: Engine | sa.Connection, table: sa.Table) -> str | None:
     """
     The schema of a table after the engine's `schema_translate_map`, which SQLAlchemy applies neither to text nor to reflection.
     """

@@ -7,8 +7,9 @@ from __future__ import annotations
 import math
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from multiprocessing.connection import wait
 from queue import SimpleQueue
 
@@ -35,6 +36,9 @@ class GroupSettings:
     max_time: float | None
     shutdown_timeout: float | None
     reloads: bool
+    stops_when_empty: bool
+    shards: Sequence[str]
+    """Empty if there are none, or they are not known yet."""
 
 
 class Group:
@@ -42,17 +46,19 @@ class Group:
     Runs no jobs and never waits for the database, so it always reacts to signals.
 
     Args:
-        work: runs a worker with a `Reporter`, in a child process.
+        work: runs a worker with a `Reporter` for a shard or None, in a child process.
         on_event: called with the events that the workers forward.
     """
 
-    def __init__(self, settings: GroupSettings, work: Callable[[Channel], object], on_event: Callable[[Event], object]) -> None:
+    def __init__(self, settings: GroupSettings, work: Callable[[str | None, Channel], object], on_event: Callable[[Event], object]) -> None:
         self._settings = settings
         self._work = work
         self._on_event = on_event
         self._members: list[Member] = []
-        self._vacancies = [(0.0, 0)] * settings.processes
-        """For each missing worker: when to start it, and how many have crashed in a row in its place."""
+        self._vacancies = [(0.0, 0, shard) for shard in settings.shards or (None,)] * settings.processes
+        """For each missing worker: when to start it, how many have crashed in a row in its place, and its shard."""
+        self._untried_shards = set(settings.shards)
+        """Those for which no worker has failed yet."""
         self._signals: SimpleQueue[int | None] = SimpleQueue()
         self._changes: SimpleQueue[str] = SimpleQueue()
         self._has_started = self._is_stopping = self._was_signalled = False
@@ -67,7 +73,8 @@ class Group:
         settings, last = self._settings, time.monotonic()
         stop_at = math.inf if settings.max_time is None else last + settings.max_time
         with in_main_thread(self._signals):
-            log.info("supervising %d worker %s", settings.processes, "process" if settings.processes == 1 else "processes")
+            noun = "process" if len(self._vacancies) == 1 else "processes"
+            log.info("supervising %d worker %s", len(self._vacancies), noun)
             try:
                 while self._members or self._vacancies:
                     self._fill_vacancies()
@@ -92,12 +99,13 @@ class Group:
     def _fill_vacancies(self) -> None:
         for vacancy in [one for one in self._vacancies if one[0] <= time.monotonic()]:
             self._vacancies.remove(vacancy)
+            _, crashes, shard = vacancy
             try:
-                process = ChildProcess(self._work, "sqlqueue worker")
+                process = ChildProcess(partial(self._work, shard), "sqlqueue worker" + (f" of shard {shard}" if shard else ""))
             except OSError as error:
-                self._back_off(f"a worker process could not be started: {error}", vacancy[1])
+                self._back_off(f"a worker process could not be started: {error}", crashes, shard)
             else:
-                self._members.append(Member(process, lease=self._settings.lease, on_event=self._on_event, crashes=vacancy[1]))
+                self._members.append(Member(process, lease=self._settings.lease, on_event=self._on_event, crashes=crashes, shard=shard))
 
     def _handle_requests(self) -> None:
         while not self._signals.empty() and (number := self._signals.get()) is not None:
@@ -108,7 +116,7 @@ class Group:
             self._stop(signal.Signals(number).name)
         while not self._changes.empty() and not self._is_stopping:
             log.info("%s has changed: reloading", self._changes.get())
-            self._vacancies = [(0.0, 0)] * len(self._vacancies)
+            self._vacancies = [(0.0, 0, shard) for _, _, shard in self._vacancies]
             self._stop_members("reload")
 
     def _stop(self, reason: str) -> None:
@@ -131,26 +139,37 @@ class Group:
 
     def _handle_exit(self, member: Member, code: int) -> None:
         what = f"worker process {member.process.pid} {describe_exit(code)}{'' if member.error is None else f': {member.error}'}"
+        shard = member.shard
+        what = what if shard is None else f"shard {shard}: {what}"
         if self._is_stopping:
             if code and member.has_started:
                 log.warning("%s", what)
                 self._exit_code = self._exit_code or 1
+        elif member.found_shards:
+            self._vacancies += [(0.0, 0, name) for name in member.found_shards]
+            self._untried_shards.update(member.found_shards)
         elif member.reason == "restart":  # the deploy may have replaced this program, its directory or its environment
             self._exit_code = 1 if code else 0
             self._stop("restart")
         elif member.was_asked_to_stop or (code == 0 and member.reason is not None):
             if member.reason != "empty":
-                self._vacancies.append((member.since + FIRST_BACKOFF, 0))
+                self._vacancies.append((member.since + FIRST_BACKOFF, 0, shard))
         elif self._settings.reloads and code == WRONG_USAGE and not member.has_started:
             log.error("%s; waiting for a file to change", what)
-            self._vacancies.append((math.inf, 0))
-        elif self._has_started or self._settings.reloads:
-            self._back_off(what, member.crashes if time.monotonic() - member.since < STABLE_SECONDS else 0)
+            self._vacancies.append((math.inf, 0, shard))
+        elif shard is not None and self._settings.stops_when_empty and not member.has_started:  # the others finish their work
+            self.error, self._exit_code = f"shard {shard}: {member.error}" if member.error else what, max(code, 1)
+        elif self._has_started or self._settings.reloads or self._others_may_start(shard):
+            self._back_off(what, member.crashes if time.monotonic() - member.since < STABLE_SECONDS else 0, shard)
         else:  # a wrong setting: fail as a single worker would
             self.error, self._exit_code = member.error or what, max(code, 1)
             self._stop("error")
 
-    def _back_off(self, what: str, crashes: int) -> None:
+    def _others_may_start(self, failed: str | None) -> bool:
+        self._untried_shards -= {failed}
+        return bool(self._untried_shards)
+
+    def _back_off(self, what: str, crashes: int, shard: str | None) -> None:
         pause = min(FIRST_BACKOFF * 2**crashes, MAX_BACKOFF)
         log.error("%s; starting another in %g s", what, pause)
-        self._vacancies.append((time.monotonic() + pause, crashes + (pause < MAX_BACKOFF)))
+        self._vacancies.append((time.monotonic() + pause, crashes + (pause < MAX_BACKOFF), shard))

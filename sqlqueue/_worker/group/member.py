@@ -12,7 +12,7 @@ from ..._telemetry.logs import log
 from ...events import Event
 from ..child_process import ChildProcess
 from ..stacks import summarize
-from .messages import Ended, Failed, Heartbeat, Stop
+from .messages import Ended, Failed, Heartbeat, Shards, Stop
 
 __all__ = ["Member"]
 
@@ -27,8 +27,12 @@ class Member:
         crashes: how many of its predecessors have crashed in a row.
     """
 
-    def __init__(self, process: ChildProcess, *, lease: float, on_event: Callable[[Event], object], crashes: int) -> None:
+    def __init__(
+        self, process: ChildProcess, *, lease: float, on_event: Callable[[Event], object], crashes: int, shard: str | None
+    ) -> None:
         self.process = process
+        self.shard = shard
+        self.found_shards: tuple[str, ...] = ()
         self.crashes = crashes
         self.since = time.monotonic()
         self.has_started = self.was_asked_to_stop = self.has_hung_up = False
@@ -85,6 +89,9 @@ class Member:
                             self._on_event(event)
                     case Ended(reason):
                         self.reason, self._silence = reason, None
+                        self._expect_exit(0)
+                    case Shards(names):
+                        self.found_shards = names
                         self._expect_exit(0)
                     case Failed(error):
                         self.error = error

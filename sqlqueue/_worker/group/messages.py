@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from ...events import Event
 
-__all__ = ["Ended", "Failed", "Heartbeat", "Stop"]
+__all__ = ["Ended", "Failed", "Heartbeat", "Shards", "Stop"]
 
 
 class Heartbeat(NamedTuple):
@@ -24,6 +24,14 @@ class Ended(NamedTuple):
 
 class Failed(NamedTuple):
     message: str
+
+
+class Shards(NamedTuple):
+    """
+    The application has shards, so each needs a worker in this one's place. The supervising process may not have imported it.
+    """
+
+    names: tuple[str, ...]
 
 
 class Stop(NamedTuple):

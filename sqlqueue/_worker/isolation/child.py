@@ -45,6 +45,7 @@ def serve(loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | 
         return
     app = parts_of(queue)
     link = WorkerLink(channel, app.database.store)
+    link.shard = app.database.shard
     timeouts = ReportedTimeouts(link)
     forward_unhandled(log_levels, link.send)
     use_separate_pools()  # a plain handler may call asyncio.run()

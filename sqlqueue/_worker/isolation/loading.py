@@ -31,6 +31,7 @@ class QueueLoader:
     """Pickled, as it may be part of the main script, which has to be imported first."""
     main: dict[str, str]
     """Where that script is, if it is needed."""
+    shard: str | None
     is_loading: ClassVar[bool] = False
     """This process is a child, and is importing the application."""
 
@@ -40,6 +41,7 @@ class QueueLoader:
         Raises:
             RegistrationError: another process could not find the queue.
         """
+        shard, queue = parts_of(queue).database.shard, parts_of(queue).root
         if factory is None:
             database, modules = parts_of(queue).database, parts_of(queue).registry.modules()
             module, name = _find_global(queue, modules)
@@ -48,7 +50,7 @@ class QueueLoader:
             modules = [module, *modules]
         else:
             modules = [getattr(factory, "func", factory).__module__]  # of a partial, too
-        return cls(pickle.dumps(factory), _find_main() if "__main__" in modules else {})
+        return cls(pickle.dumps(factory), _find_main() if "__main__" in modules else {}, shard)
 
     def load(self) -> Queue:
         QueueLoader.is_loading = True
@@ -63,7 +65,9 @@ class QueueLoader:
             raise RegistrationError(f"queue_factory must return a Queue, got {type(queue).__name__}")
         parts_of(queue).registry.load()
         QueueLoader.is_loading = False
-        return queue
+        if self.shard not in (parts_of(queue).database.shards or [None]):
+            raise RegistrationError("queue_factory must return a Queue with the same shards as the worker's")
+        return queue.shard(self.shard)
 
 
 def check_factory(factory: Callable[[], Queue] | None) -> Callable[[], Queue] | None:

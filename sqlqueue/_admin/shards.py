@@ -1,0 +1,39 @@
+"""
+Ask all shards at once, so that one that is down delays a report by a few seconds at most.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterable
+from typing import TypeVar
+
+from ..errors import UnusableDatabase
+
+__all__ = ["PATIENCE", "ask_shards"]
+
+T = TypeVar("T")
+PATIENCE = 7.0  # more than a report's own time limits, and less than the 10 s after which Prometheus gives up on a scrape
+
+
+def ask_shards(names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T | Exception]:
+    """
+    The answer of each shard, or its error.
+    """
+    answers: dict[str, T | Exception] = dict.fromkeys(names, UnusableDatabase(f"the database has not answered within {PATIENCE:g} s"))
+
+    def run(name: str) -> None:
+        try:
+            answers[name] = ask(name)
+        except Exception as error:
+            answers[name] = error
+
+    # Daemons: the program must be able to exit while one of them waits for a connection.
+    threads = [threading.Thread(target=run, args=(name,), name=f"sqlqueue-ask-{name}", daemon=True) for name in answers]
+    until = time.monotonic() + PATIENCE
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(max(until - time.monotonic(), 0))
+    return answers.copy()

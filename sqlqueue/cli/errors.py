@@ -1,0 +1,69 @@
+"""
+Errors in one line.
+"""
+
+from __future__ import annotations
+
+import re
+import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import click
+from sqlalchemy.exc import DBAPIError, SQLAlchemyError
+
+from .._database.advice import unusable
+from ..errors import ArgumentError, OptionError, RegistrationError, SqlQueueError, UnknownJob
+from .output import printable
+
+__all__ = ["PASSWORD", "Failure", "NotHere", "WrongUsage", "in_one_line"]
+
+PASSWORD = re.compile(r"(://[^/\s:@]*):(?!password@)[^\s]*@")  # an example may have the word itself
+
+
+class Failure(click.ClickException):
+    """
+    One line that says why the command has failed. The program exits 1.
+    """
+
+    exit_code = 1
+
+    def __init__(self, message: str) -> None:
+        super().__init__(printable(PASSWORD.sub(r"\1:***@", " ".join(message.split()))))
+
+
+class WrongUsage(Failure):
+    """
+    One line that says what is wrong with the command line, the settings or the application. The program exits 2.
+    """
+
+    exit_code = 2
+
+
+class NotHere(Failure):
+    """
+    What the command is about does not exist in this database. That is no failure if another shard has it.
+    """
+
+
+@contextmanager
+def in_one_line() -> Iterator[None]:
+    """
+    Turn errors of the library and of the database into a `Failure`.
+    """
+    try:
+        yield
+    except (ArgumentError, OptionError, RegistrationError, UnknownJob) as error:
+        raise WrongUsage(str(error)) from error
+    except SqlQueueError as error:
+        raise Failure(str(error)) from error
+    except DBAPIError as error:
+        raise Failure(str(unusable(error))) from error
+    except SQLAlchemyError as error:
+        raise Failure(f"the database cannot be used: {error}") from error
+    except (TypeError, ValueError) as error:
+        # Drivers raise these for an option of the URL that they do not know.
+        frames = traceback.extract_tb(error.__traceback__)
+        if not any(frame.name == "connect" and "sqlalchemy" in frame.filename for frame in frames):
+            raise
+        raise WrongUsage(f"url: the driver does not take these options: {error}") from error

@@ -1,0 +1,106 @@
+"""
+Commands on a queue with shards. Each command knows one database, and runs once for each shard.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from functools import partial, wraps
+from typing import Any
+
+import click
+
+from .._admin.shards import ask_shards
+from .._database import missing_file
+from .._queue import Queue, parts_of
+from .errors import Failure, NotHere, WrongUsage, in_one_line
+from .output import COLLECTED, Collected, print_json
+
+__all__ = ["CURRENT_SHARD", "HasShards", "on_all_shards"]
+
+CURRENT_SHARD = "sqlqueue.shard"
+ID_OPTIONS = ("id", "ids", "more_ids", "batch", "before_id")
+
+
+class HasShards(Exception):
+    """
+    Raised by `open_queue`, before the command has done anything.
+    """
+
+    def __init__(self, queue: Queue, *, one_is_enough: bool) -> None:
+        self.shards, self.one_is_enough = parts_of(queue).shards, one_is_enough
+
+
+def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
+    @wraps(command)
+    def run(**options: Any) -> None:
+        try:
+            command(**options)
+            return
+        except HasShards as error:
+            shards, one_is_enough = error.shards, error.one_is_enough
+        if any(options.get(name) for name in ID_OPTIONS):
+            raise WrongUsage(f"each shard has its own ids, so name one with --shard: {', '.join(shards)}")
+        as_json = options.get("as_json", False)
+        results, errors = _run_on_each(shards, partial(command, **options), has_headings=not as_json)
+        failed = {name: error.message for name, error in errors.items() if not (results and isinstance(error, NotHere))}
+        totals = Counter[str]()
+        for result in results.values():
+            totals.update(result.totals)
+        if as_json and results:
+            print_json(_merged({name: result.json for name, result in results.items()}, failed))
+        elif totals:
+            without = f" without {', '.join(failed)}" if failed else ""
+            click.echo(f"total{without}: {', '.join(f'{what} {count}' for what, count in totals.items())}")
+        if failed and not (one_is_enough and results):
+            raise Failure(f"this has failed on shard {', '.join(failed)}")
+        click.get_current_context().exit(max(result.exit_code for result in results.values()))
+
+    return run
+
+
+def _run_on_each(
+    shards: Mapping[str, Queue], command: Callable[[], None], *, has_headings: bool
+) -> tuple[dict[str, Collected], dict[str, Failure]]:
+    meta, results, errors = click.get_current_context().meta, dict[str, Collected](), dict[str, Failure]()
+    for name, answer in ask_shards(shards, lambda name: _ping(shards[name])).items():
+        meta[CURRENT_SHARD], meta[COLLECTED] = shards[name], (result := Collected())
+        if has_headings:
+            click.echo(f"-- shard {name}")  # a comment in the output of `migrate --sql`
+        try:
+            with in_one_line():
+                if isinstance(answer, Exception):
+                    raise answer
+                command()
+        except click.exceptions.Exit as verdict:
+            result.exit_code = verdict.exit_code
+        except Failure as error:
+            errors[name] = error
+            click.echo(f"shard {name}: {error.message}", err=True)
+        if name not in errors:
+            results[name] = result
+        if has_headings:
+            click.echo()
+    del meta[COLLECTED]
+    return results, errors
+
+
+def _ping(shard: Queue) -> None:
+    database = parts_of(shard).database
+    if missing_file(database.engine) is None:  # which connecting would create
+        database.now()
+
+
+def _merged(reports: Mapping[str, Any], failed: Mapping[str, str]) -> Any:
+    """
+    JSON of the same shape as for one database: lists are joined and their items name their shard, and numbers are added up.
+    """
+    first = next(iter(reports.values()))
+    if isinstance(first, dict):
+        merged = {key: _merged({name: report[key] for name, report in reports.items()}, {}) for key in first}
+        return merged | {"shards": reports, "failed_shards": failed}
+    if isinstance(first, list):
+        items = [item | {"shard": name} if isinstance(item, dict) else item for name, report in reports.items() for item in report]
+        return sorted(set(items)) if all(isinstance(item, str) for item in items) else items
+    return sum(reports.values()) if isinstance(first, int) else first

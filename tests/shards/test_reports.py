@@ -1,0 +1,171 @@
+"""
+Commands, metrics and the dashboard cover all shards, and name one that does not answer.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+
+import pytest
+from click.testing import CliRunner
+from starlette.applications import Starlette
+from starlette.routing import Mount
+from starlette.testclient import TestClient
+
+from sqlqueue import Worker
+from sqlqueue.cli import main
+from sqlqueue.prometheus import Metrics
+from sqlqueue.web import dashboard
+from tests.shards import shop
+from tests.support.internals import wait_for_shards
+from tests.support.workers import eventually
+
+pytestmark = pytest.mark.databases("sqlite")
+
+
+def cli(line, exit_code=0):
+    result = CliRunner().invoke(main, line.split(), catch_exceptions=False)
+    assert result.exit_code == exit_code, result.output
+    return result
+
+
+@pytest.fixture
+def queue(deploy):
+    """With a failed job on each shard, one waiting job on eu and two on us."""
+    for name in ("eu", "us"):
+        cli(f"push fail --shard {name}")
+    deploy().drain()
+    for name in ("eu", "us", "us"):
+        cli(f"push write --shard {name}")
+    return deploy()
+
+
+def test_status_has_each_shard_and_the_total(queue):
+    output = cli("status").output
+    assert re.findall(r"^-- shard (\w+)\n.*\ndefault +(\d)", output, re.MULTILINE) == [("eu", "1"), ("us", "2")]
+    assert output.endswith("total: pending 3, running 0, delayed 0, retrying 0, blocked 0, failed 2, workers 0\n")
+    cli("pause default")
+    report = json.loads(cli("status --json").stdout)
+    assert (report["total"], report["failed"], report["paused"], report["failed_shards"]) == (3, 2, ["default"], {})
+    assert [(row["shard"], row["pending"]) for row in report["queues"]] == [("eu", 1), ("us", 2)]
+    assert report["shards"]["us"]["total"] == json.loads(cli("status --json --shard us").stdout)["total"] == 2
+
+
+def test_lists_and_changes_cover_all_shards_or_the_chosen_ones(queue):
+    assert [(job["shard"], job["id"]) for job in json.loads(cli("jobs list --json").stdout)] == [("eu", 2), ("us", 3), ("us", 2)]
+    for command, total in (
+        ("jobs list", "listed 3"),
+        ("failed list", "listed 2"),
+        ("batches list", "listed 0"),
+        ("schedules list", "listed 0"),
+        ("workers", "alive 0, dead 0"),
+        ("failed retry --name fail", "put back 2"),
+    ):
+        assert cli(command).output.endswith(f"\ntotal: {total}\n")
+    cli("pause default")
+    assert cli("resume default --shard us").output == "default goes on\n"
+    assert [queue.shard(name).paused() for name in queue.shards] == [["default"], []]
+    findings = cli("doctor", 1).output
+    assert re.search(r"shard eu\n.*paused.*shard us\n.*no live worker", findings, re.DOTALL)
+    assert findings.endswith(f"total: problems {findings.count('    run')}\n")
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        *("jobs show 2", "jobs cancel 2", "jobs run 2", "jobs list --before-id 3", "jobs list --batch 1", "batches cancel 1"),
+        *("failed show 1", "failed retry 1", "failed forget --id 1", "jobs cancel 2 --shard eu --shard us"),
+        *("push write", "status --watch", "work --once"),
+    ],
+)
+def test_what_needs_one_shard_is_refused_without_it(deploy, command):
+    assert "--shard: eu, us" in cli(command, 2).output
+
+
+def test_an_id_means_the_job_of_the_named_shard(queue):
+    cli("jobs cancel 2 --shard us")
+    assert [queue.shard(name).failed.count() for name in queue.shards] == [1, 2]
+
+
+def test_wrong_shards_and_urls_are_named(deploy, urls, monkeypatch):
+    assert "one of eu, us" in cli("status --shard ue", 2).output
+    assert "--url: this queue has shards" in cli(f"status --url {urls['eu']}", 2).output
+    monkeypatch.delenv("SQLQUEUE_APP")
+    assert "no shards" in cli(f"status --url {urls['eu']} --shard eu", 2).output
+    assert cli(f"status --url {urls['eu']}").stderr == ""
+    assert "only the last --url counts" in cli(f"status --url sqlite:///missing.db --url {urls['us']}").stderr
+
+
+def test_a_schedule_is_found_on_the_shard_that_has_it(queue):
+    assert "pushed yearly" in cli("schedules run yearly").stdout
+    assert [queue.shard(name).size("default") for name in queue.shards] == [2, 2]
+    cli("schedules run daily", 1)
+
+
+def test_migrate_goes_on_after_a_shard_that_is_down(deploy, down, tmp_path):
+    deploy(asia=down, new=f"sqlite:///{tmp_path}/new.db")
+    assert "there is no database" in cli("status --shard new --shard eu", 1).stderr
+    assert "-- shard new\ncreated the tables" in cli("migrate --shard asia --shard new", 1).stdout
+    cli("status --shard new")
+
+
+def test_a_shard_that_is_down_is_named_and_not_counted(queue, deploy, down):
+    deploy(asia=down)
+    result = cli("status", 1)
+    assert "shard asia: the database cannot be reached" in result.stderr
+    assert "total without asia: pending 3" in result.stdout
+    assert "secret" not in result.output
+    assert list(json.loads(cli("status --json", 1).stdout)["failed_shards"]) == ["asia"]
+    cli("pause default", 1)
+    assert queue.shard("us").paused() == ["default"]
+
+
+def test_a_report_does_not_wait_for_a_shard_that_is_silent(deploy, monkeypatch):
+    pytest.importorskip("psycopg")
+    wait_for_shards(monkeypatch, 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        port = silent.getsockname()[1]
+        deploy(a=f"postgresql://shop@127.0.0.1:{port}/a", b=f"postgresql://shop@127.0.0.1:{port}/b")
+        assert cli("status --shard a --shard b", 1).stderr.count("has not answered within") == 2
+
+
+def test_health_needs_a_worker_on_one_shard(queue, deploy, down):
+    deploy(asia=down)
+    cli("health", 1)
+    worker = Worker(queue.shard("us"), "other")
+    worker.start()
+    eventually(queue.shard("us").workers)
+    assert "shard asia" in cli("health").stderr
+    worker.stop()
+
+
+def test_metrics_have_a_label_and_no_counts_for_a_shard_that_is_down(queue, deploy, down):
+    deploy(asia=down)
+    with shop.create() as app:
+        value, only_eu = Metrics(app).registry.get_sample_value, Metrics(app.shard("eu")).registry.get_sample_value
+        assert [value("sqlqueue_database_up", {"shard": name}) for name in app.shards] == [0, 1, 1]
+        assert [value("sqlqueue_jobs", {"queue": "default", "state": "pending", "shard": name}) for name in app.shards] == [None, 1, 2]
+        app.shard("us").drain()
+        done = {"name": "write", "status": "done"}
+        assert [value("sqlqueue_runs_total", done | {"shard": name}) for name in app.shards] == [0, 0, 2]
+        assert [only_eu("sqlqueue_runs_total", done | {"shard": name}) for name in app.shards] == [None, 0, None]
+
+
+def test_the_dashboard_has_an_overview_of_all_and_the_usual_pages_for_each(queue, deploy, down):
+    deploy(asia=down)
+    with shop.create() as app:
+        client = TestClient(Starlette(routes=[Mount("/admin", dashboard(app, authorize=lambda request: "ann"))]))
+        overview = " ".join(re.sub("<[^>]*>", " ", client.get("/admin/").text).split())
+        assert "asia not counted the database does not answer" in overview
+        assert "eu no worker 1 0 0 0 0 1 0 us no worker 2 0 0 0 0 1 0 Total without asia 3+" in overview
+        page = client.get("/admin/shards/us/jobs/2").text
+        assert 'href="/admin/shards/eu/jobs"' in page
+        assert 'action="/admin/shards/us/jobs/2/cancel"' in page
+        form = {"token": re.search(r'name="token" value="([^"]+)"', page)[1], "back": "/jobs"}
+        assert "use queue.shard" in client.post("/admin/jobs/2/cancel", data=form).text
+        assert client.post("/admin/shards/us/jobs/2/cancel", data=form).url.path == "/admin/shards/us/jobs"
+        assert [app.shard(name).failed.count() for name in ("eu", "us")] == [1, 2]
+        paths = ("shards/eu/", "shards/eu/static/style.css", "shards/asia/", "shards/ue/", "jobs/2")
+        assert [client.get(f"/admin/{path}").status_code for path in paths] == [200, 200, 503, 404, 404]

@@ -1,0 +1,120 @@
+"""
+Where the session of a transactional handler leads, with and without shards.
+"""
+
+from __future__ import annotations
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+from sqlqueue import JobContext, NotTransactional, Queue, Worker, current_job
+from sqlqueue.testing import Clock
+from tests.shards import shop
+from tests.shards.shop import Note, notes, sharded_sessions
+
+FACTORIES = {
+    "none": lambda engines: None,
+    "unbound": lambda engines: sessionmaker(),
+    "scoped": lambda engines: scoped_session(sessionmaker()),
+    "sharded": sharded_sessions,
+    "scoped and sharded": lambda engines: scoped_session(sharded_sessions(engines)),
+    "by the job": lambda engines: lambda: Session(engines[current_job().shard]),
+}
+
+
+def alias_of(engine):
+    """An engine to the same database whose URL does not show that, like one to a pooler."""
+    if engine.name == "sqlite":
+        return sa.create_engine(f"sqlite:///file:{engine.url.database}?uri=true")
+    return sa.create_engine(engine.url.set(host="pooler"), connect_args={"host": engine.url.host})
+
+
+@pytest.mark.parametrize("factory", FACTORIES)
+def test_a_handler_writes_and_pushes_on_the_shard_of_its_job(queue, write, engines, factory):
+    queue.configure(shards={"eu": engines["eu"], "us": engines["us"].url}, session_factory=FACTORIES[factory](engines))
+
+    @queue.job(name="count")
+    def count(context: JobContext, session: Session) -> None:
+        write.enqueue(f"saw {len(session.scalars(sa.select(Note)).all())}")
+
+    @queue.job(name="core")
+    def core(context: JobContext, connection: sa.Connection) -> None:
+        connection.execute(sa.insert(Note).values(region=context.shard, text="core"))
+        count.push(connection)
+
+    for name in queue.shards:
+        core.options(shard=name).enqueue_now()
+    queue.drain().assert_all_done()
+    assert notes(engines) == {"eu": ["eu core", "eu saw 1"], "us": ["us core", "us saw 1"]}
+
+
+@pytest.mark.databases("sqlite")
+def test_a_sharded_session_writes_nowhere_else_and_is_as_before_afterwards(engines):
+    sessions = scoped_session(sharded_sessions(engines))
+    with Queue(shards=engines, session_factory=sessions) as queue:
+        write = queue.job(name="write")(shop.write)
+
+        @queue.job(name="stray", max_attempts=1, shard="eu")
+        def stray(session: Session, pushes: bool) -> None:
+            write.options(shard="us").push(session) if pushes else session.add(Note(region="us", text="stray"))
+
+        stray.enqueue_now(False)
+        stray.enqueue_now(True)
+        assert [type(run.error) for run in queue.drain()] == [NotTransactional] * 2
+        sessions.add(Note(region="us", text="mine"))
+        with pytest.raises(NotTransactional, match="ShardedSession"):
+            write.push(sessions)
+        sessions.commit()
+    assert notes(engines) == {"eu": [], "us": ["us mine"]}
+
+
+def test_a_worker_does_not_start_with_a_sessionmaker_that_leads_elsewhere(engines):
+    with Queue(engines["eu"], session_factory=sessionmaker(engines["us"])) as queue:
+        pushed = queue.job(name="write")(shop.write).enqueue_now()
+        with pytest.raises(NotTransactional, match=r"session_factory leads to .*, which is not the database of the queue"):
+            Worker(queue, stop_when_empty=True).run()
+        assert (queue.get(pushed.id).attempts, queue.workers()) == (0, [])
+
+
+@pytest.mark.databases("sqlite")
+def test_the_start_names_the_shard_an_async_sessionmaker_and_a_sharded_session_without_shards(engines):
+    elsewhere = async_sessionmaker(create_async_engine(engines["us"].url.set(drivername="sqlite+aiosqlite")))
+    for options, handler, message in (
+        ({"shards": engines, "session_factory": sessionmaker(engines["eu"])}, shop.write, "not the database of shard us"),
+        ({"engine": engines["eu"], "session_factory": elsewhere}, shop.write_async, "us.db, which is not"),
+        ({"engine": engines["eu"], "session_factory": sharded_sessions(engines)}, shop.write, r"Queue\(shards="),
+    ):
+        with Queue(**options) as queue:
+            queue.job(name="write")(handler)
+            with pytest.raises(NotTransactional, match=message):
+                Worker(queue).run()
+
+
+@pytest.mark.parametrize("has_tables", [True, False])
+def test_a_function_that_leads_elsewhere_for_one_job_costs_it_no_attempt(engines, request, caplog, has_tables):
+    wrong = engines["us"] if has_tables else sa.create_engine(request.getfixturevalue("fresh_database").url)
+    places, ran = {"good": engines["eu"], "bad": wrong}, []
+    with Queue(engines["eu"], session_factory=lambda: Session(places[current_job().headers["tenant"]])) as queue:
+
+        @queue.job(name="note", max_attempts=1)
+        def note(context: JobContext, session: Session) -> None:
+            ran.append(context.headers["tenant"])
+
+        bad, _ = (note.options(headers={"tenant": tenant}).enqueue_now() for tenant in ("bad", "good"))
+        assert Worker(queue, max_jobs=2, concurrency=1).run() == 0
+        assert (ran, queue.get(bad.id).attempts) == (["good"], 0)
+        assert "session_factory leads to" in caplog.text
+        places["bad"] = engines["eu"]
+        Clock(queue).advance(5)
+        queue.drain().assert_all_done()
+
+
+@pytest.mark.parametrize("is_function", [False, True])
+def test_another_address_of_the_same_database_is_accepted(engines, is_function):
+    factory = sessionmaker(alias_of(engines["us"]))
+    with Queue(shards=engines, session_factory=(lambda: factory()) if is_function else factory) as queue:
+        queue.job(name="write")(shop.write).options(shard="us").enqueue_now()
+        assert Worker(queue.shard("us"), max_jobs=1).run() == 0
+    assert notes(engines) == {"eu": [], "us": ["us written"]}
