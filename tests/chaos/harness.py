@@ -37,6 +37,7 @@ from tests.chaos.actors import DIED_BEFORE_COMMIT, LEASE, POISONED, Role, build_
 from tests.chaos.checker import Evidence, Incidents, Violation
 from tests.chaos.cluster import Arena, galera, restarts_of
 from tests.chaos.failover import group_replication, postgresql_failover
+from tests.chaos.shards import rage_on_shards
 from tests.support.internals import tables_of
 from tests.support.servers import NAMES, SCHEMES, Servers
 
@@ -396,6 +397,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=None, help="a random one if not given")
     parser.add_argument("--url", help="a database to use instead of a private server")
     parser.add_argument("--servers-only", action="store_true", help="disrupt only the servers, and let all other processes live")
+    parser.add_argument("--shards", type=int, metavar="N", help="so many servers as the shards of one queue, of which one is killed")
     options = parser.parse_args()
     databases = options.database.split(",")
     if unknown := set(databases) - set(PLACES):
@@ -403,6 +405,10 @@ def main() -> int:
     if options.url and (databases[0] in CLUSTERS or len(databases) > 1):
         parser.error("--url: for one database, and the cluster is always our own")
     seed = secrets.randbelow(2**31) if options.seed is None else options.seed
+    if options.shards is not None:
+        if options.shards < 2 or options.url or options.database not in SCHEMES.keys() - {"sqlite"}:
+            parser.error("--shards: at least 2, on private servers of one --database: postgresql, mysql or mariadb")
+        return rage_with_shards(options.database, options.shards, options.minutes, seed)
     if len(databases) > 1:
         return rage_together(databases, options.minutes, seed, servers_only=options.servers_only)
     return rage(options.database, options.minutes, seed, options.url, servers_only=options.servers_only)
@@ -416,6 +422,16 @@ def rage_together(databases: Sequence[str], minutes: float, seed: int, *, server
     command += ["--servers-only"] if servers_only else []
     storms = [subprocess.Popen([*command, "--database", database]) for database in databases]
     return max(storm.wait() for storm in storms)
+
+
+def rage_with_shards(database: str, count: int, minutes: float, seed: int) -> int:
+    folder = Path(tempfile.mkdtemp(prefix="sqlqueue-chaos-"))
+    print(f"chaos: {count} shards on {database}, seed {seed}: {minutes:g} minutes begin, logs are in {folder}", flush=True)
+    violations = rage_on_shards(database, count, minutes * 60, seed, folder)
+    print(*(f"VIOLATION {text}" for text in violations), f"chaos: {database}, seed {seed}: {len(violations)} violations", sep="\n")
+    if not violations:
+        shutil.rmtree(folder)
+    return 1 if violations else 0
 
 
 def rage(database: str, minutes: float, seed: int, url: str | None, *, servers_only: bool) -> int:

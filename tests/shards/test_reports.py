@@ -134,7 +134,7 @@ def test_a_report_does_not_wait_for_a_shard_that_is_silent(deploy, monkeypatch):
 def test_health_needs_a_worker_on_one_shard(queue, deploy, down):
     deploy(asia=down)
     cli("health", 1)
-    worker = Worker(queue.shard("us"), "other")
+    worker = Worker(queue.shard("us"), "other", queue_factory=shop.create)
     worker.start()
     eventually(queue.shard("us").workers)
     assert "shard asia" in cli("health").stderr

@@ -124,6 +124,13 @@ async def test_async_handlers_of_all_shards_share_one_loop_and_lifespan(engines,
     assert (loops["eu"] is asyncio.get_running_loop()) == on_this_loop
 
 
+@pytest.mark.slow
+def test_the_child_of_an_isolated_job_finds_its_shard_in_the_whole_queue(deploy, engines):
+    push_on_each(queue := deploy(), "isolated")
+    assert Worker(queue, stop_when_empty=True, queue_factory=shop.create).run() == 0
+    assert notes(engines) == BOTH
+
+
 def test_a_schedule_fires_on_each_shard_or_on_the_one_that_it_names(queue, write, engines):
     hour = {"every": 3600, "catch_up": True}
     queue.schedule("each", write.bind("each"), **hour)

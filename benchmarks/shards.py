@@ -1,0 +1,119 @@
+"""
+CPU per job in workers and in database servers, with one shard and with four: `python -m benchmarks.shards`. It needs Linux.
+
+Each shard has its own server and the same backlog. `sqlqueue work` starts on paused queues, so its start is not measured.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import statistics
+import subprocess
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from sqlqueue import BoundJob, Queue
+
+from .servers import DURABLE, BenchServers, Server
+
+EFFECTS = sa.Table("effects", sa.MetaData(), sa.Column("number", sa.Integer))
+SHARES = {"no-op": 1, "transactional": 20, "push": 50}
+"""By how much `--jobs` is divided."""
+PATIENCE = 300
+
+
+def write(session: Session) -> None:
+    session.execute(EFFECTS.insert(), {"number": 1})
+
+
+def build() -> tuple[Queue, dict[str, BoundJob]]:
+    queue = Queue(shards=json.loads(os.environ["BENCH_SHARDS"]))
+    return queue, {"no-op": queue.job(name="no-op")(lambda: None).bind(), "transactional": queue.job(name="write")(write).bind()}
+
+
+def create() -> Queue:
+    return build()[0]
+
+
+def cpu_seconds(pids: Iterable[int]) -> float:
+    """Of these processes and all below them, those that have ended included."""
+    seconds = 0.0
+    for pid in pids:
+        with suppress(FileNotFoundError, ProcessLookupError):
+            fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+            children = [int(child) for file in Path(f"/proc/{pid}/task").glob("*/children") for child in file.read_text().split()]
+            seconds += sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK") + cpu_seconds(children)
+    return seconds
+
+
+def measure(servers: Sequence[Server], kind: str, count: int) -> tuple[float, float]:
+    """Microseconds of CPU per job, in Python and in the servers."""
+    os.environ["BENCH_SHARDS"] = json.dumps({f"s{number}": server.shared.url for number, server in enumerate(servers)})
+    pids = [server.instance.process.pid for server in servers if server.instance and server.instance.process]
+    queue, jobs = build()
+    with queue, ExitStack() as stack:
+        shards = [queue.shard(name) for name in queue.shards]
+        for shard in shards:
+            with shard.begin() as session:
+                for metadata in (queue.metadata, EFFECTS.metadata):
+                    metadata.drop_all(session.connection())
+                    metadata.create_all(session.connection())
+        if kind == "push":
+            before = time.process_time(), cpu_seconds(pids)
+            for shard in shards * count:
+                with shard.begin() as session:
+                    jobs["no-op"].push(session)
+            after = time.process_time(), cpu_seconds(pids)
+        else:
+            for shard in shards:
+                shard.pause("default")
+                with shard.begin() as session:
+                    queue.push_many(session, [jobs[kind]] * count)
+            command = [sys.executable, "-m", "sqlqueue", "work", "--app", "benchmarks.shards:create()"]
+            work = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
+            stack.callback(work.terminate)
+            while not all(shard.workers() for shard in shards) and work.poll() is None:
+                time.sleep(0.2)
+            before = cpu_seconds([work.pid]), cpu_seconds(pids)
+            for shard in shards:
+                shard.resume("default")
+            until = time.monotonic() + PATIENCE
+            while shards := [shard for shard in shards if not shard.wait_empty(0)]:
+                if work.poll() is not None or time.monotonic() > until:
+                    sys.exit(f"{kind}: the workers have not emptied the queues")
+                time.sleep(0.5)
+            after = cpu_seconds([work.pid]), cpu_seconds(pids)
+    python, server = ((end - start) / count / len(servers) * 1e6 for start, end in zip(before, after, strict=True))
+    return python, server
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m benchmarks.shards", description=__doc__)
+    parser.add_argument("--database", choices=DURABLE, default="postgresql")
+    parser.add_argument("--shards", type=int, default=4)
+    parser.add_argument("--jobs", type=int, default=50_000, help="no-op jobs per shard. The slower kinds get fewer")
+    parser.add_argument("--rounds", type=int, default=3)
+    options = parser.parse_args()
+    with ExitStack() as stack:
+        servers = [stack.enter_context(closing(BenchServers({}))).get(options.database) for _ in range(options.shards)]
+        print(f"{options.database} {servers[0].version}: µs of CPU per job, medians of {options.rounds} rounds")
+        for kind, share in SHARES.items():
+            found = defaultdict(list)
+            for count in (1, options.shards) * options.rounds:
+                found[count].append(measure(servers[:count], kind, options.jobs // share))
+            for place, name in enumerate(("producer" if kind == "push" else "workers", "servers")):
+                one, many = (statistics.median(figures[place] for figures in found[count]) for count in (1, options.shards))
+                print(f"{kind:14}{name:9} 1 shard {one:7.1f}   {options.shards} shards {many:7.1f}   {many / one - 1:+.0%}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
