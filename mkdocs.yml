@@ -65,6 +65,7 @@ nav:
       - guides/middleware.md
       - guides/events.md
       - guides/relay.md
+      - guides/shards.md
       - guides/testing.md
   - Recipes:
       - recipes/fastapi.md

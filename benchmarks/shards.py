@@ -2,6 +2,7 @@
 CPU per job in workers and in database servers, with one shard and with four: `python -m benchmarks.shards`. It needs Linux.
 
 Each shard has its own server and the same backlog. `sqlqueue work` starts on paused queues, so its start is not measured.
+The shards are emptied in turn, and then all at once. With fewer cores than busy processes, the latter also measures their contention.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from sqlqueue import BoundJob, Queue
 from .servers import DURABLE, BenchServers, Server
 
 EFFECTS = sa.Table("effects", sa.MetaData(), sa.Column("number", sa.Integer))
-SHARES = {"no-op": 1, "transactional": 20, "push": 50}
+SHARES = {"no-op": 1, "transactional": 20, "push": 100}
 """By how much `--jobs` is divided."""
 PATIENCE = 300
 
@@ -55,7 +56,17 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return seconds
 
 
-def measure(servers: Sequence[Server], kind: str, count: int) -> tuple[float, float]:
+def drain(shards: Sequence[Queue], work: subprocess.Popen[bytes]) -> None:
+    for shard in shards:
+        shard.resume("default")
+    until = time.monotonic() + PATIENCE
+    while shards := [shard for shard in shards if not shard.wait_empty(0)]:
+        if work.poll() is not None or time.monotonic() > until:
+            sys.exit("the workers have not emptied the queues")
+        time.sleep(0.5)
+
+
+def measure(servers: Sequence[Server], kind: str, count: int, *, in_turn: bool) -> tuple[float, float]:
     """Microseconds of CPU per job, in Python and in the servers."""
     os.environ["BENCH_SHARDS"] = json.dumps({f"s{number}": server.shared.url for number, server in enumerate(servers)})
     pids = [server.instance.process.pid for server in servers if server.instance and server.instance.process]
@@ -69,7 +80,7 @@ def measure(servers: Sequence[Server], kind: str, count: int) -> tuple[float, fl
                     metadata.create_all(session.connection())
         if kind == "push":
             before = time.process_time(), cpu_seconds(pids)
-            for shard in shards * count:
+            for shard in sorted(shards * count, key=id) if in_turn else shards * count:
                 with shard.begin() as session:
                     jobs["no-op"].push(session)
             after = time.process_time(), cpu_seconds(pids)
@@ -84,13 +95,8 @@ def measure(servers: Sequence[Server], kind: str, count: int) -> tuple[float, fl
             while not all(shard.workers() for shard in shards) and work.poll() is None:
                 time.sleep(0.2)
             before = cpu_seconds([work.pid]), cpu_seconds(pids)
-            for shard in shards:
-                shard.resume("default")
-            until = time.monotonic() + PATIENCE
-            while shards := [shard for shard in shards if not shard.wait_empty(0)]:
-                if work.poll() is not None or time.monotonic() > until:
-                    sys.exit(f"{kind}: the workers have not emptied the queues")
-                time.sleep(0.5)
+            for group in [[shard] for shard in shards] if in_turn else [shards]:
+                drain(group, work)
             after = cpu_seconds([work.pid]), cpu_seconds(pids)
     python, server = ((end - start) / count / len(servers) * 1e6 for start, end in zip(before, after, strict=True))
     return python, server
@@ -106,13 +112,16 @@ def main() -> None:
     with ExitStack() as stack:
         servers = [stack.enter_context(closing(BenchServers({}))).get(options.database) for _ in range(options.shards)]
         print(f"{options.database} {servers[0].version}: µs of CPU per job, medians of {options.rounds} rounds")
+        many = f"{options.shards} shards"
+        setups = {"1 shard": (1, True), f"{many} in turn": (options.shards, True), f"{many} at once": (options.shards, False)}
         for kind, share in SHARES.items():
             found = defaultdict(list)
-            for count in (1, options.shards) * options.rounds:
-                found[count].append(measure(servers[:count], kind, options.jobs // share))
+            for label, (count, in_turn) in [*setups.items()] * options.rounds:
+                found[label].append(measure(servers[:count], kind, options.jobs // share, in_turn=in_turn))
             for place, name in enumerate(("producer" if kind == "push" else "workers", "servers")):
-                one, many = (statistics.median(figures[place] for figures in found[count]) for count in (1, options.shards))
-                print(f"{kind:14}{name:9} 1 shard {one:7.1f}   {options.shards} shards {many:7.1f}   {many / one - 1:+.0%}", flush=True)
+                medians = {label: statistics.median(figures[place] for figures in rounds) for label, rounds in found.items()}
+                cells = (f"{label} {value:6.1f} ({value / medians['1 shard'] - 1:+4.0%})" for label, value in medians.items())
+                print(f"{kind:14}{name:9}", *cells, sep="   ", flush=True)
 
 
 if __name__ == "__main__":

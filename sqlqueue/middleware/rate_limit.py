@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
+from weakref import WeakKeyDictionary
 
 from .._jobs.backoff import seconds
 from .._jobs.context import JobContext
@@ -65,7 +66,8 @@ class RateLimited(SharedState):
             raise OptionError("burst must be smaller: at this rate it would take more than ten years to reach it")
         self._rate = Rate(interval, burst, AHEAD)
         self._key: AnyKey | None = None if key is None else check_key("key", key)
-        self._turn = threading.Lock()
+        self._turns: WeakKeyDictionary[Store, threading.Lock] = WeakKeyDictionary()
+        """One for each database, so that a shard that does not answer holds up no other."""
         self._waiting: list[_Ticket] = []
         """The threads that want a permit."""
 
@@ -94,7 +96,7 @@ class RateLimited(SharedState):
         """
         ticket = _Ticket(store, key)
         self._waiting.append(ticket)
-        with self._turn:
+        with self._turns.setdefault(store, threading.Lock()):
             if ticket in self._waiting:  # no other thread has asked for this one
                 group = [one for one in list(self._waiting) if (one.store, one.key) == (store, key)]
                 for one in group:

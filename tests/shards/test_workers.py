@@ -8,18 +8,19 @@ import asyncio
 import os
 import signal
 import threading
-from contextlib import asynccontextmanager, closing
+from contextlib import ExitStack, asynccontextmanager, closing
 
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from sqlqueue import JobContext, NotTransactional, OptionError, Queue, UnusableDatabase, Worker, batch
+from sqlqueue import JobContext, NotTransactional, OptionError, Queue, UnusableDatabase, Worker, batch, current_job
+from sqlqueue.middleware import RateLimited
 from sqlqueue.testing import Clock, worker_dies
 from tests.processes.programs import Host
 from tests.shards import shop
 from tests.shards.shop import notes, sharded_sessions
-from tests.support.workers import PATIENCE, eventually, run_beside
+from tests.support.workers import PATIENCE, eventually, run_beside, working
 
 pytestmark = pytest.mark.databases("sqlite")
 BOTH = {"eu": ["eu written"], "us": ["us written"]}
@@ -68,6 +69,26 @@ def test_a_worker_that_stops_when_empty_does_not_take_a_shard_that_is_down_for_e
         with pytest.raises(UnusableDatabase, match="shard asia"):
             Worker(queue, stop_when_empty=True, wait_for_database=0).run()
     assert notes(engines) == BOTH
+
+
+def test_a_rate_limit_that_waits_for_one_shard_holds_up_no_other(queue):
+    hangs, may_go_on, ran = threading.Event(), threading.Event(), []
+    limited = queue.job(name="limited", middleware=[RateLimited(1, per=3600)])(lambda: ran.append(current_job().shard))
+
+    def hang(connection, cursor, statement, *rest):
+        if current_job() is not None and current_job().shard == "eu":
+            hangs.set()
+            may_go_on.wait(2 * PATIENCE)
+
+    with ExitStack() as cleanup:
+        sa.event.listen(sa.Engine, "before_cursor_execute", hang)
+        cleanup.callback(sa.event.remove, sa.Engine, "before_cursor_execute", hang)
+        cleanup.enter_context(working(queue))
+        cleanup.callback(may_go_on.set)
+        limited.options(shard="eu").enqueue_now()
+        assert hangs.wait(PATIENCE)
+        limited.options(shard="us").enqueue_now()
+        assert eventually(lambda: ran) == ["us"]
 
 
 def test_a_limit_that_one_shard_reaches_ends_the_worker(queue, write):
