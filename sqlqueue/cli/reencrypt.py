@@ -12,7 +12,8 @@ from .._admin import reencryption
 from .._queue import parts_of
 from .app import Failure, WrongUsage, main, open_queue, takes_app, user_code
 from .job_options import takes_json
-from .output import plural, print_json, print_lines
+from .output import add_to_total, plural, print_json, print_lines
+from .shards import on_all_shards
 
 __all__ = ["reencrypt"]
 
@@ -22,6 +23,7 @@ MAX_NAMED = 10
 @main.command()
 @takes_json
 @takes_app
+@on_all_shards
 def reencrypt(as_json: bool) -> None:
     """
     Rewrite stored Sensitive arguments under the first encryption key, and say which old keys can go.
@@ -38,12 +40,15 @@ def reencrypt(as_json: bool) -> None:
         old_keys = [asdict(use) | {"can_go": use.can_go} for use in report.old_keys]
         print_json(asdict(report) | {"unknown_jobs": sorted(report.unknown_jobs), "old_keys": old_keys})
     else:
-        print_lines(_describe(report, parts.registry.keyring.ids[0]))
+        print_lines(_describe(report, parts.registry.keyring.ids[0], parts.database.shard))
+    add_to_total("rewritten", report.rewritten)
+    for index, use in enumerate(report.old_keys, 1):
+        add_to_total(f"uses of encryption_keys[{index}]", use.rows + use.unique_keys)
     if report.unreadable:
         raise Failure(f"{plural(len(report.unreadable), 'row')} cannot be decrypted")
 
 
-def _describe(report: reencryption.Reencrypted, first: str) -> Iterator[str]:
+def _describe(report: reencryption.Reencrypted, first: str, shard: str | None) -> Iterator[str]:
     yield f"rewrote {plural(report.rewritten, 'row')} under encryption_keys[0] (id {first})"
     if report.busy:
         yield f"left {plural(report.busy, 'row')} of running jobs or open transactions: run this again later"
@@ -54,5 +59,6 @@ def _describe(report: reencryption.Reencrypted, first: str) -> Iterator[str]:
     if report.plain_unique_keys:
         yield f"from before encryption, and held until their jobs or unique_for end: {plural(report.plain_unique_keys, 'unique key')}"
     for index, use in enumerate(report.old_keys, 1):
-        verdict = "can go" if use.can_go else f"is still needed by {plural(use.rows, 'row')} and {plural(use.unique_keys, 'unique key')}"
+        unused = "can go" if shard is None else f"is not needed on shard {shard}"  # the others may need it
+        verdict = unused if use.can_go else f"is still needed by {plural(use.rows, 'row')} and {plural(use.unique_keys, 'unique key')}"
         yield f"encryption_keys[{index}] (id {use.id}) {verdict}"

@@ -49,7 +49,7 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
         for result in results.values():
             totals.update(result.totals)
         if as_json and results:
-            print_json(_merged({name: result.json for name, result in results.items()}, failed))
+            print_json(_summary({name: result.json for name, result in results.items()}, failed))
         elif totals:
             without = f" without {', '.join(failed)}" if failed else ""
             click.echo(f"total{without}: {', '.join(f'{what} {count}' for what, count in totals.items())}")
@@ -78,7 +78,7 @@ def _run_on_each(
         except Failure as error:
             errors[name] = error
             click.echo(f"shard {name}: {error.message}", err=True)
-        if name not in errors:
+        if name not in errors or result.json is not None:
             results[name] = result
         if has_headings:
             click.echo()
@@ -92,15 +92,24 @@ def _ping(shard: Queue) -> None:
         database.now()
 
 
-def _merged(reports: Mapping[str, Any], failed: Mapping[str, str]) -> Any:
+def _summary(reports: Mapping[str, Any], failed: Mapping[str, str]) -> Any:
     """
-    JSON of the same shape as for one database: lists are joined and their items name their shard, and numbers are added up.
+    JSON of the same shape as for one database.
     """
-    first = next(iter(reports.values()))
+    if not isinstance(first := next(iter(reports.values())), dict):
+        return _merged(reports)
+    merged = {key: _merged({name: report[key] for name, report in reports.items()}) for key in first}
+    return merged | {"shards": reports, "failed_shards": failed}
+
+
+def _merged(values: Mapping[str, Any]) -> Any:
+    """
+    Numbers are added up. Collections are joined, and their items name their shard.
+    """
+    first = next(iter(values.values()))
     if isinstance(first, dict):
-        merged = {key: _merged({name: report[key] for name, report in reports.items()}, {}) for key in first}
-        return merged | {"shards": reports, "failed_shards": failed}
+        return {f"{name}: {key}": item for name, value in values.items() for key, item in value.items()}
     if isinstance(first, list):
-        items = [item | {"shard": name} if isinstance(item, dict) else item for name, report in reports.items() for item in report]
+        items = [item | {"shard": name} if isinstance(item, dict) else item for name, value in values.items() for item in value]
         return sorted(set(items)) if all(isinstance(item, str) for item in items) else items
-    return sum(reports.values()) if isinstance(first, int) else first
+    return sum(values.values()) if isinstance(first, int) else first

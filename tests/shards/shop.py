@@ -6,13 +6,14 @@ from __future__ import annotations
 
 import json
 import os
+from typing import Annotated
 
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.ext.horizontal_shard import ShardedSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
 
-from sqlqueue import JobContext, Queue
+from sqlqueue import JobContext, Queue, Sensitive
 
 
 class Base(DeclarativeBase):
@@ -34,6 +35,10 @@ async def write_async(context: JobContext, session: AsyncSession) -> None:
     session.add(Note(region=context.shard, text="written"))
 
 
+def log_in(password: Annotated[str, Sensitive]) -> None:
+    assert password == "s3cret"
+
+
 def sharded_sessions(engines):
     def everywhere(*args, **kwargs):
         return list(engines)
@@ -52,7 +57,8 @@ def notes(engines):
 
 
 def create() -> Queue:
-    queue = Queue(shards=json.loads(os.environ["SHOP_SHARDS"]))
+    queue = Queue(shards=json.loads(os.environ["SHOP_SHARDS"]), encryption_keys=os.environ.get("SHOP_KEYS", "").split() or None)
+    queue.job(name="log_in")(log_in)
     queue.job(name="write")(write)
     queue.job(name="isolated", isolated=True)(write)
     queue.job(name="fail", max_attempts=1)(lambda: 1 / 0)

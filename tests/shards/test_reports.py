@@ -111,6 +111,25 @@ def test_migrate_goes_on_after_a_shard_that_is_down(deploy, down, tmp_path):
     cli("status --shard new")
 
 
+def test_reencrypt_covers_all_shards_and_never_lets_a_key_go_for_one(deploy, down, monkeypatch):
+    old, new = (f"{letter * 42}A=" for letter in "bc")
+    monkeypatch.setenv("SHOP_KEYS", old)
+    for name in ("eu", "us"):
+        cli(f"""push log_in {{"password":"s3cret"}} --shard {name}""")
+    monkeypatch.setenv("SHOP_KEYS", new)
+    report = json.loads(cli("reencrypt --json", 1).stdout)
+    assert [place.partition(":")[0] for place in report["unreadable"]] == list(report["failed_shards"]) == ["eu", "us"]
+    monkeypatch.setenv("SHOP_KEYS", f"{new} {old}")
+    deploy(asia=down)
+    output = cli("reencrypt", 1).stdout
+    assert "can go" not in output
+    assert output.endswith("total without asia: rewritten 2, uses of encryption_keys[1] 0\n")
+    monkeypatch.setenv("SHOP_KEYS", new)
+    deploy()
+    with shop.create() as app:
+        assert app.drain().counts == {"done": 2}
+
+
 def test_a_shard_that_is_down_is_named_and_not_counted(queue, deploy, down):
     deploy(asia=down)
     result = cli("status", 1)
