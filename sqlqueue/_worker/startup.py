@@ -4,6 +4,7 @@ The start of a worker: it waits for its database, checks the tables, and says wh
 
 from __future__ import annotations
 
+import secrets
 import threading
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -91,12 +92,12 @@ def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, asy
 
 def _check_factory(settings: Settings, database: QueueDatabase, registry: Registry) -> None:
     """
-    A URL cannot tell where a sessionmaker leads, as it may be that of a pooler. So look for the worker's own row through its engine.
+    A URL cannot tell where a sessionmaker leads, as it may be that of a pooler. So write a row, and look for it through that engine.
 
     Raises:
         NotTransactional: it leads to another database.
     """
-    tables, name = database.tables, settings.name
+    tables, name = database.tables, f"check:{secrets.token_hex(8)}"  # not the worker's name, which it has on the other shards too
     kinds = {is_async_type(kind) for job in registry.jobs(settings.queues) if (kind := job.signature.session_type) is not None}
     for engine in (database.factory_engine(is_async=is_async) for is_async in kinds):
         if engine is None or database.likeness(engine) >= Likeness.LOGIN:

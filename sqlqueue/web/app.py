@@ -18,6 +18,7 @@ from jinja2 import Environment, PackageLoader
 from sqlalchemy.exc import SQLAlchemyError
 from starlette.applications import Starlette
 from starlette.concurrency import run_in_threadpool
+from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
@@ -28,7 +29,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from .._admin.report_cache import Cache
 from .._admin.search import MAX_ID
 from .._database.connections.reporting import OutOfTime
-from .._queue import Queue, parts_of
+from .._queue import Queue
 from .._telemetry.logs import log
 from .._version import __version__
 from ..errors import OptionError, SqlQueueError
@@ -105,15 +106,16 @@ class _Site:
         return answer
 
     def _view(self, request: Request, parameters: Mapping[str, str]) -> View:
-        queue = parts_of(self._queue).shards.get(request.path_params.get("shard", ""), self._queue)
-        return View(queue, self._cache, request.path_params, parameters)
+        if (shard := request.path_params.get("shard")) not in (None, *self._queue.shards):
+            raise HTTPException(404, headers=HEADERS)
+        return View(self._queue if shard is None else self._queue.shard(shard), self._cache, request.path_params, parameters)
 
     def _show(self, page: Page, request: Request) -> Response:
         view = self._view(request, request.query_params)
         try:
             view.parts.registry.import_all()
             if view.parts.shards:
-                if page is not pages.PAGES["/"] or "shard" in view.path:
+                if page is not pages.PAGES["/"]:
                     raise NotFound("Choose one of the shards. Each has its own jobs and ids.")
                 page = pages.shards_page
             rendering, status = page(view), 200

@@ -13,6 +13,7 @@ from sqlqueue import JobContext, NotTransactional, Queue, Worker, current_job
 from sqlqueue.testing import Clock
 from tests.shards import shop
 from tests.shards.shop import Note, notes, sharded_sessions
+from tests.support.workers import PATIENCE, eventually, working
 
 FACTORIES = {
     "none": lambda engines: None,
@@ -89,7 +90,19 @@ def test_the_start_names_the_shard_an_async_sessionmaker_and_a_sharded_session_w
         with Queue(**options) as queue:
             queue.job(name="write")(handler)
             with pytest.raises(NotTransactional, match=message):
-                Worker(queue).run()
+                Worker(queue, max_time=PATIENCE).run()
+
+
+@pytest.mark.databases("sqlite")
+def test_the_check_is_not_fooled_by_the_same_worker_on_another_shard(engines):
+    with Queue(shards=engines, session_factory=sessionmaker(engines["eu"])) as queue:
+        queue.job(name="write")(shop.write)
+        with working(queue.shard("eu")) as first:
+            eventually(queue.shard("eu").workers)
+            second = Worker(queue.shard("us"), stop_when_empty=True)
+            second.name = first.name
+            with pytest.raises(NotTransactional, match="shard us"):
+                second.run()
 
 
 @pytest.mark.parametrize("has_tables", [True, False])
