@@ -168,6 +168,11 @@ class Queue(QueueNames):
         ```
     """
 
+    failed: FailedJobs
+    finished: FinishedJobs
+    batches: Batches
+    schedules: Schedules
+
     def __init__(
         self,
         engine: str | URL | Engine | AsyncEngine | None = None,
@@ -234,11 +239,11 @@ class Queue(QueueNames):
         self._deliveries = Deliveries(self._database, self._registry, self._listeners)
         self._reports = Reports(self._database, self._registry)
         self._controls = Controls(self._database, self._registry, self._deliveries.follow_up)
-        self.failed: FailedJobs = FailedJobs(self._database)
-        self.finished: FinishedJobs = FinishedJobs(self._reports)
+        self.failed = FailedJobs(self._database)
+        self.finished = FinishedJobs(self._reports)
         self._results = Results(self._database, self._registry)
-        self.batches: Batches = Batches(self._database, self._pusher, self._results)
-        self.schedules: Schedules = Schedules(self._database, self._registry, self._pusher, self._declared)
+        self.batches = Batches(self._database, self._pusher, self._results)
+        self.schedules = Schedules(self._database, self._registry, self._pusher, self._declared)
 
     def _become_shard(self, name: str) -> Queue:
         """
