@@ -83,6 +83,7 @@ nav:
       - operations/connections.md
       - operations/scaling.md
       - operations/migrations.md
+      - operations/upgrading.md
       - operations/monitoring.md
       - operations/logging.md
       - operations/dashboard.md
