@@ -89,6 +89,7 @@ nav:
       - operations/dashboard.md
       - operations/troubleshooting.md
       - operations/postgresql.md
+      - operations/citus.md
       - operations/mysql.md
       - operations/mariadb.md
       - operations/sqlite.md

@@ -49,10 +49,10 @@ def leave_tables(context: AutogenContext, upgrade: UpgradeOps) -> Any:
     from sqlalchemy import MetaData
 
     from ._database.schema import build_tables
-    from .migrations import find_version
+    from .migrations import _citus, find_version
 
     assert context.connection is not None
-    names = [table.name for table in build_tables(MetaData(), prefix="").all]
+    names = [*(table.name for table in build_tables(MetaData(), prefix="").all), _citus.NAME]
     left = set()
     for op in list(upgrade.ops):
         table, schema = getattr(op, "table_name", ""), getattr(op, "schema", None)

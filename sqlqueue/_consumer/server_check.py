@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
 from .._database import ClaimFilter, ErrorKind, database_of, first_line, kind_of
+from .._database.dialects.citus import find_managed_tables
 from .._database.schema import Tables
 from .leases import Lease, lease_due
 
@@ -26,6 +27,8 @@ def find_obstacle(connection: sa.Connection, tables: Tables) -> tuple[str, str] 
     database = database_of(connection.dialect)
     if (too_old := database.version_problem(connection.dialect)) is not None:
         return too_old, "upgrade the server"
+    if (managed := find_managed_tables(connection, tables)) is not None:
+        return managed
     if not database.locks_rows:
         return None  # a trial would wait for the write lock
     try:

@@ -18,6 +18,7 @@ from .._admin.workers import deregister_worker, register_worker
 from .._consumer.server_check import find_obstacle
 from .._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of
 from .._database.connections.addresses import Likeness
+from .._database.dialects.citus import find_unsafe_commits
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.shards import has_row, leads_elsewhere
@@ -118,6 +119,8 @@ def _check_server(database: QueueDatabase) -> None:
     try:
         with database.engine.connect() as connection:
             obstacle = find_obstacle(connection, database.tables)
+            if obstacle is None and (risk := find_unsafe_commits(connection, database.tables)) is not None:
+                log.warning("%s; %s", *risk)
     except DATABASE_ERRORS as error:
         if kind_of(error).is_transient:
             return  # a worker may start during a failover, and its claims wait for the end of it

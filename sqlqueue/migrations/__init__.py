@@ -13,7 +13,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..errors import OptionError
-from . import v0, v1, v2, v3
+from . import _citus, v0, v1, v2, v3
 from ._resumable import Resumable
 
 __all__ = ["VERSION", "downgrade", "find_version", "record_version", "recorded_version", "upgrade"]
@@ -51,6 +51,8 @@ def upgrade(
             _upgrade_unversioned(resumable, prefix, schema)
         else:
             _create(resumable, prefix, schema)
+    if not op.get_context().as_sql:
+        _citus.upgrade(op, prefix, schema)
 
 
 def _create(op: Resumable, prefix: str, schema: str | None) -> None:
@@ -87,6 +89,8 @@ def downgrade(
         op.execute(_forget_version(prefix, schema))
     elif after:
         op.execute(_change_version(after, prefix, schema))
+    elif not op.get_context().as_sql:
+        _citus.drop_triggers(op.get_bind(), prefix, schema)
 
 
 def _steps(after: int, version: int) -> tuple[Any, ...]:

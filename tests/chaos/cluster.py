@@ -7,7 +7,7 @@ from __future__ import annotations
 import random
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -41,6 +41,8 @@ class Arena:
     steady_commits: bool = True
     before_reading: Sequence[str] = field(default_factory=tuple)
     """Statements after which a connection sees everything that was committed anywhere."""
+    after_creating: Callable[[], None] = lambda: None
+    """Called when the tables exist."""
 
 
 def restarts_of(instance: Instance) -> Strike:

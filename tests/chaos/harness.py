@@ -35,13 +35,14 @@ from sqlalchemy.pool import NullPool
 from tests.chaos import actors, checker
 from tests.chaos.actors import DIED_BEFORE_COMMIT, LEASE, POISONED, Role, build_queue
 from tests.chaos.checker import Evidence, Incidents, Violation
+from tests.chaos.citus import citus
 from tests.chaos.cluster import Arena, galera, restarts_of
 from tests.chaos.failover import group_replication, postgresql_failover
 from tests.chaos.shards import rage_on_shards
 from tests.support.internals import tables_of
 from tests.support.servers import NAMES, SCHEMES, Servers
 
-CLUSTERS = {"galera": galera, "postgresql-failover": postgresql_failover, "group-replication": group_replication}
+CLUSTERS = {"galera": galera, "postgresql-failover": postgresql_failover, "group-replication": group_replication, "citus": citus}
 PLACES = (*NAMES, *CLUSTERS)
 WORKERS = 4
 PRODUCERS = 3
@@ -142,6 +143,7 @@ class Storm:
         Rage for so many seconds, let the workers finish, and judge.
         """
         checker.create_tables(self.engine, tables_of(self.queue))
+        self.arena.after_creating()
         beside = [threading.Thread(target=self._watch), threading.Thread(target=self._strike)]
         try:
             for thread in beside:

@@ -1,0 +1,54 @@
+"""
+Layouts of a Citus cluster in which the queue cannot keep its guarantees. Each function returns a problem with its fix.
+"""
+
+from __future__ import annotations
+
+import sqlalchemy as sa
+
+from ...migrations._citus import find_layout, has_citus
+from ..schema import Tables
+from .base import table_name
+
+__all__ = ["find_managed_tables", "find_unsafe_commits"]
+
+AT_RISK = "a crash of Citus can lose a job whose transaction has committed, or repeat the writes of a transactional handler"
+
+
+def find_managed_tables(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
+    """
+    Citus refuses many of the queue's statements on tables that it distributes or manages.
+    """
+    if not has_citus(connection):
+        return None
+    query = """
+        SELECT name FROM unnest(CAST(:tables AS text[])) AS name
+        WHERE to_regclass(name) IN (SELECT logicalrelid FROM pg_dist_partition) ORDER BY name"""
+    names = connection.scalars(sa.text(query), {"tables": [table_name(connection, table) for table in tables.all]}).all()
+    if not names:
+        return None
+    calls = ", ".join(f"undistribute_table('{name}')" for name in names)
+    return (
+        f"Citus distributes or manages {', '.join(names)}, but the queue needs plain tables on the coordinator",
+        f"run there: SELECT {calls}; then «sqlqueue migrate»",
+    )
+
+
+def find_unsafe_commits(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
+    """
+    Jobs run, but are not atomic with writes to a data node.
+    """
+    layout = find_layout(connection, tables.jobs.name.removesuffix("jobs"), connection.schema_for_object(tables.jobs))
+    if layout is None or not layout.has_data_nodes:
+        return None
+    if not layout.is_coordinator:
+        return f"the tables are on a data node: {AT_RISK}", "create them on the coordinator, and move the jobs with «sqlqueue copy»"
+    if not layout.knows_coordinator:
+        fix = "run: SELECT citus_set_coordinator_host('its host', its port); then «sqlqueue migrate»"
+        return f"the coordinator is not in pg_dist_node, so the tables cannot take part in two-phase commits: {AT_RISK}", fix
+    if not layout.is_protected:
+        return f"the tables lack the triggers for two-phase commits: {AT_RISK}", "run «sqlqueue migrate», also in an Alembic project"
+    if connection.scalar(sa.text("SELECT current_setting('citus.recover_2pc_interval')")) == "-1":
+        problem = "Citus does not recover two-phase commits: after a crash a job can run while the rows of its transaction stay invisible"
+        return problem, "reset citus.recover_2pc_interval"
+    return None
