@@ -15,7 +15,16 @@ from .._database import after, database_of, now, queue_list
 from .._database.schema import Tables, built_once
 from .._version import __version__
 
-__all__ = ["WorkerInfo", "delete_dead_workers", "deregister_worker", "list_workers", "register_worker", "set_asleep", "write_heartbeat"]
+__all__ = [
+    "WorkerInfo",
+    "delete_dead_workers",
+    "deregister_worker",
+    "is_unserved",
+    "list_workers",
+    "register_worker",
+    "set_asleep",
+    "write_heartbeat",
+]
 
 ALIVE_FOR = 60.0  # seconds after a heartbeat
 DEAD_AFTER = 600.0  # seconds after which the row is deleted
@@ -98,7 +107,6 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
     All workers, the one that was started first at the beginning.
     """
     workers = tables.workers.c
-    alive = workers.heartbeat > after(sa.literal(-int(ALIVE_FOR * 1_000_000), sa.BigInteger()))
     same = (workers.id, workers.queues, workers.version, workers.since, workers.heartbeat, workers.running, workers.ended)
     return [
         WorkerInfo(
@@ -111,8 +119,20 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
             alive=bool(row.alive),
             running={int(id): name for id, name in json.loads(row.running or "{}").items()},
         )
-        for row in connection.execute(sa.select(*same, alive.label("alive")).order_by(workers.since, workers.id))
+        for row in connection.execute(sa.select(*same, _alive(tables).label("alive")).order_by(workers.since, workers.id))
     ]
+
+
+def is_unserved(connection: sa.Connection, tables: Tables, schema: str) -> bool:
+    """
+    Whether the tables of these names in another schema have due jobs and no live worker.
+    """
+    query = sa.select(sa.exists().where(tables.jobs.c.available_at <= now()) & ~sa.exists().where(_alive(tables)))
+    return bool(connection.scalar(query, execution_options={"schema_translate_map": {tables.jobs.schema: schema}}))
+
+
+def _alive(tables: Tables) -> sa.ColumnElement[bool]:
+    return tables.workers.c.heartbeat > after(sa.literal(-int(ALIVE_FOR * 1_000_000), sa.BigInteger()))
 
 
 @built_once

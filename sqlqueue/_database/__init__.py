@@ -11,7 +11,7 @@ from .connections.engines import consumer_engine, consumer_url, database_label, 
 from .dialects.base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, ListenerLost, in_groups, schema_of, table_name, text
 from .dialects.claim_filter import ClaimFilter
 from .dialects.mysql import by_ordered_index, by_primary_key, by_ready_index, joined_by_id
-from .dialects.notifications import queue_list, wake_row_of, wake_sleepers
+from .dialects.notifications import channel_of, queue_list, wake_row_of, wake_sleepers
 from .dialects.postgresql import insert_with_key
 from .dialects.sqlite import READS
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of
@@ -36,6 +36,7 @@ __all__ = [
     "by_ordered_index",
     "by_primary_key",
     "by_ready_index",
+    "channel_of",
     "consumer_engine",
     "consumer_url",
     "database_label",

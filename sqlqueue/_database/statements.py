@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from .connections.engines import database_of
 from .dialects.base import in_groups
-from .dialects.notifications import wake_sleepers
+from .dialects.notifications import channel_of, wake_sleepers
 from .schema import Query, Tables, built_once
 
 __all__ = ["lock_or_insert", "wake_workers"]
@@ -45,7 +45,7 @@ def wake_workers(connection: sa.Connection, tables: Tables, queues: Collection[s
     Wake the idle workers of these queues at the commit, where they poll rarely.
     """
     if queues and database_of(connection.dialect).wakes_by_push(connection):
-        connection.execute(_waking(tables), {"queues": sorted(set(queues))})
+        connection.execute(_waking(tables), {"queues": sorted(set(queues)), "channel": channel_of(connection, tables)})
 
 
 @built_once

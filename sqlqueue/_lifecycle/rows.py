@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from .._arguments.serialization import to_json
-from .._database import after, insert_rows, now, now_read, wake_row_of, wake_sleepers
+from .._database import after, channel_of, insert_rows, now, now_read, wake_row_of, wake_sleepers
 from .._database.expressions import microseconds
 from .._database.schema import Query, Tables, built_once
 from .._database.versions import has_v3
@@ -36,9 +36,9 @@ def insert_job(
         wakes: the statement also wakes idle workers of other processes.
     """
     kind, values = row_values(connection, tables, job, key, membership)
-    result = connection.execute(_insert(tables, kind, wakes), values)
     if wakes:
-        return int(result.scalar_one())
+        return int(connection.execute(_insert(tables, kind, wakes), values | {"channel": channel_of(connection, tables)}).scalar_one())
+    result = connection.execute(_insert(tables, kind, wakes), values)
     assert result.inserted_primary_key is not None
     return int(result.inserted_primary_key[0])
 
@@ -54,7 +54,7 @@ def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJ
     """
     if not jobs:
         return 0
-    queues = {"queues": sorted({str(job.options.queue) for job in jobs})} if wakes else {}
+    queues = {"queues": sorted({str(job.options.queue) for job in jobs}), "channel": channel_of(connection, tables)} if wakes else {}
     moment = connection.execute(_clock(tables, wakes), queues).scalar_one()
     # One dict for all jobs that share their name and options. By identity: to compare them takes longer than to write a row.
     shared = {(job.name, id(job.options)): job for job in jobs}

@@ -10,7 +10,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, insert_with_key, wake_row_of
+from .._database import channel_of, database_of, insert_with_key, wake_row_of
 from .._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
 from .._database.versions import missing_job_columns
 from .._jobs.job import BoundJob, Pushed
@@ -38,7 +38,8 @@ def insert_unique_job(
     if database_of(connection.dialect).writes_with_key:
         kind, values = row_values(connection, tables, job, key, membership)
         statement = _insert_keyed(tables, kind, wakes, policy.kept_for is not None)
-        id = connection.execute(statement, values | policy_values(policy)).scalar_one_or_none()
+        values |= policy_values(policy) | {"channel": channel_of(connection, tables)}
+        id = connection.execute(statement, values).scalar_one_or_none()
         if id is not None:  # else the key is taken, perhaps by a job that is gone
             return Pushed(id, created=True)
     owner = find_owner(connection, tables, key, replacing=policy.replaces)
@@ -87,9 +88,8 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
     policy = KeyPolicy.of(job.options)
     if owner.waiting and (waiting := _lock_waiting(connection, tables, owner.job_id)):
         kind, values = row_values(connection, tables, job, owner.key, STANDALONE)
-        result = connection.execute(
-            _update_waiting(tables, kind, wakes, missing_job_columns(connection, tables)), values | {"waiting": owner.job_id}
-        )
+        values |= {"waiting": owner.job_id, "channel": channel_of(connection, tables)}
+        result = connection.execute(_update_waiting(tables, kind, wakes, missing_job_columns(connection, tables)), values)
         if result.first() is not None if wakes else result.rowcount == 1:
             if owner.mark != policy.mark:
                 transfer_key(connection, tables, owner, owner.job_id, policy)

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any
 
 import click
@@ -15,6 +16,7 @@ import sqlalchemy as sa
 from sqlalchemy.schema import CreateIndex
 
 from .. import migrations
+from .._admin.workers import is_unserved
 from .._consumer.server_check import find_obstacle
 from .._database import ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.connections.limits import connection_limit
@@ -99,6 +101,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
         yield from _examine_pool(source)
     yield from _examine_connections(queue)
     yield from _examine_jobs(queue, moment)
+    yield from _examine_schemas(queue)
     yield from _examine_schedules(queue)
 
 
@@ -188,6 +191,19 @@ def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
         for name in sorted(name for name in names if not parts_of(queue).registry.knows(name)):
             what = f"jobs named {name} wait, and the application has no such job"
             yield what, "import its module, as in Queue(imports=[…]), or give the job that has replaced it this name in aliases="
+
+
+def _examine_schemas(queue: Queue) -> Iterator[Finding]:
+    """
+    A push follows the `schema_translate_map` of its connection, and a worker serves one schema.
+    """
+    database = parts_of(queue).database
+    for schema in database.read(lambda connection: database_of(connection.dialect).other_schemas(connection, database.tables)):
+        if database.read(partial(is_unserved, tables=database.tables, schema=schema)):
+            yield (
+                f"jobs are due in the schema {schema}, and no live worker serves it",
+                "start a worker whose engine has that schema_translate_map, or keep all tenants' jobs together with Queue(schema=…)",
+            )
 
 
 def _examine_schedules(queue: Queue) -> Iterator[Finding]:

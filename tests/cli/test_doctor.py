@@ -25,6 +25,7 @@ from tests.cli.test_cli import done, run
 from tests.support.internals import tables_of
 from tests.support.rows import put
 from tests.support.servers import Database
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import eventually, push, working
 
 
@@ -223,3 +224,28 @@ def test_a_stored_schedule_whose_job_is_gone(queue: Queue, database: Database, t
     found = findings(database, "--app", "forgetful:queue")
     assert "schedule nightly-lost pushes lost, and the application has no such job" in found
     assert "nightly-kept" not in found
+
+
+@pytest.mark.databases("postgresql")
+def test_jobs_in_a_schema_that_no_worker_serves_are_found(fresh_database):
+    done("migrate", "--url", fresh_database.url)
+    engine = sa.create_engine(fresh_database.url)
+    tenants = {name: Queue(engine.execution_options(schema_translate_map={None: name})) for name in ("North's", "idle", "served")}
+    for name, tenant in tenants.items():
+        with engine.begin() as connection:
+            connection.execute(sa.schema.CreateSchema(name))
+        tenant.metadata.create_all(engine.execution_options(schema_translate_map={None: name}))
+        tenant.job(name="a")(lambda: None)
+    with engine.begin() as connection:
+        connection.exec_driver_sql("CREATE SCHEMA other; CREATE TABLE other.sqlqueue_jobs (of_another_program int)")
+    push(tenants["idle"], "a", delay=600)
+    with SteppedWorker(tenants["served"]):
+        push(tenants["served"], "a")
+        assert done("doctor", "--url", fresh_database.url) == "no problems found\n"
+        push(tenants["North's"], "a")
+        found = findings(fresh_database)
+    assert "jobs are due in the schema North's, and no live worker serves it\n    " in found
+    assert "schema_translate_map" in found
+    assert "1 problem found" in found
+    for tenant in tenants.values():
+        tenant.close()

@@ -8,7 +8,7 @@ import gc
 import os
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from itertools import pairwise
 from typing import Any
 
@@ -531,6 +531,34 @@ def test_no_push_announces_itself_to_one_that_does_not_sleep(
     write_down(observer, runs.queue, **worker)
     from_elsewhere(engine, runs.queue)
     assert told() == []
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("schema", ["Tenant's", "long" * 15])
+def test_a_push_into_a_translated_schema_wakes_the_workers_of_that_schema_only(runs, engine, observer, told, schema):
+    queue, job = runs.queue, registry_of(runs.queue).find("note")
+    tenant = engine.execution_options(schema_translate_map={None: schema})
+    ways = [
+        job.push,
+        lambda connection: queue.push_many(connection, [job.bind()] * 2),
+        job.options(unique="one").push,
+        job.options(unique="delayed", on_conflict="replace").push,
+    ]
+    with observer.connect() as connection, ExitStack() as stack:
+        connection.execute(sa.schema.CreateSchema(schema))
+        stack.callback(connection.execute, sa.schema.DropSchema(schema, cascade=True))
+        queue.metadata.create_all(tenant)
+        served = stack.enter_context(closing(Queue(tenant)))
+        served.job(name="note")(lambda: None).options(unique="delayed", delay=600).enqueue_now()
+        worker = stack.enter_context(SteppedWorker(served, listens=True))
+        for way in ways:
+            worker.advance(5)
+            with engine.connect().execution_options(schema_translate_map={None: schema}) as pushing, pushing.begin():
+                way(pushing)
+            assert told() == []
+            worker.hear(PATIENCE)
+            worker.advance(0)
+            assert not [job for job in served.find() if job.state == "pending"]
 
 
 @pytest.mark.databases("postgresql")

@@ -329,6 +329,12 @@ class Database(ABC):
         """
         yield from ()
 
+    def other_schemas(self, connection: sa.Connection, tables: Tables) -> Sequence[str]:
+        """
+        The other schemas of this database in which the user can read tables of these names.
+        """
+        return ()
+
     def oldest_snapshot(self, connection: sa.Connection) -> tuple[int, int]:
         """
         The number of the oldest transaction whose dead rows have to be kept, and that of the next one, where `walks_dead_rows`.

@@ -30,27 +30,27 @@ LONGEST_CHANNEL = 63  # bytes
 
 def wake_row_of(tables: Tables) -> sa.ColumnElement[Any]:
     """
-    For RETURNING of an INSERT or UPDATE of a job: notifies at the commit, if a worker sleeps that watches the job's queue.
+    For RETURNING of an INSERT or UPDATE of a job: notifies `channel` at the commit, if a worker sleeps that watches the job's queue.
     """
     lane = sa.func.concat(_QUEUE, _constant("' '"), sa.column("priority"))
-    return sa.case((_sleeper(tables), _notification(tables, lane))).label("woken")
+    return sa.case((_sleeper(tables), _notification(lane))).label("woken")
 
 
 def wake_sleepers(tables: Tables) -> sa.ScalarSelect[int]:
     """
-    Notifies at the commit of each queue in the array `queues` that a sleeping worker watches.
+    Notifies `channel` at the commit of each queue in the array `queues` that a sleeping worker watches.
     """
     pushed = sa.select(sa.func.unnest(sa.bindparam("queues", type_=sa.ARRAY(sa.Text()))).label(_QUEUE.name)).subquery("pushed")
-    return sa.select(sa.func.count(_notification(tables, _QUEUE))).select_from(pushed).where(_sleeper(tables)).scalar_subquery()
+    return sa.select(sa.func.count(_notification(_QUEUE))).select_from(pushed).where(_sleeper(tables)).scalar_subquery()
 
 
 _QUEUE: sa.ColumnClause[str] = sa.column("queue", sa.Text())
 """Of the row around it: SQLAlchemy knows no correlation to the table of an INSERT."""
 
 
-def _notification(tables: Tables, what: sa.ColumnElement[str]) -> sa.ColumnElement[Any]:
+def _notification(what: sa.ColumnElement[str]) -> sa.ColumnElement[Any]:
     # As text: what the function returns has a type that not every driver knows.
-    return sa.cast(sa.func.pg_notify(_constant(f"'{channel_of(tables)}'"), sa.cast(what, sa.Text())), sa.Text())
+    return sa.cast(sa.func.pg_notify(sa.bindparam("channel", type_=sa.Text()), sa.cast(what, sa.Text())), sa.Text())
 
 
 def _sleeper(tables: Tables) -> sa.Exists:
@@ -75,11 +75,12 @@ def queue_list(queues: Iterable[str]) -> str:
     return "".join(f",{queue}" for queue in queues) + ","
 
 
-def channel_of(tables: Tables) -> str:
+def channel_of(connection: sa.Connection, tables: Tables) -> str:
     """
-    The channel of these tables.
+    The channel of these tables, in the schema that the connection's `schema_translate_map` puts them in.
     """
-    name = str(tables.jobs.fullname)
+    schema = connection.schema_for_object(tables.jobs)
+    name = f"{schema}.{tables.jobs.name}" if schema else tables.jobs.name
     return name if len(name.encode()) <= LONGEST_CHANNEL else f"sqlqueue_{hashlib.sha256(name.encode()).hexdigest()[:40]}"
 
 
@@ -88,7 +89,7 @@ class NotificationListener:
     Listens to notifications. Each names a queue, or a queue and a priority.
     """
 
-    def __init__(self, engine: Engine, channel: str, queues: Iterable[str], wakeup: socket.socket) -> None:
+    def __init__(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket) -> None:
         self._queues = frozenset(queues)
         self._wakeup = wakeup
         self._heard = False
@@ -106,7 +107,8 @@ class NotificationListener:
             self._driver.prepare_threshold = 0  # the few statements on this connection are sent again and again
             self.connection.exec_driver_sql("SET default_transaction_isolation = 'read committed'")  # autocommit has no BEGIN to say so
             self.connection.exec_driver_sql("SET plan_cache_mode = force_generic_plan")  # planning would add to each wakeup
-            self.connection.exec_driver_sql(f"LISTEN {engine.dialect.identifier_preparer.quote_identifier(channel)}")
+            channel = engine.dialect.identifier_preparer.quote_identifier(channel_of(self.connection, tables))
+            self.connection.exec_driver_sql(f"LISTEN {channel}")
             self._selector.register(self._driver.fileno(), selectors.EVENT_READ)
         except BaseException:
             self.close()

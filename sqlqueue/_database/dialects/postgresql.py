@@ -45,7 +45,7 @@ from .base import (
 from .citus import find_unsafe_commits
 from .claim_filter import CLAIMED, ClaimFilter
 from .libpq_arguments import for_libpq, query_for_libpq
-from .notifications import NotificationListener, channel_of
+from .notifications import NotificationListener
 
 if TYPE_CHECKING:
     import socket
@@ -101,7 +101,7 @@ class PostgreSQL(Database):
         event.listen(engine, "begin", _set_up_transaction)
 
     def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket) -> Listener | None:
-        return NotificationListener(engine, channel_of(tables), queues, wakeup)
+        return NotificationListener(engine, tables, queues, wakeup)
 
     def writing(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
@@ -217,6 +217,15 @@ class PostgreSQL(Database):
             f"SELECT gid FROM pg_prepared_xacts WHERE database = current_database() AND prepared < {long_ago}"
         ):
             yield f"the prepared transaction {name} is still open", f"COMMIT PREPARED '{name}' or ROLLBACK PREPARED '{name}'"
+
+    def other_schemas(self, connection: sa.Connection, tables: Tables) -> Sequence[str]:
+        statement = """
+            SELECT nspname FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+            WHERE relname IN (:jobs, :workers) AND pg_class.oid <> to_regclass(:own) AND relpersistence <> 't'
+                AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(pg_class.oid, 'SELECT')
+            GROUP BY nspname HAVING count(*) = 2 ORDER BY nspname"""
+        names = {"jobs": tables.jobs.name, "workers": tables.workers.name, "own": table_name(connection, tables.jobs)}
+        return connection.scalars(text(statement), names).all()
 
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
         conditions = [wanted.is_due("statement_timestamp()"), *wanted.conditions("octet_length", AMONG_IDS)]
@@ -503,5 +512,5 @@ class _sequence_of(FunctionElement[Any]):
 @compiles(_sequence_of, "postgresql")
 def _(element: _sequence_of, compiler: Any, **options: Any) -> str:
     (column,) = element.clauses
-    table, name = (text.replace("'", "''") for text in (compiler.preparer.format_table(column.table), column.name))
-    return f"pg_get_serial_sequence('{table}', '{name}')"
+    # Dollar quotes: a translated schema is filled in later, so its apostrophes cannot be escaped here.
+    return f"pg_get_serial_sequence($table${compiler.preparer.format_table(column.table)}$table$, '{column.name}')"
