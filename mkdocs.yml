@@ -36,7 +36,6 @@ plugins:
 markdown_extensions:
   - admonition
   - attr_list
-  - mkdocs-click
   - pymdownx.highlight
   - pymdownx.quotes: {callouts: true}
   - pymdownx.superfences:

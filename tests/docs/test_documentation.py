@@ -29,6 +29,7 @@ from click.testing import CliRunner, Result
 import sqlqueue
 from sqlqueue import demo, events
 from sqlqueue.cli import main
+from tests.docs import command_line
 from tests.support.encryption import dump, key
 from tests.testing.test_testing_plugin import run_pytest
 
@@ -151,6 +152,10 @@ def test_every_public_name_has_its_place_in_the_reference() -> None:
         assert f"sqlqueue.{module}" in described or {f"sqlqueue.{module}.{name}" for name in names} <= described
     errors = set(importlib.import_module("sqlqueue.errors").__all__)
     assert {f"sqlqueue.{name}" for name in sqlqueue.__all__ if name != "__version__" and name not in errors} <= described
+
+
+def test_the_command_reference_is_current() -> None:
+    assert command_line.PAGE.read_text() == command_line.render(), f"run: {command_line.REGENERATE}"
 
 
 def test_every_link_leads_somewhere() -> None:
