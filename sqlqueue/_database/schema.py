@@ -289,7 +289,7 @@ def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: st
     if not sa.event.contains(jobs, "after_create", _set_storage):
         sa.event.listen(jobs, "after_create", _set_storage)
         sa.event.listen(metadata, "after_create", partial(_on_citus, _citus.add_triggers, jobs))
-        sa.event.listen(metadata, "after_drop", partial(_on_citus, _citus.drop_triggers, jobs))
+        sa.event.listen(metadata, "before_drop", partial(_on_citus, _citus.drop_triggers, jobs))
     controls = _table(metadata, f"{prefix}controls", schema, _control_columns(), [])
     if not sa.event.contains(controls, "after_create", _record_version):
         sa.event.listen(controls, "after_create", _record_version)
@@ -388,7 +388,7 @@ def _record_version(controls: sa.Table, connection: sa.Connection, **_: Any) -> 
 
 def _on_citus(change: Callable[..., None], jobs: sa.Table, _: sa.MetaData, connection: sa.Connection, **event: Any) -> None:
     """
-    Follow a `create_all` or `drop_all` that has included the jobs table.
+    Take part in a `create_all` or `drop_all` that includes the jobs table.
     """
     if jobs in event["tables"] and isinstance(connection, sa.Connection):  # a mock engine answers no query
         change(connection, jobs.name.removesuffix("jobs"), connection.schema_for_object(jobs))

@@ -81,6 +81,8 @@ def downgrade(
     """
     Undo `upgrade` with the same arguments. Without `after` or `unversioned` this drops the tables with all jobs.
     """
+    if not after and not op.get_context().as_sql:
+        _citus.drop_triggers(op.get_bind(), prefix, schema)
     resumable = Resumable(op, schema, is_unused=not after)
     for step in reversed(_steps(1 if unversioned else after, version)):
         step.downgrade(resumable, prefix, schema)
@@ -89,8 +91,6 @@ def downgrade(
         op.execute(_forget_version(prefix, schema))
     elif after:
         op.execute(_change_version(after, prefix, schema))
-    elif not op.get_context().as_sql:
-        _citus.drop_triggers(op.get_bind(), prefix, schema)
 
 
 def _steps(after: int, version: int) -> tuple[Any, ...]:

@@ -10,7 +10,6 @@ This is not a numbered step, as Citus may be installed at any time.
 
 from __future__ import annotations
 
-import logging
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -21,8 +20,6 @@ NAME = "two_phase_commit"
 """Of the empty table, the function and the triggers, after the prefix."""
 WRITTEN_BY_CALLERS = ("jobs", "keys", "batches", "stored_schedules")
 """Whatever the queue writes in a transaction of the application, it writes to one of these."""
-
-_logger = logging.getLogger("sqlqueue")
 
 
 class Layout(NamedTuple):
@@ -48,9 +45,9 @@ def has_citus(connection: sa.Connection) -> bool:
 
 def find_layout(connection: sa.Connection, prefix: str, schema: str | None) -> Layout | None:
     """
-    Returns None without Citus.
+    Returns None without Citus, or without tables.
     """
-    if not has_citus(connection):
+    if (schema := _schema_of_jobs(connection, prefix, schema)) is None:
         return None
     query = """
         SELECT (SELECT groupid = 0 FROM pg_dist_local_group),
@@ -66,27 +63,25 @@ def find_layout(connection: sa.Connection, prefix: str, schema: str | None) -> L
         "tables": [_quoted(connection, schema, f"{prefix}{name}") for name in WRITTEN_BY_CALLERS],
     }
     is_coordinator, knows_coordinator, has_data_nodes, tables, is_protected = connection.execute(sa.text(query), values).one()
-    return Layout(is_coordinator, knows_coordinator, has_data_nodes, tables or [], is_protected)
+    return Layout(is_coordinator, knows_coordinator, has_data_nodes, tables, is_protected)
 
 
 def upgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
     `add_triggers` for tables that may be in use.
     """
-    if tables := _unprotected(op.get_bind(), prefix, schema):
+    if tables := unprotected_tables(op.get_bind(), prefix, schema):
         alter_in_use(op, tables, schema, lambda: add_triggers(op.get_bind(), prefix, schema))
-        _logger.info("added the triggers for two-phase commits on Citus")
 
 
 def add_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
     """
     Create the empty table, the function and its triggers, in place of what is left of them. Does nothing unless they are missing.
     """
-    if not (tables := _unprotected(connection, prefix, schema)):
+    if not (tables := unprotected_tables(connection, prefix, schema)):
         return
     drop_triggers(connection, prefix, schema)
-    holder = "SELECT nspname FROM pg_namespace JOIN pg_class ON relnamespace = pg_namespace.oid WHERE pg_class.oid = to_regclass(:jobs)"
-    schema = connection.scalar(sa.text(holder), {"jobs": _quoted(connection, schema, tables[0])})
+    schema = _schema_of_jobs(connection, prefix, schema)
     name, trigger = _quoted(connection, schema, f"{prefix}{NAME}"), _quoted(connection, None, f"{prefix}{NAME}")
     triggers = "".join(
         f"CREATE TRIGGER {trigger} BEFORE INSERT OR UPDATE OR DELETE ON {_quoted(connection, schema, table)} EXECUTE FUNCTION {name}();"
@@ -109,16 +104,29 @@ def add_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> 
 
 def drop_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
     """
-    Undo `add_triggers`. Only the function proves that a table of that name is ours.
+    Undo `add_triggers`, before the tables are dropped. Only the function proves that a table of that name is ours.
     """
+    if (schema := _schema_of_jobs(connection, prefix, schema)) is None:
+        return
     name = _quoted(connection, schema, f"{prefix}{NAME}")
-    if has_citus(connection) and connection.scalar(sa.text("SELECT to_regprocedure(:name) IS NOT NULL"), {"name": f"{name}()"}):
+    if connection.scalar(sa.text("SELECT to_regprocedure(:name) IS NOT NULL"), {"name": f"{name}()"}):
         connection.exec_driver_sql(f"DO $drop$ BEGIN DROP FUNCTION {name}() CASCADE; DROP TABLE IF EXISTS {name}; END $drop$")
 
 
-def _unprotected(connection: sa.Connection, prefix: str, schema: str | None) -> list[str]:
+def unprotected_tables(connection: sa.Connection, prefix: str, schema: str | None) -> list[str]:
+    """
+    The tables that `add_triggers` would change.
+    """
     layout = find_layout(connection, prefix, schema)
     return layout.tables if layout and layout.is_coordinator and layout.knows_coordinator and not layout.is_protected else []
+
+
+def _schema_of_jobs(connection: sa.Connection, prefix: str, schema: str | None) -> str | None:
+    """
+    None without Citus. An unqualified name could find the function of another queue further down the `search_path`.
+    """
+    query = "SELECT nspname FROM pg_namespace JOIN pg_class ON relnamespace = pg_namespace.oid WHERE pg_class.oid = to_regclass(:jobs)"
+    return connection.scalar(sa.text(query), {"jobs": _quoted(connection, schema, f"{prefix}jobs")}) if has_citus(connection) else None
 
 
 def _quoted(connection: sa.Connection, schema: str | None, name: str) -> str:

@@ -309,7 +309,8 @@ def test_missing_triggers_are_named_and_migrate_adds_them(citus, shop, caplog, d
         assert "lack the triggers for two-phase commits" in text
         assert "«sqlqueue migrate»" in text
 
-    assert run("migrate", "--url", citus.url).exit_code == 0
+    assert "added the triggers" in done("migrate", "--url", citus.url)
+    assert "nothing to do" in done("migrate", "--url", citus.url)
 
     assert doctor(citus) == "no problems found\n"
     assert warnings_at_start(shop, caplog) == ""
@@ -368,6 +369,13 @@ def test_create_all_adds_the_triggers_and_drop_all_leaves_nothing(citus):
     assert orders(citus) == []
     queue.metadata.drop_all(engine)
     assert leftovers(citus) == []
+
+
+def test_the_triggers_of_a_queue_further_down_the_search_path_are_left_alone(citus, shop):
+    citus.ask("CREATE SCHEMA tenant")
+    engine = sa.create_engine(citus.url, connect_args={"options": "-c search_path=tenant,public"})
+    shop.metadata.create_all(engine, checkfirst=False)
+    assert doctor(citus) == done("doctor", "--url", citus.url, "--schema", "tenant") == "no problems found\n"
 
 
 def test_revisions_share_a_transaction_with_those_that_distribute_tables(citus):
