@@ -202,7 +202,7 @@ async def test_on_the_loop_of_a_worker_one_lost_connection_replaces_all_of_the_p
             pids = [await connection.scalar(sa.func.pg_backend_pid().select()) for connection in (one, other)]
         with observer.connect() as connection:
             for pid in pids:
-                eventually(lambda pid=pid: not connection.scalar(sa.func.pg_terminate_backend(pid).select()))
+                eventually(lambda pid=pid: not connection.scalar(sa.func.pg_terminate_backend(sa.cast(pid, sa.Integer)).select()))
         with pytest.raises(sa.exc.DBAPIError):
             async with shop.engine.begin() as connection:
                 await connection.execute(write("lost"))

@@ -336,7 +336,7 @@ def cut(observer: Engine) -> Callable[[Connection], None]:
             return
         with observer.connect() as other:
             if name == "postgresql":
-                other.execute(sa.text("SELECT pg_terminate_backend(:pid, 5000)"), {"pid": driver.info.backend_pid})
+                other.execute(sa.text("SELECT pg_terminate_backend(CAST(:pid AS int), 5000)"), {"pid": driver.info.backend_pid})
             else:
                 other.exec_driver_sql(f"KILL CONNECTION {driver.thread_id()}")
 

@@ -609,7 +609,7 @@ def test_a_lost_connection_is_replaced_and_no_job_waits(
     with asleep(runs.queue) as worker:
         (watch,) = opened
         with observer.connect() as connection:
-            connection.execute(sa.text("SELECT pg_terminate_backend(:pid, 60000)"), {"pid": watch._driver.info.backend_pid})
+            connection.execute(sa.text("SELECT pg_terminate_backend(CAST(:pid AS int), 60000)"), {"pid": watch._driver.info.backend_pid})
         from_elsewhere(engine, runs.queue)
         runs.await_wakeups(worker)
         worker.now += 60
