@@ -36,14 +36,13 @@ def test_each_query_finds_what_it_is_for(observer: Engine, queue: Queue) -> None
     (failing,) = put(observer, queue, 1, name="c", queue="other")
     (delivery,) = queue.claim("other")
     queue.fail(delivery, "no way")
-    members, holding, retrying, backlog, failures, deletion = QUERIES
+    holding, retrying, backlog, failures, deletion = QUERIES
 
     def ask(query: str) -> list[Any]:
         with observer.connect() as connection:
             result = connection.exec_driver_sql(query)
             return list(result) if result.returns_rows else []
 
-    assert ask(members) == []
     assert [(row.id, bool(row.reserved_by)) for row in ask(holding)] == [(held, True)]
     assert [(row.id, row.attempts, row.last_error) for row in ask(retrying)] == [(tried, 2, "ValueError: no")]
     assert [(row.queue, row.name, row.jobs) for row in ask(backlog)] == [("default", "a", 2), ("default", "b", 1)]
