@@ -674,7 +674,7 @@ class Queue(QueueNames):
         The rest of its chain is dropped, and it counts as skipped in its batch.
 
         Returns:
-            False if there is no such job, or a worker has leased it. `cancel` stops those too.
+            False if there is no such job, or a worker has claimed it. `cancel` stops those too.
         """
         return self._pusher.delete(session, check_id(id))
 
@@ -940,7 +940,7 @@ class Queue(QueueNames):
 
     def get(self, id: int) -> JobInfo | None:
         """
-        One job that waits or runs, with its state and progress. None if it has ended: `lookup` finds those too.
+        One queued job, with its progress and a coarse state. None if it has ended: `lookup` finds those too.
 
         Example:
             `queue.get(pushed.id).progress.percent`
@@ -975,7 +975,7 @@ class Queue(QueueNames):
             wait: how long to wait for the job to finish. Commit its push first.
 
         Raises:
-            JobNotFinished: it is still queued or running after that time.
+            JobNotFinished: it is still queued after that time.
             JobHasFailed: it is in the failed table.
             JobNotFound: it finished without `keep`, its record has expired, or its push is not committed.
             ResultNotKept: it was discarded or skipped, or its return value could not be stored or restored.
@@ -1013,7 +1013,7 @@ class Queue(QueueNames):
         self, *, queue: str | None = None, name: str | None = None, state: str | None = None, key: str | Key | None = None, limit: int = 50
     ) -> list[JobInfo]:
         """
-        Jobs that wait or run, the newest first.
+        Queued jobs, running ones included, the newest first.
 
         Args:
             queue: only jobs of this queue.
@@ -1041,13 +1041,13 @@ class Queue(QueueNames):
 
     def size(self, queue: str) -> int:
         """
-        How many jobs of a queue wait, delayed ones included.
+        How many jobs of a queue are pending, delayed, retrying or blocked.
         """
         return self._reports.size(queue)
 
     def clear(self, queue: str) -> int:
         """
-        Delete the waiting jobs of a queue, but none that is running. Returns how many were deleted.
+        Delete the jobs of a queue that no worker has claimed. Returns how many were deleted.
         """
         return self._controls.clear(queue)
 
@@ -1073,7 +1073,7 @@ class Queue(QueueNames):
 
     def cancel(self, id: int) -> bool:
         """
-        Move a job that waits or runs to the failed table, where it can be retried. Returns False if there is none with this id.
+        Move a queued job, even a running one, to the failed table, where it can be retried. Returns False if there is none with this id.
 
         If it runs, its worker learns of it within two seconds: `context.lost` is true then, and an async handler is cancelled. A plain
         handler goes on until it looks, and what it returns is not written. An isolated job is killed.
@@ -1091,7 +1091,7 @@ class Queue(QueueNames):
 
     def run_now(self, id: int) -> bool:
         """
-        Let a job be due now that waits for its time or its next attempt. Returns False if there is none with this id.
+        Make a delayed or retrying job due now. Returns False if there is none with this id.
         """
         return self._controls.run_now(id)
 
@@ -1103,7 +1103,7 @@ class Queue(QueueNames):
 
     def wait_empty(self, timeout: float | timedelta, queue: str | None = None) -> bool:
         """
-        Wait until no job is left, running and delayed ones included. Returns False if there still is one after `timeout` seconds.
+        Wait until no job is queued, in whichever state. Returns False if there still is one after `timeout` seconds.
         """
         return self._reports.wait_empty(timeout, queue)
 

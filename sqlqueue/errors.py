@@ -13,7 +13,7 @@ Everything that sqlqueue raises on purpose.
     ├── UnusableDatabase                 unreachable, or its tables or privileges are missing
     ├── NoResult                         a result was asked for, and there is none
     │   ├── JobHasFailed                 the job is in the failed table
-    │   ├── JobNotFinished (TimeoutError)  it is still queued or running
+    │   ├── JobNotFinished (TimeoutError)  it is still queued
     │   ├── JobNotFound (LookupError)    no table has this id
     │   └── ResultNotKept                it has finished without a result that can be returned
     └── JobTimeout (TimeoutError)        a handler ran longer than its timeout
@@ -130,7 +130,7 @@ class JobHasFailed(NoResult):
 
 class JobNotFinished(NoResult, TimeoutError):
     """
-    The job is still queued or running.
+    The job is still queued. It may be running.
     """
 
 

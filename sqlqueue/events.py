@@ -95,7 +95,7 @@ class JobPushing(JobEvent):
 class JobPushed(JobEvent):
     """
     A job was written, in a transaction that may still be rolled back. Not told of a push that another job's unique key kept out,
-    nor of one that has replaced what a waiting job is to do.
+    nor of one that has replaced what a queued job is to do.
     """
 
     id: int | None

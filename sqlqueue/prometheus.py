@@ -172,7 +172,7 @@ class _Queues(Collector):
         return []  # else the registry would ask the database when the program starts
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
-        jobs = GaugeMetricFamily("sqlqueue_jobs", "Jobs on the queues.", labels=["queue", "state"])
+        jobs = GaugeMetricFamily("sqlqueue_jobs", "Queued jobs. Reserved ones are running.", labels=["queue", "state"])
         oldest = GaugeMetricFamily("sqlqueue_oldest_due_seconds", "For how long the oldest job of a queue has been due.", labels=["queue"])
         failed = GaugeMetricFamily("sqlqueue_failed_jobs", "Jobs in the failed table.")
         workers = GaugeMetricFamily("sqlqueue_workers", "Workers by state. Dead ones are listed for ten minutes.", labels=["state"])

@@ -110,7 +110,7 @@ class Batches:
 
     def cancel(self, id: int) -> bool:
         """
-        Start no more members of a batch, nor of the batches in it. Running ones go on, and waiting ones are skipped when a worker comes to
+        Start no more members of a batch, nor of the batches in it. Running ones go on, and the others are skipped when a worker comes to
         them. Returns False if the batch has finished or is cancelled already.
 
         `on_finish` is pushed when none is left, `on_success` and the links behind the batch are not.

@@ -43,11 +43,11 @@ class QueueStats:
 
     queue: str
     pending: int
-    """Due, and not held under a lease that is running."""
+    """Due, and waiting for a worker."""
     delayed: int
-    """Neither due nor held. Includes `retrying` and `blocked`."""
+    """Neither pending nor running. Includes `retrying` and `blocked`."""
     reserved: int
-    """Held under a lease that is running."""
+    """Running."""
     total: int
     oldest_due: datetime | None
     """Since when the job that has waited longest has been due. Blocked jobs count too."""
@@ -67,7 +67,7 @@ class JobInfo:
     name: str
     queue: str
     state: str
-    """`waiting`, `running`, or `abandoned` if its worker has died."""
+    """`running`, `abandoned` if it is pending because its worker has died, or else `waiting`. `JobRecord.state` is more exact."""
     priority: int
     attempts: int
     """How often it has been started."""

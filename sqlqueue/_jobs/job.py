@@ -238,12 +238,12 @@ class Job(Generic[P, R_co]):
             priority: -100 to 100. Higher runs first.
             delay: seconds or a timedelta from the push until the job is due.
             available_at: the time at which the job is due, with a time zone. Instead of a delay.
-            unique: a key that at most one waiting or running job holds. A text is a key of this job, `Key(…)` one that jobs share, and
+            unique: a key that at most one queued job holds. A text is a key of this job, `Key(…)` one that jobs share, and
                 True makes a key of the arguments.
             unique_until: `"finished"`, or `"started"` to free the key when the handler starts (or when `Queue.claim` returns the job).
                 Then a push while the job runs makes another job. A job that has started and is retried has no key any more.
             unique_for: seconds or a timedelta from the push for which the key stays taken, even if the job is done before.
-            on_conflict: `"keep"` the job that holds the key, or `"replace"` it. A waiting job is changed into this one and keeps its id.
+            on_conflict: `"keep"` the job that holds the key, or `"replace"` it. A queued job is changed into this one and keeps its id.
                 If it has started, this job waits behind it and takes the key.
             max_attempts: how often the job may be started, the first time included.
             deadline: a time with a time zone, or seconds from the push, after which the job is not started any more.

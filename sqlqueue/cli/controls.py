@@ -20,13 +20,13 @@ from .output import add_to_total, plural, printable
 @takes_database
 def clear(queues: Sequence[str], force: bool) -> None:
     """
-    Delete the waiting jobs of queues.
+    Delete the queued jobs of queues.
 
     Jobs that a worker has claimed stay.
     """
     names = check_queues(queues)
     if not force:
-        raise WrongUsage(f"clear deletes the waiting jobs of {', '.join(names)} for good: add --force if you want that")
+        raise WrongUsage(f"clear deletes the queued jobs of {', '.join(names)} for good: add --force if you want that")
     queue = open_queue()
     with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in names:

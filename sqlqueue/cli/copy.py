@@ -21,7 +21,7 @@ __all__ = ["copy"]
 @takes_database
 def copy(source: str, target: str) -> None:
     """
-    Copy a queue to another database: waiting, failed and finished jobs, keys, batches, schedules and statistics.
+    Copy a queue to another database: queued, failed and finished jobs, keys, batches, schedules and statistics.
 
     Stop workers and everything that pushes first. After an interruption, run the same command again: it goes on where it was. env:NAME
     takes a URL from an environment variable. Shards are copied one at a time, by their URLs.

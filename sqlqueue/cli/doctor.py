@@ -176,10 +176,10 @@ def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
     paused = queue.paused()
     for row in queue.stats(limit=COUNTED_TO):
         if row.pending and row.queue in paused:
-            yield f"jobs are due on the queue {row.queue}, and it is paused", f"run: sqlqueue resume {row.queue}"
+            yield f"jobs are pending on the queue {row.queue}, and it is paused", f"run: sqlqueue resume {row.queue}"
         elif row.pending and not everything and row.queue not in watched:
             command = f"sqlqueue work --queue {row.queue}" if watched else "sqlqueue work"
-            yield f"jobs are due on the queue {row.queue}, and no live worker takes them", f"run: {command}"
+            yield f"jobs are pending on the queue {row.queue}, and no live worker takes them", f"run: {command}"
     left = [job for job in queue.find(state="abandoned", limit=COUNTED_TO) if job.available_at and moment - job.available_at > LEFT_FOR]
     if left:
         what = f"{plural(len(left), 'job')} of dead workers wait for another one"
@@ -189,7 +189,7 @@ def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
     if setting("app") is not None:
         names = {job.name for job in queue.find(limit=COUNTED_TO)}
         for name in sorted(name for name in names if not parts_of(queue).registry.knows(name)):
-            what = f"jobs named {name} wait, and the application has no such job"
+            what = f"jobs named {name} are queued, and the application has no such job"
             yield what, "import its module, as in Queue(imports=[…]), or give the job that has replaced it this name in aliases="
 
 
@@ -201,7 +201,7 @@ def _examine_schemas(queue: Queue) -> Iterator[Finding]:
     for schema in database.read(lambda connection: database_of(connection.dialect).other_schemas(connection, database.tables)):
         if database.read(partial(is_unserved, tables=database.tables, schema=schema)):
             yield (
-                f"jobs are due in the schema {schema}, and no live worker serves it",
+                f"jobs are pending in the schema {schema}, and no live worker serves it",
                 "start a worker whose engine has that schema_translate_map, or keep all tenants' jobs together with Queue(schema=…)",
             )
 

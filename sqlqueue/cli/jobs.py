@@ -199,11 +199,11 @@ def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None
 @takes_database
 def cancel_jobs(ids: Sequence[int]) -> None:
     """
-    Move jobs that wait or run to the failed table.
+    Move queued jobs, even running ones, to the failed table.
 
     A running handler is told within two seconds.
     """
-    change_each(ids, open_queue().cancel, "cancelled", "no job waits or runs with the id")
+    change_each(ids, open_queue().cancel, "cancelled", "no queued job has the id")
 
 
 @jobs.command("run")
@@ -213,7 +213,7 @@ def run_jobs(ids: Sequence[int]) -> None:
     """
     Make delayed and retrying jobs due now.
     """
-    change_each(ids, open_queue().run_now, "due now", "no job waits for its time with the id")
+    change_each(ids, open_queue().run_now, "due now", "no delayed or retrying job has the id")
 
 
 @jobs.command("show")

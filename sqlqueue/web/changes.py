@@ -26,7 +26,7 @@ def _delete_job(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[s
 
 
 def _run_job(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
-    return f"job {path['id']} is due now" if queue.run_now(path["id"]) else f"job {path['id']} does not wait for its time"
+    return f"job {path['id']} is due now" if queue.run_now(path["id"]) else f"job {path['id']} is not delayed or retrying"
 
 
 def _cancel_batch(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:

@@ -131,8 +131,8 @@ def test_a_waiting_job_is_cancelled_hurried_and_found(queue: Queue, database: Da
     assert done("jobs", "list", "--state", "running", *url) == "no jobs\n"
     assert done("jobs", "run", str(later), *url) == "1 job due now\n"
     assert len(queue.drain()) == 3
-    assert refused(1, "jobs", "run", str(later), *url) == f"no job waits for its time with the id {later}"
-    assert refused(1, "jobs", "cancel", "99999", *url) == "no job waits or runs with the id 99999"
+    assert refused(1, "jobs", "run", str(later), *url) == f"no delayed or retrying job has the id {later}"
+    assert refused(1, "jobs", "cancel", "99999", *url) == "no queued job has the id 99999"
     with queue.begin() as session:
         member = batch([job.bind()]).push(session).id
     (waiting,) = queue.find()

@@ -100,8 +100,8 @@ def test_jobs_that_nobody_takes_are_found(
     put(observer, queue, lease_in=1)
     Clock(queue).advance(minutes=10)
     said = findings(database, "--app", "renamed:queue")
-    assert "jobs are due on the queue mail, and no live worker takes them\n    run: sqlqueue work\n" in said
-    assert "jobs named old wait, and the application has no such job\n" in said
+    assert "jobs are pending on the queue mail, and no live worker takes them\n    run: sqlqueue work\n" in said
+    assert "jobs named old are queued, and the application has no such job\n" in said
     assert "1 job of dead workers wait" in said
 
 
@@ -114,8 +114,8 @@ def test_a_paused_queue_and_an_application_without_its_jobs_are_found(
     with queue.begin() as session:
         queue.push_named(session, "a", {}, queue="mail")
     said = findings(database, "--app", "jobless:queue")
-    assert "jobs are due on the queue mail, and it is paused\n    run: sqlqueue resume mail\n" in said
-    assert "jobs named a wait, and the application has no such job\n    import its module" in said
+    assert "jobs are pending on the queue mail, and it is paused\n    run: sqlqueue resume mail\n" in said
+    assert "jobs named a are queued, and the application has no such job\n    import its module" in said
 
 
 def test_a_clock_that_is_off_is_found(queue: Queue, database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -244,7 +244,7 @@ def test_jobs_in_a_schema_that_no_worker_serves_are_found(fresh_database):
         assert done("doctor", "--url", fresh_database.url) == "no problems found\n"
         push(tenants["North's"], "a")
         found = findings(fresh_database)
-    assert "jobs are due in the schema North's, and no live worker serves it\n    " in found
+    assert "jobs are pending in the schema North's, and no live worker serves it\n    " in found
     assert "schema_translate_map" in found
     assert "1 problem found" in found
     for tenant in tenants.values():
