@@ -40,7 +40,7 @@ def version_of(url):
 def assert_migrated(url):
     assert version_of(url) == (3, True)
     made = sa.MetaData()
-    made.reflect(connect(url), only=lambda name, _: name.startswith("sqlqueue_"))
+    made.reflect(connect(url), only=lambda name, _: name.startswith("sqlqueue_") and "two_phase" not in name)  # only on Citus
     assert shape_of(made) == shape_of(Queue().metadata)
 
 
