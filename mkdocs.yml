@@ -36,7 +36,6 @@ plugins:
 markdown_extensions:
   - admonition
   - attr_list
-  - mkdocs-click
   - pymdownx.highlight
   - pymdownx.quotes: {callouts: true}
   - pymdownx.superfences:
@@ -65,6 +64,7 @@ nav:
       - guides/middleware.md
       - guides/events.md
       - guides/relay.md
+      - guides/shards.md
       - guides/testing.md
   - Recipes:
       - recipes/fastapi.md
@@ -82,11 +82,13 @@ nav:
       - operations/connections.md
       - operations/scaling.md
       - operations/migrations.md
+      - operations/upgrading.md
       - operations/monitoring.md
       - operations/logging.md
       - operations/dashboard.md
       - operations/troubleshooting.md
       - operations/postgresql.md
+      - operations/citus.md
       - operations/mysql.md
       - operations/mariadb.md
       - operations/sqlite.md

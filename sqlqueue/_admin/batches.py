@@ -100,7 +100,7 @@ class Batches:
         running = current_job()
         if running is None or id is None or running.batch != id:
             raise OptionError(f"only a running member can add jobs to a batch, and this code does not run in a member of batch {id}")
-        return self._pusher.push_workflows(session, members, id).count
+        return self._pusher.routed(session, "add", [running.shard]).push_workflows(session, members, id).count
 
     async def add_async(self, session: AnyAsyncSession, id: int | None, jobs: Iterable[Workflow], /) -> int:
         """
@@ -110,7 +110,7 @@ class Batches:
 
     def cancel(self, id: int) -> bool:
         """
-        Start no more members of a batch, nor of the batches in it. Running ones go on, and waiting ones are skipped when a worker comes to
+        Start no more members of a batch, nor of the batches in it. Running ones go on, and the others are skipped when a worker comes to
         them. Returns False if the batch has finished or is cancelled already.
 
         `on_finish` is pushed when none is left, `on_success` and the links behind the batch are not.

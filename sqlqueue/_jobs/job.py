@@ -39,6 +39,8 @@ class Pushed:
     """The id of the new job, or of the job that holds the unique key."""
     created: bool
     """False when another job holds the unique key. Then nothing was written, or with `on_conflict="replace"` that job was changed."""
+    shard: str | None = field(default=None, repr=False)
+    """The shard on which the id is valid. None if the queue has no shards."""
 
 
 class Routes(Protocol):
@@ -76,7 +78,7 @@ class PushTarget(Protocol):
     def check_session(self, session: object, method: str, /) -> None: ...
     def push(self, session: AnySession, job: BoundJob, /) -> Pushed: ...
     def push_workflow(self, session: AnySession, workflow: Any, /) -> Pushed | None: ...
-    def delete(self, session: AnySession, wanted: int | str, /) -> bool: ...
+    def delete(self, session: AnySession, wanted: int | str, shard: str | None, /) -> bool: ...
     async def run_sync(self, session: AnyAsyncSession, method: str, call: Callable[[AnySession], T], /) -> T: ...
 
 
@@ -237,12 +239,12 @@ class Job(Generic[P, R_co]):
             priority: -100 to 100. Higher runs first.
             delay: seconds or a timedelta from the push until the job is due.
             available_at: the time at which the job is due, with a time zone. Instead of a delay.
-            unique: a key that at most one waiting or running job holds. A text is a key of this job, `Key(…)` one that jobs share, and
+            unique: a key that at most one queued job holds. A text is a key of this job, `Key(…)` one that jobs share, and
                 True makes a key of the arguments.
             unique_until: `"finished"`, or `"started"` to free the key when the handler starts (or when `Queue.claim` returns the job).
                 Then a push while the job runs makes another job. A job that has started and is retried has no key any more.
             unique_for: seconds or a timedelta from the push for which the key stays taken, even if the job is done before.
-            on_conflict: `"keep"` the job that holds the key, or `"replace"` it. A waiting job is changed into this one and keeps its id.
+            on_conflict: `"keep"` the job that holds the key, or `"replace"` it. A queued job is changed into this one and keeps its id.
                 If it has started, this job waits behind it and takes the key.
             max_attempts: how often the job may be started, the first time included.
             deadline: a time with a time zone, or seconds from the push, after which the job is not started any more.
@@ -250,6 +252,7 @@ class Job(Generic[P, R_co]):
             ordered_by: a text. Jobs with the same one run one at a time, in the order of their pushes.
             fair_by: a text, such as a tenant's id. Among the due jobs of one queue and priority, these keys take turns.
             timeout: how long the handler may run, in seconds or as a timedelta. It wins over that of the code.
+            shard: the shard to push on, where the session does not tell: for a ShardedSession, and for `enqueue_now`.
 
         Raises:
             OptionError: an option is not valid. Options that contradict each other are found at the push.
@@ -357,7 +360,7 @@ class Job(Generic[P, R_co]):
         """
         self._pusher.check_session(session, "delete")
         check_text(unique.text if isinstance(unique, Key) else unique, "unique", "Key(…) or a text that is not empty")
-        return self._pusher.delete(session, stored_key(unique, self.name))
+        return self._pusher.delete(session, stored_key(unique, self.name), self._push_options().shard)
 
     async def delete_async(self, session: AnyAsyncSession, /, *, unique: str | Key) -> bool:
         """

@@ -4,24 +4,31 @@ The start of a worker: it waits for its database, checks the tables, and says wh
 
 from __future__ import annotations
 
+import secrets
 import threading
 from collections.abc import Sequence
+from contextlib import ExitStack, suppress
 from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from .. import migrations
+from .._admin.workers import deregister_worker, register_worker
 from .._consumer.server_check import find_obstacle
-from .._database import DATABASE_ERRORS, database_label, kind_of
+from .._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of
+from .._database.connections.addresses import Likeness
+from .._database.dialects.citus import find_unsafe_commits
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
+from .._database.shards import has_row, leads_elsewhere
 from .._database.versions import HOW_TO_MIGRATE, table_version
+from .._execution.handler_sessions import is_async_type
 from .._jobs.job import Job
 from .._jobs.registry import Registry
 from .._telemetry.logs import log
 from .._version import __version__
-from ..errors import UnusableDatabase
+from ..errors import NotTransactional, OptionError, UnusableDatabase
 from ..events import WorkerStarting
 from .outages import OutageMonitor
 from .settings import Emit, Settings
@@ -45,6 +52,7 @@ def start_up(
             with outages.asking():
                 label = database.read(lambda connection: _check_tables(connection, database.tables))
                 _check_server(database)
+                _check_factory(settings, database, registry)
             _announce(settings, registry, label)
             emit(WorkerStarting, concurrency=settings.concurrency)
             return True
@@ -83,10 +91,36 @@ def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, asy
             )
 
 
+def _check_factory(settings: Settings, database: QueueDatabase, registry: Registry) -> None:
+    """
+    A URL cannot tell where a sessionmaker leads, as it may be that of a pooler. So write a row, and look for it through that engine.
+
+    Raises:
+        NotTransactional: it leads to another database.
+    """
+    tables, name = database.tables, f"check:{secrets.token_hex(8)}"  # not the worker's name, which it has on the other shards too
+    kinds = {is_async_type(kind) for job in registry.jobs(settings.queues) if (kind := job.signature.session_type) is not None}
+    for engine in (database.factory_engine(is_async=is_async) for is_async in kinds):
+        if engine is None or database.likeness(engine) >= Likeness.LOGIN:
+            continue
+        database.write(lambda connection: register_worker(connection, tables, name, settings.queues))
+        with ExitStack() as cleanup, suppress(*DATABASE_ERRORS, OptionError):  # then each job checks for itself
+            cleanup.callback(database.write, lambda connection: deregister_worker(connection, tables, name))
+            if (probe := consumer_engine(engine) if engine.dialect.is_async else engine) is not engine:
+                cleanup.callback(probe.dispose)
+            with probe.connect() as connection:
+                if not has_row(connection, sa.select(tables.workers.c.id).where(tables.workers.c.id == name)):
+                    remedy = "leave it without a bind" if database.shard else "bind it to the queue's database"
+                    raise NotTransactional(f"{leads_elsewhere(database, engine)}, so handlers could not complete their jobs: {remedy}")
+            database.recognize(engine)
+
+
 def _check_server(database: QueueDatabase) -> None:
     try:
         with database.engine.connect() as connection:
             obstacle = find_obstacle(connection, database.tables)
+            if obstacle is None and (risk := find_unsafe_commits(connection, database.tables)) is not None:
+                log.warning("%s; %s", *risk)
     except DATABASE_ERRORS as error:
         if kind_of(error).is_transient:
             return  # a worker may start during a failover, and its claims wait for the end of it

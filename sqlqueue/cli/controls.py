@@ -11,7 +11,7 @@ import click
 
 from .._consumer.deliveries import check_queues
 from .app import WrongUsage, main, open_queue, takes_database
-from .output import plural, printable
+from .output import add_to_total, plural, printable
 
 
 @main.command()
@@ -20,17 +20,18 @@ from .output import plural, printable
 @takes_database
 def clear(queues: Sequence[str], force: bool) -> None:
     """
-    Delete the waiting jobs of queues.
+    Delete the queued jobs of queues.
 
     Jobs that a worker has claimed stay.
     """
     names = check_queues(queues)
     if not force:
-        raise WrongUsage(f"clear deletes the waiting jobs of {', '.join(names)} for good: add --force if you want that")
+        raise WrongUsage(f"clear deletes the queued jobs of {', '.join(names)} for good: add --force if you want that")
     queue = open_queue()
     with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in names:
-        click.echo(f"{name}: {plural(queue.clear(name), 'job')} deleted")
+        add_to_total("deleted", count := queue.clear(name))
+        click.echo(f"{name}: {plural(count, 'job')} deleted")
         _suggest(name, with_jobs, "has jobs")
 
 

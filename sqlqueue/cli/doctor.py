@@ -8,6 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any
 
 import click
@@ -15,6 +16,7 @@ import sqlalchemy as sa
 from sqlalchemy.schema import CreateIndex
 
 from .. import migrations
+from .._admin.workers import is_unserved
 from .._consumer.server_check import find_obstacle
 from .._database import ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.connections.limits import connection_limit
@@ -24,7 +26,7 @@ from .._queue import Queue, parts_of
 from .._schedules.declared_rows import find_conflicts
 from .._schedules.stored_rows import scheduled_jobs
 from .app import main, open_queue, setting, takes_database, user_code
-from .output import plural, printable
+from .output import add_to_total, plural, printable
 
 __all__ = ["doctor"]
 
@@ -48,6 +50,7 @@ def doctor() -> None:
     """
     queue = open_queue()
     findings = list(_examine(queue))
+    add_to_total("problems", len(findings))
     for problem, remedy in findings:
         click.echo(f"{printable(problem)}\n    {printable(remedy)}")
     if findings:
@@ -98,6 +101,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
         yield from _examine_pool(source)
     yield from _examine_connections(queue)
     yield from _examine_jobs(queue, moment)
+    yield from _examine_schemas(queue)
     yield from _examine_schedules(queue)
 
 
@@ -172,10 +176,10 @@ def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
     paused = queue.paused()
     for row in queue.stats(limit=COUNTED_TO):
         if row.pending and row.queue in paused:
-            yield f"jobs are due on the queue {row.queue}, and it is paused", f"run: sqlqueue resume {row.queue}"
+            yield f"jobs are pending on the queue {row.queue}, and it is paused", f"run: sqlqueue resume {row.queue}"
         elif row.pending and not everything and row.queue not in watched:
             command = f"sqlqueue work --queue {row.queue}" if watched else "sqlqueue work"
-            yield f"jobs are due on the queue {row.queue}, and no live worker takes them", f"run: {command}"
+            yield f"jobs are pending on the queue {row.queue}, and no live worker takes them", f"run: {command}"
     left = [job for job in queue.find(state="abandoned", limit=COUNTED_TO) if job.available_at and moment - job.available_at > LEFT_FOR]
     if left:
         what = f"{plural(len(left), 'job')} of dead workers wait for another one"
@@ -185,8 +189,21 @@ def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
     if setting("app") is not None:
         names = {job.name for job in queue.find(limit=COUNTED_TO)}
         for name in sorted(name for name in names if not parts_of(queue).registry.knows(name)):
-            what = f"jobs named {name} wait, and the application has no such job"
+            what = f"jobs named {name} are queued, and the application has no such job"
             yield what, "import its module, as in Queue(imports=[…]), or give the job that has replaced it this name in aliases="
+
+
+def _examine_schemas(queue: Queue) -> Iterator[Finding]:
+    """
+    A push follows the `schema_translate_map` of its connection, and a worker serves one schema.
+    """
+    database = parts_of(queue).database
+    for schema in database.read(lambda connection: database_of(connection.dialect).other_schemas(connection, database.tables)):
+        if database.read(partial(is_unserved, tables=database.tables, schema=schema)):
+            yield (
+                f"jobs are pending in the schema {schema}, and no live worker serves it",
+                "start a worker whose engine has that schema_translate_map, or keep all tenants' jobs together with Queue(schema=…)",
+            )
 
 
 def _examine_schedules(queue: Queue) -> Iterator[Finding]:

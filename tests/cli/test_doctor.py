@@ -25,6 +25,7 @@ from tests.cli.test_cli import done, run
 from tests.support.internals import tables_of
 from tests.support.rows import put
 from tests.support.servers import Database
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import eventually, push, working
 
 
@@ -99,8 +100,8 @@ def test_jobs_that_nobody_takes_are_found(
     put(observer, queue, lease_in=1)
     Clock(queue).advance(minutes=10)
     said = findings(database, "--app", "renamed:queue")
-    assert "jobs are due on the queue mail, and no live worker takes them\n    run: sqlqueue work\n" in said
-    assert "jobs named old wait, and the application has no such job\n" in said
+    assert "jobs are pending on the queue mail, and no live worker takes them\n    run: sqlqueue work\n" in said
+    assert "jobs named old are queued, and the application has no such job\n" in said
     assert "1 job of dead workers wait" in said
 
 
@@ -113,8 +114,8 @@ def test_a_paused_queue_and_an_application_without_its_jobs_are_found(
     with queue.begin() as session:
         queue.push_named(session, "a", {}, queue="mail")
     said = findings(database, "--app", "jobless:queue")
-    assert "jobs are due on the queue mail, and it is paused\n    run: sqlqueue resume mail\n" in said
-    assert "jobs named a wait, and the application has no such job\n    import its module" in said
+    assert "jobs are pending on the queue mail, and it is paused\n    run: sqlqueue resume mail\n" in said
+    assert "jobs named a are queued, and the application has no such job\n    import its module" in said
 
 
 def test_a_clock_that_is_off_is_found(queue: Queue, database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -223,3 +224,28 @@ def test_a_stored_schedule_whose_job_is_gone(queue: Queue, database: Database, t
     found = findings(database, "--app", "forgetful:queue")
     assert "schedule nightly-lost pushes lost, and the application has no such job" in found
     assert "nightly-kept" not in found
+
+
+@pytest.mark.databases("postgresql")
+def test_jobs_in_a_schema_that_no_worker_serves_are_found(fresh_database):
+    done("migrate", "--url", fresh_database.url)
+    engine = sa.create_engine(fresh_database.url)
+    tenants = {name: Queue(engine.execution_options(schema_translate_map={None: name})) for name in ("North's", "idle", "served")}
+    for name, tenant in tenants.items():
+        with engine.begin() as connection:
+            connection.execute(sa.schema.CreateSchema(name))
+        tenant.metadata.create_all(engine.execution_options(schema_translate_map={None: name}))
+        tenant.job(name="a")(lambda: None)
+    with engine.begin() as connection:
+        connection.exec_driver_sql("CREATE SCHEMA other; CREATE TABLE other.sqlqueue_jobs (of_another_program int)")
+    push(tenants["idle"], "a", delay=600)
+    with SteppedWorker(tenants["served"]):
+        push(tenants["served"], "a")
+        assert done("doctor", "--url", fresh_database.url) == "no problems found\n"
+        push(tenants["North's"], "a")
+        found = findings(fresh_database)
+    assert "jobs are pending in the schema North's, and no live worker serves it\n    " in found
+    assert "schema_translate_map" in found
+    assert "1 problem found" in found
+    for tenant in tenants.values():
+        tenant.close()

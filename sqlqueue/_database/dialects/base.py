@@ -91,7 +91,7 @@ def not_among(ids: Sequence[int]) -> str:
     return f" AND id NOT IN ({', '.join(map(str, ids))})" if ids else ""
 
 
-def schema_of(engine: Engine, table: sa.Table) -> str | None:
+def schema_of(engine: Engine | sa.Connection, table: sa.Table) -> str | None:
     """
     The schema of a table after the engine's `schema_translate_map`, which SQLAlchemy applies neither to text nor to reflection.
     """
@@ -328,6 +328,12 @@ class Database(ABC):
         As `findings`: the transactions that have kept the server from removing old rows for a minute.
         """
         yield from ()
+
+    def other_schemas(self, connection: sa.Connection, tables: Tables) -> Sequence[str]:
+        """
+        The other schemas of this database in which the user can read tables of these names.
+        """
+        return ()
 
     def oldest_snapshot(self, connection: sa.Connection) -> tuple[int, int]:
         """
