@@ -107,6 +107,7 @@ def main() -> None:
     parser.add_argument("--database", choices=DURABLE, default="postgresql")
     parser.add_argument("--shards", type=int, default=4)
     parser.add_argument("--jobs", type=int, default=50_000, help="no-op jobs per shard. The slower kinds get fewer")
+    parser.add_argument("--kind", nargs="+", choices=SHARES, default=list(SHARES))
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     with ExitStack() as stack:
@@ -114,10 +115,10 @@ def main() -> None:
         print(f"{options.database} {servers[0].version}: µs of CPU per job, medians of {options.rounds} rounds")
         many = f"{options.shards} shards"
         setups = {"1 shard": (1, True), f"{many} in turn": (options.shards, True), f"{many} at once": (options.shards, False)}
-        for kind, share in SHARES.items():
+        for kind in options.kind:
             found = defaultdict(list)
             for label, (count, in_turn) in [*setups.items()] * options.rounds:
-                found[label].append(measure(servers[:count], kind, options.jobs // share, in_turn=in_turn))
+                found[label].append(measure(servers[:count], kind, options.jobs // SHARES[kind], in_turn=in_turn))
             for place, name in enumerate(("producer" if kind == "push" else "workers", "servers")):
                 medians = {label: statistics.median(figures[place] for figures in rounds) for label, rounds in found.items()}
                 cells = (f"{label} {value:6.1f} ({value / medians['1 shard'] - 1:+4.0%})" for label, value in medians.items())

@@ -29,7 +29,8 @@ class HasShards(Exception):
     """
 
     def __init__(self, queue: Queue, *, one_is_enough: bool) -> None:
-        self.shards, self.one_is_enough = parts_of(queue).shards, one_is_enough
+        self.shards: Mapping[str, Queue] = parts_of(queue).shards
+        self.one_is_enough: bool = one_is_enough
 
 
 def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
