@@ -439,7 +439,7 @@ def test_what_a_replacing_push_costs(engine: Engine, queue: Queue, job: JobOfNum
         with engine.begin() as connection, statements(engine) as sent:
             replacing.push(connection, 1)
         costs.append(len(sent))
-    costs[1] -= 1  # the version of the tables, once for a process
+    costs[1] -= 2  # versions 2 and 3 of the tables, once for a process
     assert tuple(costs) == expected
 
 
