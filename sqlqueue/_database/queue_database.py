@@ -22,7 +22,7 @@ from . import consumer_url, producer_engine, schema_of
 from .connections import zope
 from .connections.addresses import Likeness, likeness
 from .connections.async_engines import OwnAsyncEngines, pool_capacity
-from .connections.sessions import is_sharded, jobs_bind, pinned, sync_session
+from .connections.sessions import fixed_bind, is_sharded, jobs_bind, pinned, sync_session
 from .connections.transactions import TRIES, OwnEngine, Run, Transactions
 from .expressions import now
 from .schema import Tables
@@ -119,8 +119,10 @@ class QueueDatabase:
         """
         known, schema = self._likeness.setdefault(bind.engine.pool, {}), schema_of(bind, self.tables.jobs)
         if schema not in known:
-            ours = schema_of(self.source, self.tables.jobs) if isinstance(self.source, Engine) else self.tables.jobs.schema
-            known[schema] = likeness(self.source, bind.engine) if schema == ours else Likeness.NOTHING
+            found = _likeness_of(self, bind)
+            # Shards with equal URLs differ in their connect_args, so a URL proves nothing.
+            is_shared = any(one is not self and _likeness_of(one, bind) >= found for one in self.shards.values())
+            known[schema] = Likeness.ADDRESS if found is Likeness.LOGIN and is_shared else found
         return known[schema]
 
     def recognize(self, bind: Engine | sa.Connection) -> None:
@@ -276,7 +278,7 @@ class QueueDatabase:
             session: Any = sync_session(factory())
         except Exception:  # a class of the application's may need the job too
             return None
-        bind = jobs_bind(session, self.tables, self.shard) if is_sharded(session) else session.bind
+        bind = jobs_bind(session, self.tables, self.shard) if is_sharded(session) else fixed_bind(session)
         return bind if isinstance(bind, Engine) else None
 
     def check_sessions(self) -> None:
@@ -389,6 +391,12 @@ def _source(engine: Any) -> URL | Engine:
     if isinstance(sync, Engine):
         return sync
     raise OptionError(f"engine must be a database URL, an Engine or an AsyncEngine, got {type(engine).__name__}")
+
+
+def _likeness_of(database: QueueDatabase, bind: Engine | sa.Connection) -> Likeness:
+    source, jobs = database.source, database.tables.jobs
+    ours = schema_of(source, jobs) if isinstance(source, Engine) else jobs.schema
+    return likeness(source, bind.engine) if schema_of(bind, jobs) == ours else Likeness.NOTHING
 
 
 def _same(one: URL | Engine | None, other: URL | Engine | None) -> bool:

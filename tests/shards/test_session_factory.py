@@ -4,6 +4,9 @@ Where the session of a transactional handler leads, with and without shards.
 
 from __future__ import annotations
 
+import sqlite3
+from functools import partial
+
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
@@ -131,3 +134,40 @@ def test_another_address_of_the_same_database_is_accepted(engines, is_function):
         queue.job(name="write")(shop.write).options(shard="us").enqueue_now()
         assert Worker(queue.shard("us"), max_jobs=1).run() == 0
     assert notes(engines) == {"eu": [], "us": ["us written"]}
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("how", ["router", "listener"])
+def test_a_sessionmaker_is_not_judged_by_its_bind_if_its_sessions_choose_for_themselves(engines, how):
+    class Router(Session):
+        def get_bind(self, *args, **kwargs):
+            return engines["eu"]
+
+    if how == "router":
+        factory = sessionmaker(engines["us"], class_=Router)  # as if it were a replica
+    else:  # like SET LOCAL search_path behind a pooler
+        factory = sessionmaker(sa.create_engine("sqlite://", poolclass=sa.NullPool))
+        attach = "ATTACH ? AS queue", (engines["eu"].url.database,)
+        sa.event.listen(factory, "after_begin", lambda session, transaction, connection: connection.exec_driver_sql(*attach))
+    with Queue(engines["eu"], session_factory=factory) as queue:
+
+        @queue.job(name="note")
+        def note(session: Session) -> None:
+            session.add(Note(region="eu", text="written"))
+
+        note.enqueue_now()
+        assert Worker(queue, max_jobs=1).run() == 0
+    assert notes(engines) == {"eu": ["eu written"], "us": []}
+
+
+@pytest.mark.databases("sqlite")
+def test_shards_with_equal_urls_are_told_apart(engines):
+    """As with a cloud provider's connector, or a search_path in connect_args."""
+    alike = {
+        name: sa.create_engine(engines["eu"].url, creator=partial(sqlite3.connect, one.url.database, check_same_thread=False))
+        for name, one in engines.items()
+    }
+    with Queue(shards=alike, session_factory=lambda: Session(alike["eu"])) as queue:
+        pushed = queue.job(name="write")(shop.write).options(shard="us").enqueue_now()
+        assert Worker(queue.shard("us"), max_jobs=1).run() == 0
+        assert queue.shard("us").get(pushed.id).attempts == 0

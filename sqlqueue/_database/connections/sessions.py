@@ -23,6 +23,7 @@ __all__ = [
     "SHARD",
     "check_async",
     "check_session",
+    "fixed_bind",
     "is_sharded",
     "jobs_bind",
     "pinned",
@@ -77,7 +78,7 @@ def jobs_bind(session: Session, tables: Tables, shard: str | None = None) -> sa.
     """
     if is_sharded(session):
         return _bind_of_shard(session, shard or session.info.get(SHARD))
-    has_router = getattr(session.get_bind, "__func__", None) is not Session.get_bind
+    has_router = _has_router(session)
     public: Any = getattr(session, "binds", None)  # since SQLAlchemy 2.1
     binds: Mapping[Any, Any] = getattr(session, "_Session__binds", {}) if public is None else public
     if session.bind is not None and not binds and not has_router:
@@ -99,6 +100,18 @@ def jobs_bind(session: Session, tables: Tables, shard: str | None = None) -> sa.
                 "or push on the connection of your work: session.connection(…)"
             )
     return target
+
+
+def fixed_bind(session: Session) -> sa.Engine | sa.Connection | None:
+    """
+    The bind of a session, unless the session may go elsewhere: by a router, or by a listener that sets the `search_path`.
+    """
+    has_listener = any(not getattr(listener, "__module__", "").startswith("sqlqueue.") for listener in session.dispatch.after_begin)
+    return None if has_listener or _has_router(session) or getattr(session, "execution_options", None) else session.bind
+
+
+def _has_router(session: Session) -> bool:
+    return getattr(session.get_bind, "__func__", None) is not Session.get_bind
 
 
 def is_sharded(session: object) -> bool:
