@@ -150,9 +150,10 @@ class Ours(Contestant):
     @contextlib.contextmanager
     def group_pusher(self) -> Iterator[Callable[[range], object]]:
         engine, kind, keys = engine_for(self.url), self.settings["kind"], self.settings["keys"]
-        option = {"ordered": "ordered_by", "chunked": "ordered_by", "unique": "unique"}.get(kind)
+        option = {"ordered": "ordered_by", "chunked": "ordered_by", "unique": "unique", "fair": "fair_by"}.get(kind)
         job = self.queue.chunked(name="chunk")(ignore_all) if kind == "chunked" else self.noop
         jobs = [job.options(**{option: f"key-{key}"}) for key in range(keys)] if option else [job]
+        jobs += [job] * (kind == "fair")  # jobs without a key count as one more
 
         def push(numbers: range) -> None:
             bound = [jobs[number % len(jobs)].bind(number) for number in numbers]

@@ -26,7 +26,7 @@ RESULTS = ROOT / "benchmarks/results"
 CHART = ROOT / "docs/images/sustained.svg"
 BEGIN, END = "<!-- sustained -->", "<!-- /sustained -->"
 KINDS = ("plain", "transactional", "ordered", "limited")
-MORE_KINDS = ("chunked", "rate-limited", "unique", "batched")
+MORE_KINDS = ("chunked", "rate-limited", "unique", "batched", "fair")
 PEER = replace(next(entry for entry in ENTRIES if entry.environment == "pgqueuer"), label="pgqueuer")
 PEER_KINDS = ("plain", "limited")
 

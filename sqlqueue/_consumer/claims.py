@@ -162,7 +162,8 @@ class Claim:
         """
         connection, is_eager = self._transition.connection, not self._request.best_effort
         if (fair := self._fairness.contended(lane)) is None:
-            rows, lease = self._lease(lane, count, after=after, **filters)
+            with self._fairness.asking(is_eager=is_eager) as asks_for_keys:
+                rows, lease = self._lease(lane, count, after=after, asks_for_keys=asks_for_keys, **filters)
             if len(rows) < count or rows[0].fair_key is None:  # no job has to wait, or none has a key
                 return [], rows, lease
             (fair := self._fairness.of(lane)).search(connection, lane, is_eager=is_eager, leased=rows)

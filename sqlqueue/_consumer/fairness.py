@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import math
 from collections import Counter, deque
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import islice
@@ -33,6 +34,7 @@ MAX_KEYS_PER_SEARCH = 2000
 MAX_LANES = 256
 ROUNDS = 4  # of asking other keys in place of those that had no more jobs
 SEARCH_EVERY = 0.05  # seconds
+CHEAP_CLAIM, ASKING_SHARE = 0.01, 15
 UNKNOWN_SECONDS = 10.0  # a key's jobs count as slow until one has ended
 KEYS_SHARE, KEYLESS_SHARE = 10, 50  # a search may follow after so many times as long as the last one took
 
@@ -209,6 +211,17 @@ class Fairness:
     _clock: Callable[[], float]
     queues: QueueShares = field(default_factory=QueueShares)
     _lanes: dict[tuple[str, int], FairLane] = field(default_factory=dict)
+    _ask_at: float = -math.inf
+
+    @contextmanager
+    def asking(self, *, is_eager: bool) -> Iterator[bool]:
+        """
+        Whether the claim in the block should ask if its lane has keys. Under an old snapshot that passes over all finished jobs with keys.
+        """
+        asks = (began := self._clock()) >= self._ask_at or is_eager
+        yield asks
+        if asks and (took := self._clock() - began) > CHEAP_CLAIM:
+            self._ask_at = began + ASKING_SHARE * took
 
     def contended(self, lane: Lane) -> FairLane | None:
         found = self._lanes.get((lane.queue, lane.priority))

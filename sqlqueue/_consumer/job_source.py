@@ -190,7 +190,13 @@ class JobSource:
         mark = known.mark(place, True) if known and place else None
         lease = Lease(secrets.token_hex(16), request.worker, request.lease, self._clock(), self._clock)
         wanted = ClaimFilter(
-            *lane, request.limit, mark, prefetch=True, never_rerun={*request.never_rerun, *request.chunk_sizes}, plain=True
+            *lane,
+            request.limit,
+            mark,
+            prefetch=True,
+            never_rerun={*request.never_rerun, *request.chunk_sizes},
+            plain=True,
+            asks_for_keys=False,
         )
         try:
             rows = lease_due(connection, self._tables, lease, wanted)

@@ -9,7 +9,7 @@ from sqlqueue import Queue
 from tests.compatibility.backlog import metering as counting_buffers
 from tests.compatibility.backlog import prepare
 from tests.consumer.test_plans import BOUND, Crowd, analyze, metering
-from tests.support.clocks import ManualClock
+from tests.support.clocks import ManualClock, slow_statements
 from tests.support.internals import DONE, Settlement, claim_as_worker, consumer_of, find_limits, registry_of
 
 
@@ -65,3 +65,24 @@ def test_no_statement_depends_on_what_the_last_analyze_saw(fresh_database, histo
         with counting_buffers(connection) as costly:
             take_turns(queue)
     assert costly == {}
+
+
+def test_claims_seldom_ask_for_keys_where_that_is_slow(queue):
+    """Under an old snapshot the question passes over all finished jobs with keys."""
+    job, clock, asking = queue.job(name="job")(lambda: None), ManualClock(queue), "fair_key >"
+    with queue.begin() as session:
+        queue.push_many(session, [job.bind()] * 100)
+
+    def claim():
+        clock.now += 0.1
+        (delivery,) = claim_as_worker(queue, ("default",), 1, 60.0, "worker", best_effort=True)
+        return delivery
+
+    began = clock.now
+    with slow_statements(queue, clock, 0.1, asking):
+        for _ in range(40):
+            claim()
+    assert clock.now - began < 40 * 0.1 + 0.35
+    with queue.begin() as session:
+        job.options(fair_by="newcomer").push(session)
+    assert "default/0/newcomer" in {claim().fair_key for _ in range(25)}

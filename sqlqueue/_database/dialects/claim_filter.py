@@ -68,6 +68,7 @@ class ClaimFilter:
     """Of `ids`, take those that a claim of the lane could take."""
     reads_keys: bool = False
     """The tables have fair keys."""
+    asks_for_keys: bool = True
 
     @property
     def unparks(self) -> bool:
@@ -94,10 +95,12 @@ class ClaimFilter:
 
     def fair_key(self, column: str, jobs: str) -> str:
         """
-        The row's key. Where it has none, an empty string if its lane has keys: so a claim needs no other statement to notice them.
+        The row's key. With `asks_for_keys`, an empty string instead of none if its lane has keys, which saves a statement.
         """
         any_key = f"(SELECT '' FROM {jobs} WHERE fair_key > :low AND fair_key < :high ORDER BY fair_key LIMIT 1)"
-        return f"COALESCE({column}, {any_key})" if self.reads_keys else "NULL"
+        if not (self.reads_keys and self.asks_for_keys):
+            return column if self.reads_keys else "NULL"
+        return f"COALESCE({column}, {repr('') if self.only_due else any_key})"  # with `only_due`, keys take turns already
 
     def conditions(self, length_in_bytes: str, among_ids: str = "") -> Iterator[str]:
         """
