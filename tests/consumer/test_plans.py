@@ -24,6 +24,7 @@ from sqlalchemy.pool import NullPool
 
 from sqlqueue import Delivery, Queue, Reason
 from sqlqueue.install import migrate
+from sqlqueue.migrations.v3 import LANES
 from tests.compatibility.backlog import HISTORIES, costly_statements
 from tests.support.internals import (
     DONE,
@@ -391,6 +392,16 @@ def test_no_statement_depends_on_what_the_last_analyze_saw(fresh_database: Datab
     with Queue(fresh_database.url) as queue:
         migrate(own_database(queue).engine, queue)
     assert costly_statements(fresh_database.url, history) == {}
+
+
+@pytest.mark.slow
+@pytest.mark.databases("postgresql")
+def test_the_index_for_older_workers_does_not_mislead_the_planner(fresh_database: Database) -> None:
+    with Queue(fresh_database.url) as queue:
+        migrate(own_database(queue).engine, queue)
+        with queue.begin() as session:
+            session.execute(sa.text(f"CREATE INDEX sqlqueue_jobs_lanes ON sqlqueue_jobs {LANES}"))
+    assert costly_statements(fresh_database.url, "empty") == {}
 
 
 @pytest.mark.databases("postgresql")
