@@ -25,7 +25,7 @@ from .._jobs.backoff import seconds
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
 from .._queue import Queue, parts_of
-from .._telemetry.logs import log
+from .._telemetry.logs import log, logged_shard
 from .._telemetry.tracing import untraced
 from ..errors import OptionError, RegistrationError
 from .all_shards import AllShards
@@ -289,6 +289,7 @@ class Worker:
     def _run(self, supervisor: AnySupervisor, run: Callable[[], bool]) -> bool:
         began = time.monotonic()
         supervisor.thread = threading.get_ident()
+        outer = logged_shard.set(parts_of(self.queue).database.shard)
         try:
             check_jobs(self)
             return run()
@@ -300,6 +301,7 @@ class Worker:
             self.summary = Summary(reason, time.monotonic() - began, supervisor.counts)
             if self._error is None:
                 log.info("%s", self.summary)
+            logged_shard.reset(outer)
             self._supervisor = None
             supervisor.finished.set()
 

@@ -270,3 +270,10 @@ def test_work_fails_if_no_shard_can_be_used(host, deploy, tmp_path):
     program = work(host, "--shard a --shard b")
     assert program.wait() == 1
     assert "the tables are missing" in program.log.splitlines()[-1]
+
+
+@pytest.mark.databases("sqlite")
+def test_the_last_line_of_a_worker_names_its_shard(queue, caplog):
+    caplog.set_level("INFO", "sqlqueue")
+    Worker(queue.shard("us"), stop_when_empty=True).run()
+    assert caplog.messages[-1].startswith("shard us: stopped (empty)")
