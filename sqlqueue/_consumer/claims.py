@@ -177,7 +177,8 @@ class Claim:
         def lease_locked(ids: list[int]) -> list[ClaimedRow]:
             return self._lease(lane, len(ids), ids=ids, only_due=True, **filters)[0]
 
-        rows = fair.take(connection, count, self._key_load, self._skip, lease_locked)
+        # Abandoned jobs may be passed over for long, and their keys would be in the way of all others.
+        rows = fair.take(connection, count, self._key_load, self._skip, lease_locked, keeps_places=not filters["fresh_only"])
         return rows, self._lease(lane, count - len(rows), after=after, **filters)[0] if len(rows) < count else [], lease
 
     @cached_property

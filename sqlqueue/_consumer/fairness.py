@@ -31,6 +31,7 @@ __all__ = ["FairLane", "Fairness", "KeyLoad"]
 
 MAX_KEYS_PER_CLAIM = 200  # each is a branch of a UNION, except on PostgreSQL
 MAX_KEYS_PER_SEARCH = 2000
+MAX_KEYS = 10_000  # remembered for one lane. With more, each has one turn whenever the search comes by
 MAX_LANES = 256
 ROUNDS = 4  # of asking other keys in place of those that had no more jobs
 SEARCH_EVERY = 0.05  # seconds
@@ -114,7 +115,7 @@ class FairLane:
             leased: rows that the caller may put back. Their keys come first.
         """
         began, before, is_eager = self._clock(), self._searched, is_eager and lane is not self._searched
-        if not self._searches.allows(began, is_eager=is_eager):
+        if len(self._keys) > MAX_KEYS or not self._searches.allows(began, is_eager=is_eager):
             return
         low, high = key_range(self._queue, self._priority)
         database = database_of(connection.dialect)
@@ -151,13 +152,21 @@ class FairLane:
         return lane | {"after": position[0], "after_id": position[1], "count": count, "skip": skip}
 
     def take(
-        self, connection: sa.Connection, count: int, load: KeyLoad, skip: Sequence[int], lease: Callable[[list[int]], list[ClaimedRow]]
+        self,
+        connection: sa.Connection,
+        count: int,
+        load: KeyLoad,
+        skip: Sequence[int],
+        lease: Callable[[list[int]], list[ClaimedRow]],
+        *,
+        keeps_places: bool,
     ) -> list[ClaimedRow]:
         """
         Lease up to so many jobs in turns, and add them to `load`. It stops when only one key is left.
 
         Args:
             lease: leases those of the locked jobs that the claim may take.
+            keeps_places: a key with a job that the claim may not take stays next. Or its turns might all fall to claims that prefetch.
         """
         rows: list[ClaimedRow] = []
         exhausted: set[str] = set()
@@ -176,7 +185,8 @@ class FairLane:
             exhausted.update(key for key, line in lines.items() if len(line) < wanted[key])
             if (keyless := lines.get(self._keyless)) and self._keyless not in exhausted:
                 self._keys[self._keyless] = in_utc(keyless[-1].due), keyless[-1].id
-            self._rotate(turns, wanted - Counter(locked.values()))
+            found = Counter(locked.values())
+            self._rotate([key for key in turns if not keeps_places or len(lines[key]) == found[key]], wanted - found)
             rows += [lines[key].popleft() for key in turns if lines[key]]
         return rows
 
@@ -194,10 +204,10 @@ class FairLane:
 
     def _rotate(self, turns: Sequence[str], empty: Container[str]) -> None:
         """
-        Move the keys that had a turn to the end, and forget those without more jobs.
+        Move the keys that had a turn to the end, and forget those without more jobs. If the search has more to find, make room for those.
         """
         for key in reversed(dict.fromkeys(reversed(turns))):
-            if (position := self._keys.pop(key, None)) is not None and key not in empty:
+            if (position := self._keys.pop(key, None)) is not None and key not in empty and len(self._keys) < MAX_KEYS:
                 self._keys[key] = position
 
 

@@ -25,6 +25,8 @@ from .slots import Slots
 
 __all__ = ["Claimer"]
 
+ROUND_OF_KEYS = 50  # starts. A guess: a higher one would let a few large jobs keep a worker from ever prefetching
+
 
 @dataclass(eq=False)
 class Claimer:
@@ -117,6 +119,7 @@ class Claimer:
             is_listening=listener.is_listening,
             poll_max=database_of(self._database.engine.dialect).poll_max,
             jitter=self._environment.random(),
+            round=max(sum(settings.weights.values()), ROUND_OF_KEYS * any(one.fair_key is not None for one in deliveries)),
         )
         self._policy.observe(self._environment.clock(), claim, found)
 

@@ -3,13 +3,15 @@ Keys take turns among the due jobs of a queue and priority.
 """
 
 from collections import Counter
+from string import ascii_lowercase
 
 import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Fail, Fixed, OptionError, Queue, Worker, batch, chain
 from sqlqueue.testing import Clock
-from tests.support.internals import own_database, tables_of
+from tests.support.clocks import ManualClock
+from tests.support.internals import fairness, keys_remembered_by, own_database, tables_of
 from tests.support.rows import Trap, at_commit, can_lock_rows, change, keys_in, statements_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import work_off
@@ -122,6 +124,46 @@ def test_a_slow_newcomer_is_not_prefetched_like_quick_jobs(queue, job):
         held = worker.services.in_flight.running
         worker.run_until(lambda: any(one.delivery.payload["who"] == "slow" for one in held()))
         assert sum(one.delivery.payload["who"] == "slow" for one in held()) == 2
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(("keys", "count"), [(1, 30), (30, 1), (30, 10)])
+def test_jobs_that_are_not_prefetched_get_their_turns(queue, keys, count):
+    starts = []
+
+    @queue.job(name="job")
+    def job(who: str, number: int):
+        if who == "once":
+            starts.append(worker.now)
+        worker.advance(0.005)
+
+    push(queue, job, {f"key{number}": 1500 // keys for number in range(keys)})
+    with SteppedWorker(queue, concurrency=1) as worker:
+        worker.run_until(lambda: worker.counts["done"] > 100)
+        push(queue, job, {"once": count}, max_attempts=1)
+        pushed = worker.now
+        worker.run_until(lambda: len(starts) == count)
+    assert starts[-1] - pushed < 2 + count * (keys + 1) * 0.005
+
+
+@pytest.mark.databases("sqlite")
+def test_more_keys_than_a_consumer_remembers_all_get_turns(queue, job, monkeypatch):
+    monkeypatch.setattr(fairness, "MAX_KEYS_PER_SEARCH", 4)
+    monkeypatch.setattr(fairness, "MAX_KEYS", 6)
+    remembered, search = [], fairness.FairLane.search
+
+    def searching(lane, *arguments, **options):
+        search(lane, *arguments, **options)
+        remembered.append(keys_remembered_by(lane))
+
+    monkeypatch.setattr(fairness.FairLane, "search", searching)
+    push(queue, job, dict.fromkeys(ascii_lowercase, 10))
+    clock, served = ManualClock(queue), ""
+    for _ in range(40):
+        clock.now += 0.1
+        served += claim(queue, 1)
+    assert set(served) == set(ascii_lowercase)
+    assert max(remembered) <= 6 + 4
 
 
 @pytest.mark.databases("sqlite", "postgresql")

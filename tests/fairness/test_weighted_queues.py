@@ -64,6 +64,18 @@ def test_a_worker_that_prefetches_keeps_the_ratio_throughout(queue, ran, push, c
     assert all(73 <= ran[start : start + 100].count("h") <= 77 for start in range(0, 1000, 100))
 
 
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("once", WEIGHTS)
+def test_a_queue_whose_jobs_are_not_prefetched_gets_its_share(queue, ran, once):
+    job = queue.job(name="job")(lambda who: ran.append(who))
+    with queue.begin() as session:
+        for name in WEIGHTS:
+            queue.push_many(session, [job.options(queue=name, max_attempts=1 if name == once else 3).bind(name)] * 200)
+    with SteppedWorker(queue, WEIGHTS, concurrency=1) as worker:
+        worker.run_until(lambda: len(ran) >= 100)
+    assert 73 <= ran[:100].count("high") <= 77
+
+
 @pytest.mark.parametrize("option", ["ordered_by", "fair_by"])
 def test_keys_do_not_change_the_ratio(queue, ran, push, option):
     push("low", 30, option)

@@ -27,7 +27,7 @@ from sqlqueue._arguments.encryption import Keyring
 from sqlqueue._arguments.json_codecs import JSON
 from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
 from sqlqueue._consumer import claims as consumer_claims
-from sqlqueue._consumer import job_source, lanes, leases, outcome_writer
+from sqlqueue._consumer import fairness, job_source, lanes, leases, outcome_writer
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.fairness import FairLane
 from sqlqueue._consumer.job_source import JobSource
@@ -223,6 +223,7 @@ __all__ = [
     "encode_untyped",
     "failed_jobs",
     "failing",
+    "fairness",
     "faults",
     "find_limits",
     "from_json",
@@ -289,6 +290,10 @@ __all__ = [
     "unique_keys",
     "wakeups",
 ]
+
+
+def keys_remembered_by(lane: FairLane) -> int:
+    return len(lane._keys)
 
 
 def consumer_of(queue: Queue) -> Consumer:

@@ -114,6 +114,8 @@ class Found(NamedTuple):
     """The longest interval on this database, if pushes do not notify."""
     jitter: float = 0.5
     """Random, from 0 to 1."""
+    round: int = 0
+    """In how many starts each weighted queue or fair key has had a turn."""
 
 
 @dataclass(slots=True)
@@ -175,6 +177,8 @@ class ClaimPolicy:
         self._next_poll = self._not_before = -math.inf
         """When to claim without a wakeup, and how early with one."""
         self._prefetch_until = -math.inf
+        self._could_wait = 0
+        """How many jobs have come since the last one that may not wait."""
         self._busy_since = self._listening_since = self._search_by = math.inf  # infinite while they do not apply
         self._was_woken = False
         self._is_gated = False
@@ -239,7 +243,8 @@ class ClaimPolicy:
         if found.jobs:
             self._last_found, self._is_gated = now, 2 * found.gated > found.jobs
         if claim.free:  # as long as plain claims bring jobs that may not wait, nothing overtakes those
-            self._prefetch_until = now + PLAIN_CLAIM_EVERY if found.all_may_wait else -math.inf
+            self._could_wait = self._could_wait + found.jobs if found.all_may_wait else 0
+            self._prefetch_until = now + PLAIN_CLAIM_EVERY if found.all_may_wait and self._could_wait >= found.round else -math.inf
 
         if found.jobs >= claim.free + claim.prefetch:
             self.mode = Mode.SATURATED
