@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import platform
 import shlex
 import sys
@@ -47,10 +48,10 @@ def run(asked: argparse.Namespace) -> dict[str, Any]:
         "hardware": hardware(),
         "python": platform.python_version(),
         "peers": peers,
-        "load": asdict(load) | {"held_from": load.held_from, "in_turn": asked.in_turn},
+        "load": asdict(load) | {"held_from": load.held_from, "at_once": asked.at_once},
     }
     with private_server() as server:
-        groups = [[pair] for pair in pairs] if asked.in_turn else [pairs]
+        groups = [pairs[start : start + asked.at_once] for start in range(0, len(pairs), asked.at_once)]
         return report | {"version": server.version, "runs": [one for group in groups for one in measure(server, group, load)]}
 
 
@@ -70,14 +71,14 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--seconds", type=int, default=600, help="the duration (default: %(default)s)")
     parser.add_argument("--snapshot", type=int, help="seconds in the middle for which it is held (default: two fifths)")
     parser.add_argument("--window", type=int, help="seconds between two samples (default: a sixtieth of the duration)")
-    parser.add_argument("--rate", type=int, default=100, help="jobs a second for each queue and kind (default: %(default)s)")
+    parser.add_argument("--rate", type=int, default=300, help="jobs a second for each queue and kind (default: %(default)s)")
     parser.add_argument("--commits", type=int, default=10, help="transactions a second that push them (default: %(default)s)")
     parser.add_argument(
         "--kind", choices=KINDS + MORE_KINDS, action="extend", nargs="+", help="these kinds of jobs (default: the first four)"
     )
     parser.add_argument("--keys", type=int, default=20, help="of ordered and limited jobs (default: %(default)s)")
     parser.add_argument("--against", action="append", default=[], metavar="COMMIT", help="run this instead of the working tree; repeatable")
-    parser.add_argument("--in-turn", action="store_true", help="run the queues and kinds one after another")
+    parser.add_argument("--at-once", type=int, default=os.cpu_count(), help="runs at the same time (default: one for each core)")
     parser.add_argument("--no-peers", action="store_true", help="neither install nor measure pgqueuer")
     parser.add_argument("--report", type=Path, metavar="FILE", help="measure nothing, and take the figures of this earlier run")
     parser.add_argument("--publish", action="store_true", help="replace sustained.json, and the chart and the table in the manual")
@@ -85,8 +86,8 @@ def arguments() -> argparse.Namespace:
     asked.kind = asked.kind or KINDS
     asked.snapshot = asked.seconds * 2 // 5 if asked.snapshot is None else asked.snapshot
     asked.window = max(asked.seconds // 60, 1) if asked.window is None else asked.window
-    if min(asked.window, asked.rate, asked.commits, asked.keys) < 1:
-        parser.error("--window, --rate, --commits and --keys must be at least 1")
+    if min(asked.window, asked.rate, asked.commits, asked.keys, asked.at_once) < 1:
+        parser.error("--window, --rate, --commits, --keys and --at-once must be at least 1")
     if not asked.window <= asked.snapshot <= asked.seconds - 3 * asked.window:
         parser.error("--snapshot must last a --window, and leave three of them in --seconds")
     if asked.rate * (asked.seconds + 30) > CAPACITY:

@@ -92,8 +92,7 @@ def summary(report: dict[str, Any]) -> str:
         f"Each row had {load['rate']} jobs a second in {load['commits']} transactions"
         + (f" (the slowest producer reached {slowest:.0f})" if slowest < 0.98 * load["rate"] else "")
         + f", for {load['seconds']} s, with {load['keys']} keys and a snapshot of {load['snapshot']} s. "
-        f"They ran {'one after another' if load['in_turn'] else 'at the same time'}, "
-        f"and kept the machine {max(run['machine_busy'] for run in runs):.0%} busy."
+        f"They ran {load['at_once']} at a time, and the machine was up to {max(run['machine_busy'] for run in runs):.0%} busy."
     )
     origin = f"PostgreSQL {report['version']}, commit {report['commit']}, {report['date']}, {report['hardware']}{peers}."
     head = ["jobs", "queue", *(title for title, _, _ in COLUMNS)]
