@@ -111,7 +111,9 @@ def test_an_interrupted_migration_goes_on_and_is_never_taken_for_complete(url):
             migrate(engine, Queue())
             break
         except InterruptedError:
-            assert version_of(url) in [(1, False), (2, True)]
+            # On MySQL only the first statement of the next step commits the record of this one.
+            is_between_steps = url.startswith(("mysql", "mariadb")) and sum("fair_key" in statement for statement in seen) == 1
+            assert version_of(url) in ([(1, True)] if is_between_steps else [(1, False), (2, True)])
     assert len(seen) > 10
     assert_migrated(url)
 
