@@ -4,8 +4,10 @@ Workers keep the guarantees, however their threads interleave and whatever happe
 
 from __future__ import annotations
 
+import faulthandler
 import os
 import secrets
+import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -38,8 +40,10 @@ SITUATIONS = (
 
 
 @pytest.fixture
-def simulate(fresh_database: Database, tmp_path: Path) -> Iterator[Callable[[int], World]]:
+def simulate(fresh_database: Database, tmp_path: Path, pytestconfig: pytest.Config) -> Iterator[Callable[[int], World]]:
     def simulate(seed: int) -> World:
+        # A test runs dozens of seeds. It counts as hung when one of them does not end.
+        faulthandler.dump_traceback_later(float(pytestconfig.getini("faulthandler_timeout")), exit=True, file=sys.__stderr__)
         world = World(tables, seed)
         try:
             world.run()
@@ -98,7 +102,7 @@ def test_a_seed_replays_exactly(simulate):
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize("part", range(NIGHTLY_PARTS))  # each stays below the time after which a test counts as hung
+@pytest.mark.parametrize("part", range(NIGHTLY_PARTS))
 def test_workers_keep_the_guarantees_with_new_seeds(simulate, server, part):
     if given := os.environ.get("SQLQUEUE_TEST_SEED"):
         if part:
