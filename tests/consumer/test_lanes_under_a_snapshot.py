@@ -7,6 +7,7 @@ from __future__ import annotations
 import pytest
 import sqlalchemy as sa
 
+from sqlqueue import Queue
 from tests.consumer.test_lanes_remembered import pages_read
 from tests.support.clocks import ManualClock, slow_statements
 from tests.support.internals import claim_as_worker, consumer_of, leases, tables_of
@@ -106,15 +107,24 @@ def test_whoever_needs_a_certain_answer_searches_everything(queue, observer, pol
     assert [one.id for one in claim_as_worker(queue, poller.queues, 10, 60.0, "worker")] == job
 
 
+@pytest.fixture
+def new_queue(fresh_database):
+    """Without the dead rows and statistics that other tests have left."""
+    observer = sa.create_engine(fresh_database.url, poolclass=sa.NullPool, isolation_level="AUTOCOMMIT")
+    with Queue(fresh_database.url) as queue:
+        queue.metadata.create_all(observer)
+        yield queue, observer
+
+
 @pytest.mark.databases("postgresql")
-def test_polls_pass_over_few_dead_rows(queue, observer, database, monkeypatch):
+def test_polls_pass_over_few_dead_rows(new_queue, fresh_database, monkeypatch):
+    queue, observer = new_queue
     put(observer, queue, due_in=3600)
     poller = Poller(queue, monkeypatch, ())
-    poller.clock.now = 1025  # no probe of the next minute looks back to what other tests have left
     poller.settle_in()
     jobs = tables_of(queue).jobs
     gone = put_each(observer, queue, [{"due_in": -90_000 + number * 7919 % 2500} for number in range(2500)])
-    with sa.create_engine(database.url, isolation_level="REPEATABLE READ", poolclass=sa.NullPool).connect() as old:
+    with sa.create_engine(fresh_database.url, isolation_level="REPEATABLE READ", poolclass=sa.NullPool).connect() as old:
         old.execute(sa.select(sa.func.count()).select_from(jobs)).all()
         with observer.begin() as connection:
             connection.execute(jobs.delete().where(jobs.c.id.in_(gone)))
