@@ -243,6 +243,21 @@ def test_consecutive_jobs_of_a_key_travel_together_up_to_another_job(queue):
     assert record.calls == [[0, 1, 2, 3], [4, 5], 6, [7, 8]]
 
 
+@pytest.mark.parametrize("blocked", [0, 1, 9])
+def test_younger_items_overtake_another_job_in_one_chunk_at_most(queue, blocked):
+    record = recorder(queue, size=4)
+    plain = queue.job(name="plain")(lambda number: record.calls.append(number))
+    push(queue, plain, [-1], ordered_by="held")
+    assert queue.claim()
+    push(queue, record, range(100, 100 + blocked), ordered_by="held")
+    push(queue, record, [0] * (not blocked))
+    push(queue, plain, [1])
+    push(queue, record, range(2, 30))
+    work_off(queue, concurrency=1)
+    assert record.calls.index(1) <= 1
+    assert record.done == [0] * (not blocked) + list(range(2, 30))
+
+
 def test_a_bad_item_holds_up_its_own_key_only(queue):
     record = recorder(queue, bad={2}, max_attempts=2)
     push(queue, record, range(6), ordered_by="a")

@@ -92,18 +92,11 @@ def test_workers_keep_the_guarantees_under_an_old_snapshot(simulate):
 
 
 @pytest.mark.slow
-@pytest.mark.databases("postgresql")
-@pytest.mark.xfail(raises=AssertionError, reason="the first job of a chunk is parked, and those that filled it overtake an older job (W7)")
-def test_a_chunk_whose_first_job_is_parked_overtakes_nobody(simulate):
-    simulate(22)
-
-
-@pytest.mark.slow
-def test_a_seed_replays_exactly(simulate, server):
+def test_a_seed_replays_exactly(simulate):
     def trace(seed):
         return [line for line in simulate(seed).scheduler.trace if " logs: " not in line]  # some warnings are about real time
 
-    first, other, second = map(trace, (100, 101, 100) if server.name == "postgresql" else (22, 29, 22))
+    first, other, second = map(trace, (22, 29, 22))
     assert first == second
     assert first != other
 

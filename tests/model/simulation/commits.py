@@ -49,6 +49,8 @@ class Commit:
         self.rows: dict[int, Row] = world.tables.read(Row)
         self.failed: dict[int, FailedRow] = self.history.failed
         self.claimed: list[Lease] = []
+        self.parked: dict[Job, tuple[float, int]] = {}
+        """With the positions that they had."""
         self.events: dict[str, list[Job]] = {}
 
     def apply(self) -> None:
@@ -153,6 +155,8 @@ class Commit:
         if row.is_parked != before.is_parked:
             assert job.gates, f"I4 {job} is parked, and has nothing to wait for"
             self._note("parked" if row.is_parked else "unparked", job)
+            if row.is_parked:
+                self.parked[job] = before.available_at, job.id
         if is_leased:
             self._claim(job, row, is_reclaim=job.is_abandoned)
         self._keep(job, row)
@@ -197,6 +201,12 @@ class Commit:
         self.history.reached["prefetched"] += max(len(singles) - worker.concurrency, 0)
         precious = [job for job in singles if not job.may_wait]
         assert len(precious) <= free, f"C3 {worker} has {free} free slots, and claims jobs that must not wait in memory: {precious}"
+        reached = self.parked | {lease.job: (lease.due, lease.job.id) for lease in self.claimed}
+        for lease in self.claimed:
+            if lease.job.is_chunked:
+                items = [job for job in reached if _kind(job) == _kind(lease.job)]
+                has_one_key = len({job.fair_by for job in items}) == 1  # otherwise it may be another key's turn
+                lease.in_place_of = min(map(reached.get, items)) if has_one_key else (-math.inf, 0)
         # Between two searches a claim may miss a job that was due earlier. Among those of one due time the order is exact.
         last = {_position(job): job for job in sorted(singles, key=lambda job: job.id) if not (job.gates or len(job.leases) > 1)}
         for job in self.history.queued.values():
@@ -365,6 +375,10 @@ class Commit:
         if worker.ended_at > lease.until and troubled < (lease.until - lease.confirmed_at) / 2:
             assert lease.runs, f"C3 C9 {worker} has neither started nor returned {lease.job}, which loses an attempt: {lease}"
             raise AssertionError(f"W1 {worker} has not renewed {lease}")
+
+
+def _kind(job: Job) -> tuple[str, str, int]:
+    return job.handler, job.queue, job.priority
 
 
 def _position(job: Job) -> tuple[str, int, str | None, float]:

@@ -157,6 +157,8 @@ class Lease:
     """The state in which its worker has left the job."""
     runs: list[Run] = field(default_factory=list)
     """Only a job in a chunk may have several."""
+    in_place_of: tuple[float, int] = (math.inf, 0)
+    """The position of the first item of its handler that its claim has leased or parked. The chunks were filled for that one."""
 
     def __repr__(self) -> str:
         return f"the lease of {self.worker} on {self.job} from {self.claimed_at:.3f} to {self.until:.3f}"

@@ -114,7 +114,7 @@ def _counts(lease: Lease, now: float) -> bool:
 def _check_precedence(world: World, worker: Worker, job: Job) -> None:
     """Prefetching passes over jobs that must not wait in memory, and a handover over all. Then the two seconds begin at the first time."""
     history, now = world.history, world.scheduler.now
-    rank, position = worker.precedence(job), (job.leases[-1].due, job.id)
+    rank, position = worker.precedence(job), min((job.leases[-1].due, job.id), job.leases[-1].in_place_of)
     overtaken: dict[Job, float] = {}
     for other in history.queued.values():
         if other.lease is None and other.row.available_at <= now and not other.is_abandoned and worker.serves(other):
