@@ -7,7 +7,9 @@ One worker with ten slots, and a new database for each scenario. A figure that m
 from __future__ import annotations
 
 import argparse
+import logging
 import os
+import statistics
 import sys
 import threading
 import time
@@ -17,8 +19,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
+from alembic.migration import MigrationContext
+from alembic.operations import Operations
 
-from sqlqueue import Worker
+from sqlqueue import Worker, migrations
 
 from .servers import BenchServers
 from .waiting import Bench, empty_bench
@@ -125,6 +129,16 @@ def drain(bench: Bench, rates: Rates, name: str, keys: int, delayed: int = 0, *,
         yield Figure(f"of {goal[0]}", rates[name] / rates[goal[0]], least=goal[1])
 
 
+def without_the_index(bench: Bench) -> Bench:
+    """On version 2 of the tables."""
+    with bench.engine.connect() as connection:
+        context = MigrationContext.configure(connection)
+        with context.begin_transaction():
+            migrations.downgrade(Operations(context), 3, after=2)
+        connection.commit()
+    return bench
+
+
 def weighted(bench: Bench) -> Iterator[Figure]:
     ran: list[str] = []
 
@@ -142,7 +156,8 @@ SCENARIOS: dict[str, Callable[[Bench, Rates], Iterator[Figure]]] = {
     "behind-1": lambda bench, rates: newcomer(bench, 1),
     "behind-10": lambda bench, rates: newcomer(bench, 10),
     "behind-10-of-100k": lambda bench, rates: newcomer(bench, 10, KEYS + DELAYED_KEYS - 10),
-    "plain": lambda bench, rates: drain(bench, rates, "plain", 0),
+    "version-2": lambda bench, rates: drain(without_the_index(bench), rates, "version-2", 0),
+    "plain": lambda bench, rates: drain(bench, rates, "plain", 0, goal=("version-2", 0)),
     "1k-keys": lambda bench, rates: drain(bench, rates, "1k-keys", KEYS, goal=("plain", 0.6)),
     "100k-keys": lambda bench, rates: drain(bench, rates, "100k-keys", KEYS, DELAYED_KEYS, goal=("1k-keys", 0.5)),
     "weighted": lambda bench, rates: weighted(bench),
@@ -153,21 +168,27 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.fairness", description=__doc__)
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=f"{', '.join(SCENARIOS)} (default: all)")
     parser.add_argument("--database", action="append", choices=DATABASES, help="repeatable (default: all)")
+    parser.add_argument("--rounds", type=int, default=1, help="of which the medians are taken (default: %(default)s)")
     parser.add_argument("--no-fsync", action="store_true", help="private servers do not wait for the disk; nothing to quote")
     asked, misses = parser.parse_args(), 0
     if unknown := set(asked.scenarios) - set(SCENARIOS):
         parser.error(f"unknown scenario: {', '.join(sorted(unknown))}")
+    logging.disable(logging.WARNING)  # the reminder to migrate
     for database in asked.database or DATABASES:
         with closing(BenchServers(os.environ)) as servers:
             servers.durable, rates = not asked.no_fsync, Rates()
             print(database, servers.get(database).version)
-            for name in (name for name in SCENARIOS if name in (asked.scenarios or SCENARIOS)):
-                cells = []
+            found: dict[str, list[list[Figure]]] = {name: [] for name in SCENARIOS if name in (asked.scenarios or SCENARIOS)}
+            for name in [*found] * asked.rounds:
                 with empty_bench(servers, database, PATIENCE) as bench:
-                    for figure in SCENARIOS[name](bench, rates):
-                        misses += (is_missed := not figure.least <= figure.value <= figure.most)
-                        cells.append(f"{figure.value:,.{2 if figure.value < 20 else 0}f} {figure.name}{' (MISSED)' * is_missed}")
-                print(f"  {name:<18} {'; '.join(cells)}", flush=True)
+                    found[name].append(list(SCENARIOS[name](bench, rates)))
+        for name, rounds in found.items():
+            cells = []
+            for figures in zip(*rounds, strict=True):
+                figure, value = figures[0], statistics.median(one.value for one in figures)
+                misses += (is_missed := not figure.least <= value <= figure.most)
+                cells.append(f"{value:,.{2 if value < 20 else 0}f} {figure.name}{' (MISSED)' * is_missed}")
+            print(f"  {name:<18} {'; '.join(cells)}", flush=True)
     return int(misses > 0)
 
 
