@@ -173,6 +173,8 @@ def arguments() -> argparse.Namespace:
     asked = parser.parse_args()
     if asked.publish and asked.no_fsync:
         parser.error("figures measured with --no-fsync cannot be published")
+    if asked.publish and asked.against:
+        parser.error("the manual shows only the current code, so a run with --against cannot be published")
     if asked.mixed < 2:
         parser.error("--mixed needs at least 2 jobs")
     return asked
