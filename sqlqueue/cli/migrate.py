@@ -15,7 +15,7 @@ from .._database import OFFLINE_URLS
 from .._database.versions import table_version
 from .._deprecated import install_flags
 from .._queue import parts_of
-from ..migrations._citus import unprotected_tables
+from ..migrations._citus import render_triggers, unprotected_tables
 from ._types import choice
 from .app import WrongUsage, find_queue, main, open_queue, takes_database
 from .output import printable
@@ -67,13 +67,15 @@ def run_migration(*, sql: bool, dialect: str | None) -> None:
         return
     queue = open_queue(may_create=True)
     engine, tables = parts_of(queue).database.engine, parts_of(queue).database.tables
+    prefix = tables.jobs.name.removesuffix("jobs")
     if sql:
         with engine.connect() as connection:
             found = table_version(connection, tables)
-        click.echo(render_sql(queue, engine.dialect.name, after=found or 0, unversioned=found == 0), nl=False)
+            triggers = render_triggers(connection, prefix, connection.schema_for_object(tables.jobs))
+        click.echo(render_sql(queue, engine.dialect.name, after=found or 0, unversioned=found == 0) + triggers, nl=False)
         return
     with engine.connect() as connection:
-        lacks_triggers = unprotected_tables(connection, tables.jobs.name.removesuffix("jobs"), connection.schema_for_object(tables.jobs))
+        lacks_triggers = unprotected_tables(connection, prefix, connection.schema_for_object(tables.jobs))
     before, is_new = apply_steps(engine, tables)
     if before >= migrations.VERSION and lacks_triggers:
         click.echo("added the triggers for two-phase commits on Citus")

@@ -39,6 +39,7 @@ def upgrade(
     """
     is_new = not after
     if not op.get_context().as_sql:
+        _citus.fire_triggers(op.get_bind(), prefix, schema)
         found = find_version(op.get_bind(), prefix, schema)
         after, unversioned, is_new = found or 0, found == 0, not sa.inspect(op.get_bind()).has_table(f"{prefix}jobs", schema)
     assumed = [f"{prefix}{name}" for name in (*v0.TABLES, *v0.INDEXES)] if unversioned else []
@@ -81,8 +82,8 @@ def downgrade(
     """
     Undo `upgrade` with the same arguments. Without `after` or `unversioned` this drops the tables with all jobs.
     """
-    if not after and not op.get_context().as_sql:
-        _citus.drop_triggers(op.get_bind(), prefix, schema)
+    if not op.get_context().as_sql:
+        (_citus.fire_triggers if after else _citus.drop_triggers)(op.get_bind(), prefix, schema)
     resumable = Resumable(op, schema, is_unused=not after)
     for step in reversed(_steps(1 if unversioned else after, version)):
         step.downgrade(resumable, prefix, schema)

@@ -5,6 +5,9 @@ Citus does not know the queue's tables. If a transaction writes to them and to o
 afterwards. It does use two-phase commit once a statement has modified a local table that it manages, even if no row has changed. So a
 trigger deletes from such a table, which is always empty: there is no row to wait for.
 
+The trigger is deferred, so that it can leave out the DELETE if the application ends the transaction with PREPARE TRANSACTION. Citus refuses
+to prepare one that has used any of its tables, so a prepared transaction has written to no data node.
+
 This is not a numbered step, as Citus may be installed at any time.
 """
 
@@ -14,7 +17,7 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from ._locking import alter_in_use
+from ._locking import POSTGRESQL_WAIT, alter_in_use
 
 NAME = "two_phase_commit"
 """Of the empty table, the function and the triggers, after the prefix."""
@@ -47,8 +50,11 @@ def find_layout(connection: sa.Connection, prefix: str, schema: str | None) -> L
     """
     Returns None without Citus, or without tables.
     """
-    if (schema := _schema_of_jobs(connection, prefix, schema)) is None:
-        return None
+    schema = _schema_of_jobs(connection, prefix, schema)
+    return None if schema is None else _read_layout(connection, prefix, schema)
+
+
+def _read_layout(connection: sa.Connection, prefix: str, schema: str | None) -> Layout:
     query = """
         SELECT (SELECT groupid = 0 FROM pg_dist_local_group),
             EXISTS (SELECT FROM pg_dist_node WHERE groupid = 0), EXISTS (SELECT FROM pg_dist_node WHERE groupid <> 0),
@@ -63,7 +69,7 @@ def find_layout(connection: sa.Connection, prefix: str, schema: str | None) -> L
         "tables": [_quoted(connection, schema, f"{prefix}{name}") for name in WRITTEN_BY_CALLERS],
     }
     is_coordinator, knows_coordinator, has_data_nodes, tables, is_protected = connection.execute(sa.text(query), values).one()
-    return Layout(is_coordinator, knows_coordinator, has_data_nodes, tables, is_protected)
+    return Layout(is_coordinator, knows_coordinator, has_data_nodes, tables or [], bool(is_protected))
 
 
 def upgrade(op: Any, prefix: str, schema: str | None) -> None:
@@ -78,39 +84,72 @@ def add_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> 
     """
     Create the empty table, the function and its triggers, in place of what is left of them. Does nothing unless they are missing.
     """
-    if not (tables := unprotected_tables(connection, prefix, schema)):
-        return
-    drop_triggers(connection, prefix, schema)
-    schema = _schema_of_jobs(connection, prefix, schema)
+    if tables := unprotected_tables(connection, prefix, schema):
+        connection.exec_driver_sql(_installation(connection, prefix, _schema_of_jobs(connection, prefix, schema), tables))
+
+
+def render_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> str:
+    """
+    `add_triggers` as the end of a script that creates or upgrades the tables. Empty if there is nothing to add.
+    """
+    if not has_citus(connection):
+        return ""
+    schema = _schema_of_jobs(connection, prefix, schema) or schema or connection.scalar(sa.text("SELECT current_schema()"))
+    layout, tables = _read_layout(connection, prefix, schema), [f"{prefix}{name}" for name in WRITTEN_BY_CALLERS]
+    if not (layout.is_coordinator and layout.knows_coordinator) or (layout.is_protected and len(layout.tables) == len(tables)):
+        return ""
+    steps = f"SET lock_timeout = '{POSTGRESQL_WAIT}'", _installation(connection, prefix, schema, tables), "SET lock_timeout = DEFAULT"
+    return "".join(f"\n{step};\n" for step in steps)
+
+
+def _installation(connection: sa.Connection, prefix: str, schema: str | None, tables: list[str]) -> str:
     name, trigger = _quoted(connection, schema, f"{prefix}{NAME}"), _quoted(connection, None, f"{prefix}{NAME}")
+    # Only row triggers can be deferred. The setting limits them to one call in a transaction, and a savepoint's rollback undoes both.
     triggers = "".join(
-        f"CREATE TRIGGER {trigger} BEFORE INSERT OR UPDATE OR DELETE ON {_quoted(connection, schema, table)} EXECUTE FUNCTION {name}();"
+        f"""
+            CREATE CONSTRAINT TRIGGER {trigger} AFTER INSERT OR UPDATE OR DELETE ON {_quoted(connection, schema, table)}
+                INITIALLY DEFERRED FOR EACH ROW WHEN (CASE WHEN current_setting('sqlqueue.{NAME}', true) = $name${name}$name$ THEN false
+                    ELSE set_config('sqlqueue.{NAME}', $name${name}$name$, true) <> '' END) EXECUTE FUNCTION {name}();"""
         for table in tables
     )
     # One statement, so that it is atomic in autocommit too. SECURITY DEFINER: producers need no further privilege.
     # The function stays on the coordinator: Citus refuses to copy one in a transaction that has distributed a table.
-    connection.exec_driver_sql(
-        f"""DO $install$ DECLARE propagates text := current_setting('citus.enable_ddl_propagation'); BEGIN
+    return f"""DO $install$ DECLARE propagates text := current_setting('citus.enable_ddl_propagation'); BEGIN
+            {_removal(name)}
             CREATE TABLE {name} ();
             PERFORM citus_add_local_table_to_metadata($name${name}$name$);
             SET LOCAL citus.enable_ddl_propagation = off;
-            CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-                AS $body$ BEGIN DELETE FROM {name}; RETURN NULL; END $body$;
-            {triggers}
+            CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$ BEGIN
+                IF starts_with(upper(current_query()), 'PREPARE TRANSACTION') IS NOT TRUE THEN DELETE FROM {name}; END IF;
+                RETURN NULL;
+            END $body$;{triggers}
             PERFORM set_config('citus.enable_ddl_propagation', propagates, true);
         END $install$"""
-    )
+
+
+def _removal(name: str) -> str:
+    """
+    Only the function proves that a table of that name is ours.
+    """
+    return f"IF to_regprocedure($name${name}()$name$) IS NOT NULL THEN DROP FUNCTION {name}() CASCADE; DROP TABLE IF EXISTS {name}; END IF;"
 
 
 def drop_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
     """
-    Undo `add_triggers`, before the tables are dropped. Only the function proves that a table of that name is ours.
+    Undo `add_triggers`, before the tables are dropped.
     """
-    if (schema := _schema_of_jobs(connection, prefix, schema)) is None:
-        return
-    name = _quoted(connection, schema, f"{prefix}{NAME}")
-    if connection.scalar(sa.text("SELECT to_regprocedure(:name) IS NOT NULL"), {"name": f"{name}()"}):
-        connection.exec_driver_sql(f"DO $drop$ BEGIN DROP FUNCTION {name}() CASCADE; DROP TABLE IF EXISTS {name}; END $drop$")
+    fire_triggers(connection, prefix, schema)
+    if (schema := _schema_of_jobs(connection, prefix, schema)) is not None:
+        connection.exec_driver_sql(f"DO $drop$ BEGIN {_removal(_quoted(connection, schema, f'{prefix}{NAME}'))} END $drop$")
+
+
+def fire_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
+    """
+    Stop deferring them in this transaction, which may have pushed: a table with a pending trigger cannot be altered or dropped.
+    """
+    if (schema := _schema_of_jobs(connection, prefix, schema)) is not None:
+        fire = f"SET CONSTRAINTS {_quoted(connection, schema, f'{prefix}{NAME}')} IMMEDIATE"
+        connection.exec_driver_sql(f"DO $fire$ BEGIN {fire}; EXCEPTION WHEN undefined_object THEN NULL; END $fire$")
 
 
 def unprotected_tables(connection: sa.Connection, prefix: str, schema: str | None) -> list[str]:

@@ -5,6 +5,7 @@ Citus: business tables on data nodes, the queue on the coordinator. The tests sk
 import asyncio
 import itertools
 import logging
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -246,6 +247,64 @@ def test_a_job_can_run_while_its_orders_are_in_doubt_and_a_retry_finds_them(citu
     assert seen[0] < seen[1] == len(names)
 
 
+# --- the application's own two-phase commits
+
+
+@pytest.mark.parametrize("driver", SYNC_DRIVERS["postgresql"])
+def test_a_two_phase_session_can_push(citus, shop, driver):
+    job = shop.job(name="receipt")(lambda: None)
+    engine = sa.create_engine(sa.make_url(citus.url).set(drivername=f"postgresql+{driver}"), poolclass=NullPool)
+    with Session(engine, twophase=True) as session:
+        job.push(session)
+        batch([job.options(unique="one").bind()]).push(session)
+        session.prepare()
+        assert citus.ask("SELECT count(*) FROM pg_prepared_xacts") == 1
+        session.commit()
+    assert work_off(shop).counts["done"] == 2
+
+
+def test_citus_refuses_to_prepare_a_push_together_with_an_order(citus, shop):
+    job = shop.job(name="receipt")(lambda: None)
+    with sa.create_engine(citus.url, poolclass=NullPool).connect() as connection:
+        job.push(connection)
+        place_order(connection, "one")
+        with pytest.raises(sa.exc.NotSupportedError, match="cannot use 2PC"):
+            connection.exec_driver_sql("PREPARE TRANSACTION 'ours'")
+    assert (orders(citus), citus.ask("SELECT count(*) FROM sqlqueue_jobs")) == ([], 0)
+
+
+def test_a_transaction_that_is_not_prepared_is_atomic_however_it_reaches_its_commit(citus, shop):
+    job = shop.job(name="receipt")(lambda: None)
+    engine = sa.create_engine(citus.url, poolclass=NullPool)
+
+    def two_phase_without_prepare():
+        with engine.connect() as connection:
+            transaction = connection.begin_twophase()
+            place_order(connection, "unprepared")
+            job.push(connection)
+            transaction.commit()
+
+    def push_and_roll_back(session):
+        savepoint = session.begin_nested()
+        job.push(session)
+        savepoint.rollback()
+
+    def check_at_once(session):
+        session.execute(sa.text("SET CONSTRAINTS ALL IMMEDIATE"))
+
+    transactions = [
+        two_phase_without_prepare,
+        partial(transact, citus.url, push_and_roll_back, job.push, partial(place_order, name="savepoint")),
+        partial(transact, citus.url, job.push, check_at_once, partial(place_order, name="immediate")),
+    ]
+    crash_transactions(citus, transactions)
+
+    assert (orders(citus), citus.ask("SELECT count(*) FROM sqlqueue_jobs")) == ([], 0)
+    for transaction in transactions:
+        transaction()
+    assert len(orders(citus)) == citus.ask("SELECT count(*) FROM sqlqueue_jobs") == 3
+
+
 # --- what stays as it is
 
 
@@ -392,3 +451,40 @@ def test_revisions_share_a_transaction_with_those_that_distribute_tables(citus):
         assert {table.name for _, table in compare_metadata(context, sa.MetaData())} == {"orders", "before", "after"}
         migrations.downgrade(Operations(context), migrations.VERSION)
     assert leftovers(citus) == []
+
+
+def test_the_tables_can_be_changed_in_a_transaction_that_has_pushed(citus):
+    engine = sa.create_engine(citus.url)
+    queue = Queue(engine)
+    job = queue.job(name="receipt")(lambda: None)
+    changes = [
+        lambda op: migrations.upgrade(op, migrations.VERSION, after=2),
+        lambda op: migrations.downgrade(op, migrations.VERSION, after=2),
+        lambda op: migrations.downgrade(op, 2),
+    ]
+    with engine.begin() as connection:
+        migrations.upgrade(Operations(MigrationContext.configure(connection)), 2)
+    for change in changes:
+        with engine.begin() as connection:
+            job.push(connection)
+            change(Operations(MigrationContext.configure(connection)))
+    with engine.begin() as connection:
+        queue.metadata.create_all(connection)
+        job.push(connection)
+        queue.metadata.drop_all(connection)
+    assert leftovers(citus) == []
+
+
+@pytest.mark.parametrize("version", [0, 1, migrations.VERSION])
+def test_the_script_of_migrate_has_the_triggers(citus, version):
+    if version:
+        with sa.create_engine(citus.url).begin() as connection:
+            migrations.upgrade(Operations(MigrationContext.configure(connection)), version)
+        citus.ask("ALTER TABLE sqlqueue_keys DISABLE TRIGGER sqlqueue_two_phase_commit")
+
+    script = done("migrate", "--sql", "--url", citus.url)
+
+    psql = [PROGRAM.with_name("psql"), "-v", "ON_ERROR_STOP=1", citus.url.replace("+psycopg", "")]
+    subprocess.run(psql, input=script, text=True, check=True)
+    assert doctor(citus) == "no problems found\n"
+    assert "TRIGGER" not in done("migrate", "--sql", "--url", citus.url)

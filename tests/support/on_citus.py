@@ -36,8 +36,3 @@ def pytest_configure(config):
     Servers._start = lambda self, name: (
         CitusServer(stack.enter_context(citus_cluster(program))) if name == "postgresql" else start(self, name)
     )
-
-
-def pytest_itemcollected(item):
-    if "two_phase_session" in item.name:
-        item.add_marker(pytest.mark.skip(reason="Citus refuses PREPARE TRANSACTION after a push"))
