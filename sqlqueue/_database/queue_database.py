@@ -119,17 +119,15 @@ class QueueDatabase:
         """
         known, schema = self._likeness.setdefault(bind.engine.pool, {}), schema_of(bind, self.tables.jobs)
         if schema not in known:
-            found = _likeness_of(self, bind)
-            # Shards with equal URLs differ in their connect_args, so a URL proves nothing.
-            is_shared = any(one is not self and _likeness_of(one, bind) >= found for one in self.shards.values())
-            known[schema] = Likeness.ADDRESS if found is Likeness.LOGIN and is_shared else found
+            ours = schema_of(self.source, self.tables.jobs) if isinstance(self.source, Engine) else self.tables.jobs.schema
+            known[schema] = likeness(self.source, bind.engine) if schema == ours else Likeness.NOTHING
         return known[schema]
 
     def recognize(self, bind: Engine | sa.Connection) -> None:
         """
         Remember that this has been found to lead to the queue's tables.
         """
-        self._likeness.setdefault(bind.engine.pool, {})[schema_of(bind, self.tables.jobs)] = Likeness.LOGIN
+        self._likeness.setdefault(bind.engine.pool, {})[schema_of(bind, self.tables.jobs)] = Likeness.CHECKED
 
     def configure(self, engine: Any, *, session_factory: SessionFactory | None = None) -> None:
         """
@@ -391,12 +389,6 @@ def _source(engine: Any) -> URL | Engine:
     if isinstance(sync, Engine):
         return sync
     raise OptionError(f"engine must be a database URL, an Engine or an AsyncEngine, got {type(engine).__name__}")
-
-
-def _likeness_of(database: QueueDatabase, bind: Engine | sa.Connection) -> Likeness:
-    source, jobs = database.source, database.tables.jobs
-    ours = schema_of(source, jobs) if isinstance(source, Engine) else jobs.schema
-    return likeness(source, bind.engine) if schema_of(bind, jobs) == ours else Likeness.NOTHING
 
 
 def _same(one: URL | Engine | None, other: URL | Engine | None) -> bool:

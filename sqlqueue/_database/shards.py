@@ -78,4 +78,5 @@ def has_row(connection: sa.Connection, query: Query) -> bool:
 def leads_elsewhere(database: QueueDatabase, bind: sa.Engine | sa.Connection) -> str:
     schema = schema_of(bind, database.tables.jobs)
     place = bind.engine.url.set(query={}).render_as_string() + (f", schema {schema}" if schema else "")  # a query may hold a password
+    place += " with its own user or connect_args" if database.likeness(bind) else ""
     return f"session_factory leads to {place}, which is not the database of {f'shard {database.shard}' if database.shard else 'the queue'}"

@@ -253,7 +253,7 @@ def _begin(
     try:
         opened = open_session()
         connection = _connection_of(opened.sync, tables)
-        is_unknown = database.session_factory is not None and database.likeness(connection) < Likeness.LOGIN
+        is_unknown = database.session_factory is not None and database.likeness(connection) < Likeness.CHECKED
         if is_unknown and host.store is not None and host.test_connection is None:
             _check_destination(connection, database, run)
             opened.sync.rollback()  # or that read would have fixed the handler's snapshot
@@ -279,7 +279,8 @@ def _begin(
 
 def _check_destination(connection: sa.Connection, database: QueueDatabase, run: HandlerRun) -> None:
     """
-    Look for the job through an engine of `session_factory` that is new to the queue. Its URL cannot tell: it may be that of a pooler.
+    Look for the job through an engine of `session_factory` that is new to the queue. Its URL cannot tell: it may be that of a pooler,
+    or go with other connect_args.
 
     Raises:
         NotStarted: the job is not there.

@@ -171,3 +171,34 @@ def test_shards_with_equal_urls_are_told_apart(engines):
         pushed = queue.job(name="write")(shop.write).options(shard="us").enqueue_now()
         assert Worker(queue.shard("us"), max_jobs=1).run() == 0
         assert queue.shard("us").get(pushed.id).attempts == 0
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+@pytest.mark.parametrize("is_function", [False, True])
+def test_the_url_of_the_queue_does_not_vouch_for_other_connect_args(engines, caplog, is_function):
+    eu, us = engines.values()
+    factory = sessionmaker(sa.create_engine(eu.url, connect_args={"dbname" if eu.name == "postgresql" else "database": us.url.database}))
+    with Queue(eu, session_factory=(lambda: factory()) if is_function else factory) as queue:
+        pushed = queue.job(name="write")(shop.write).enqueue_now()
+        assert Worker(queue, max_jobs=1).run() == 0
+        assert ("connect_args" in caplog.text, queue.get(pushed.id).attempts) == (True, 0)
+
+
+def test_an_engine_is_checked_once_and_that_of_the_queue_never(engines):
+    own, other, checks = engines["eu"], sa.create_engine(engines["eu"].url), []
+    for engine in (own, other):
+
+        @sa.event.listens_for(engine, "before_cursor_execute")
+        def note(connection, cursor, statement, *rest):
+            if statement.startswith("SELECT sqlqueue_jobs.id") and "FOR UPDATE" not in statement:
+                checks.append(connection.engine)
+
+        with Queue(own, session_factory=partial(Session, engine)) as queue:
+
+            @queue.job(name="nothing")
+            def nothing(session: Session) -> None: ...
+
+            for _ in range(3):
+                nothing.enqueue_now()
+            assert Worker(queue, concurrency=1, max_jobs=3).run() == 0
+    assert checks == [other]

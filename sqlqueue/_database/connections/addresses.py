@@ -23,7 +23,9 @@ class Likeness(IntEnum):
     NOTHING = 0
     ADDRESS = 1
     LOGIN = 2
-    POOL = 3
+    CHECKED = 3
+    """A row of the one was seen through the other. Equal URLs prove nothing, as their connect_args may differ."""
+    POOL = 4
 
 
 def likeness(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> Likeness:
