@@ -62,7 +62,7 @@ class Recipient(Protocol):
 
     def push(self, session: object, job: BoundJob, /) -> Pushed: ...
     def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed: ...
-    def delete(self, session: object, wanted: int | str, /) -> bool: ...
+    def delete(self, session: object, wanted: int | str, shard: str | None, /) -> bool: ...
 
 
 class Interceptor(Protocol):
@@ -78,7 +78,7 @@ class Interceptor(Protocol):
         What takes the pushes of this session. None for the database.
         """
 
-    def once(self, session: object, key: str, expire_after: float | None, /) -> bool: ...
+    def once(self, session: object, key: str, expire_after: float | None, shard: str | None, /) -> bool: ...
 
 
 class Pusher:
@@ -300,7 +300,7 @@ class Pusher:
         if (pusher := self.routed(session, "delete", [shard])) is not self:
             return pusher.delete(session, wanted)
         if (recipient := self.recipient(session)) is not None:
-            return recipient.delete(session, wanted)
+            return recipient.delete(session, wanted, self.shard)
         connection = self.connection(session, "delete")
         with _writing(connection):
             return delete_job(connection, self._tables, self.registry, wanted)
@@ -314,7 +314,7 @@ class Pusher:
         stored = stored_once_key(key)
         kept_for = None if expire_after is None else microseconds(seconds(expire_after, "expire_after"))
         if self._interceptors:
-            return self._interceptors[-1].once(session, key, None if kept_for is None else kept_for / 1e6)
+            return self._interceptors[-1].once(session, key, None if kept_for is None else kept_for / 1e6, self.shard)
         connection = self.connection(session, "once")  # the keys are where the jobs are
         with _writing(connection):
             if (former := former_once_key(key)) is not None and is_taken(connection, self._tables, former):

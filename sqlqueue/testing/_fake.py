@@ -68,7 +68,7 @@ class Pushes(Recorded[PushedJob]):
         self._guard = threading.Lock()
         self._keys: dict[tuple[str | None, str], int] = {}
         """By shard and key."""
-        self._once_keys: list[str] = []
+        self._once_keys: list[tuple[str | None, str]] = []
         self._uncommitted: set[int] = set()
         self._workflows: list[tuple[Workflow, list[PushedJob]]] = []
         """Chains and batches, with those of their jobs that a real push would have written."""
@@ -110,12 +110,14 @@ class Pushes(Recorded[PushedJob]):
         self._workflows.append((_without_options(workflow), self._records[first:]))
         return Pushed(next(IDS), created=True) if isinstance(workflow, Batch) or not pushed else pushed[0]
 
-    def delete(self, session: object, wanted: int | str, /) -> bool:
+    def delete(self, session: object, wanted: int | str, shard: str | None = None, /) -> bool:
         """
         Remove a recorded push by its id or stored key. The queue calls this.
         """
         with self._guard:
-            id = wanted if isinstance(wanted, int) else next((id for (_, key), id in self._keys.items() if key == wanted), None)
+            ids = {wanted} if isinstance(wanted, int) else {id for (_, key), id in self._keys.items() if key == wanted}
+            # The shard of a mock is not known, and may be any.
+            id = next((one.id for one in self._records if one.id in ids and (shard is None or one.shard in (None, shard))), None)
             found = [one for one in self._records if one.id == id]
             self._records = [one for one in self._records if one.id != id]
             self._keys = {key: holder for key, holder in self._keys.items() if holder != id}
@@ -142,14 +144,14 @@ class Pushes(Recorded[PushedJob]):
         arguments = arguments_of(self._registry, job.name, from_json(job.payload), options)
         return PushedJob(id, job.name, arguments, **{name: options[name] for name in SHOWN})
 
-    def once(self, session: object, key: str, expire_after: float | None = None, /) -> bool:
+    def once(self, session: object, key: str, expire_after: float | None = None, shard: str | None = None, /) -> bool:
         """
         Answer `queue.once`. The queue calls this.
         """
         with self._guard:
-            first = key not in self._once_keys
+            first = (shard, key) not in self._once_keys
             if first:
-                self._once_keys.append(key)
+                self._once_keys.append((shard, key))
         return first
 
     @property
@@ -157,7 +159,7 @@ class Pushes(Recorded[PushedJob]):
         """
         The keys that `queue.once` was called with, without repetitions.
         """
-        return self._once_keys[:]
+        return list(dict.fromkeys(key for _, key in self._once_keys[:]))
 
     def of(self, job: AnyJob, predicate: Predicate | None = None, /) -> list[PushedJob]:
         """

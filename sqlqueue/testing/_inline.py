@@ -126,7 +126,7 @@ class _Inline:
         self._commits.add(session, connection, committed=self._drain_on(self._outer_connection(session, connection)))
         return None
 
-    def once(self, session: object, key: str, expire_after: float | None, /) -> bool:
+    def once(self, session: object, key: str, expire_after: float | None, shard: str | None, /) -> bool:
         connection = parts_of(self._queue).pusher.connection(session, "once")
         if self._uses_tables(session, connection) and is_taken(connection, self._tables, stored_once_key(key)):
             return False

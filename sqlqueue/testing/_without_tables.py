@@ -65,7 +65,7 @@ class WithoutTables:
     def push_workflow(self, session: object, workflow: Workflow, /) -> Pushed:
         raise NotConfigured("chains and batches need the queue's database and tables, also in inline(): queue.metadata.create_all(engine)")
 
-    def delete(self, session: object, wanted: int | str, /) -> bool:
+    def delete(self, session: object, wanted: int | str, shard: str | None, /) -> bool:
         connection = parts_of(self._queue).pusher.connection(session, "delete")
         id = wanted if isinstance(wanted, int) else self._holders.get(wanted, 0)
         if (job := self._waiting.pop(id, None)) is None:
