@@ -11,6 +11,7 @@ from argparse import Namespace
 from dataclasses import dataclass
 from importlib.util import cache_from_source
 from pathlib import Path
+from typing import Any
 
 import sqlalchemy as sa
 from alembic import operations
@@ -113,6 +114,11 @@ def _tables(given: Queue | Tables) -> Tables:
     """
     if not isinstance(given, Queue):
         return given
+    if given.shards:
+        first, *others = (_tables(given.shard(name)) for name in given.shards)
+        if any(_names(other) != _names(first) for other in others):
+            raise InstallError(f"the shards have different schemas, so do this for each with --shard: {', '.join(given.shards)}")
+        return first
     tables, source = parts_of(given).database.tables, parts_of(given).database.source
     if not isinstance(source, sa.Engine) or (schema := schema_of(source, tables.jobs)) == tables.jobs.schema:
         return tables
@@ -160,12 +166,21 @@ def write_revision(tables: Queue | Tables, directory: Path, *, head: str | None 
         raise InstallError(f"no such directory: {directory}")
     try:
         with contextlib.chdir(directory):  # relative paths in alembic.ini start there
-            return _write(_tables(tables), _find_config(directory), head)
+            return _write(_tables(tables), _shards_like(tables), _find_config(directory), head)
     except SqlQueueError:
         raise
     except Exception as error:  # of Alembic, of the project's files, or of the code in its revisions
         message = " ".join(str(error).split())
         raise InstallError(f"Alembic cannot use the project in {directory}: {type(error).__name__}: {message}") from error
+
+
+def _shards_like(given: Queue | Tables) -> list[str]:
+    """
+    All shards that the revision for these tables fits.
+    """
+    if not isinstance(given, Queue):
+        return []
+    return [name for name in parts_of(given).database.shards if _names(_tables(given.shard(name))) == _names(_tables(given))]
 
 
 def _find_config(directory: Path) -> Config:
@@ -188,7 +203,7 @@ def _find_config(directory: Path) -> Config:
     )
 
 
-def _write(tables: Tables, config: Config, head: str | None) -> Revision:
+def _write(tables: Tables, shards: list[str], config: Config, head: str | None) -> Revision:
     script = ScriptDirectory.from_config(config)
     env = Path(script.dir, "env.py")
     # The env.py of Flask-Migrate asks Flask for the database. Flask-Alembic has no env.py.
@@ -202,7 +217,16 @@ def _write(tables: Tables, config: Config, head: str | None) -> Revision:
     if not head and len(heads) > 1:
         raise InstallError(f"the project has {len(heads)} heads: {', '.join(heads)}; choose one with --head")
 
+    # Alembic's template for several databases has a pair of functions for each.
+    databases = (config.get_main_option("databases") or "").replace(",", " ").split()
+    if databases and (missing := [name for name in shards if name not in databases]):
+        raise InstallError(f"databases in alembic.ini lacks {', '.join(missing)}: give them the names of the queue's shards")
     arguments = revision_arguments(tables, after)
+    calls: dict[str, Any] = {
+        f"{database}{way}s": f"migrations.{way}({arguments})"
+        for database in ("", *(f"{name}_" for name in shards))
+        for way in ("upgrade", "downgrade")
+    }
     # Alembic overwrites a file that has the name of the new one, as happens if the template has only a date.
     is_unique = "%(rev)s" in script.file_template
     script.file_template += "" if is_unique else "_%(rev)s"
@@ -212,8 +236,7 @@ def _write(tables: Tables, config: Config, head: str | None) -> Revision:
         head=head or "head",
         config=config,  # Alembic's template for several databases needs it
         imports="from sqlqueue import migrations",
-        upgrades=f"migrations.upgrade({arguments})",
-        downgrades=f"migrations.downgrade({arguments})",
+        **calls,
     )
     assert isinstance(written, Script)
     return Revision(Path(written.path) if is_unique else _without_suffix(Path(written.path)), program, is_new=True)

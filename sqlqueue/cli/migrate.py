@@ -36,14 +36,14 @@ def install(directory: Path | None, head: str | None) -> None:
     """
     from ..install import write_revision
 
-    revision = write_revision(find_queue(), directory or Path(), head=head)
+    revision = write_revision(queue := find_queue(), directory or Path(), head=head)
     click.echo(f"{'written' if revision.is_new else 'the project has this revision already'}: {printable(str(revision.path))}")
     if revision.program == "flask db":
         command = "flask db upgrade" + (" heads" if head else "")
     else:
         place = "" if directory is None else f"cd {printable(str(directory))} && "
         command = f"{place}alembic upgrade {'heads' if head else 'head'}"
-    click.echo(f"to apply it, run: {command}")
+    click.echo(f"to apply it{' on each shard' if queue.shards else ''}, run: {command}")
 
 
 @main.command()

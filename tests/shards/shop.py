@@ -9,11 +9,13 @@ import os
 from typing import Annotated
 
 import sqlalchemy as sa
+from click.testing import CliRunner
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.ext.horizontal_shard import ShardedSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
 
 from sqlqueue import JobContext, Queue, Sensitive
+from sqlqueue.cli import main
 
 
 class Base(DeclarativeBase):
@@ -54,6 +56,12 @@ def notes(engines):
         with engine.connect() as connection:
             found[name] = [f"{region} {text}" for region, text in connection.execute(sa.select(Note.region, Note.text).order_by(Note.id))]
     return found
+
+
+def cli(line, exit_code=0):
+    result = CliRunner().invoke(main, line.split(), catch_exceptions=False)
+    assert result.exit_code == exit_code, result.output
+    return result
 
 
 def create() -> Queue:
