@@ -460,7 +460,7 @@ class Queue(QueueNames):
                     raise RegistrationError(f"{known_as} needs arguments: use queue.schedule(…, {function.__name__}.bind(…))")
                 zone = self._declared.timezone
                 rule = cron_rule(known_as, schedule, default=zone) if isinstance(schedule, str) else interval_rule(known_as, schedule)
-                self._declared.add(Schedule(known_as, rule, job.bind, shard=row.shard))
+                self._declared.add(Schedule(known_as, rule, job.bind))
             return job
 
         return register if function is None else register(function)

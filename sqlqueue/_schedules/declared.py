@@ -13,6 +13,8 @@ from copy import copy
 from datetime import tzinfo
 from types import FrameType
 
+from .._jobs.options import NO_PUSH_OPTIONS
+from .._jobs.workflows import jobs_in
 from .._producer.pusher import Pusher
 from ..errors import RegistrationError
 from .rules import warn
@@ -37,7 +39,17 @@ class DeclaredSchedules:
 
     @property
     def by_name(self) -> Mapping[str, Schedule]:
-        return {name: one for name, one in self._all.copy().items() if self.shard is None or one.shard in (None, self.shard)}
+        return {name: one for name, one in self._all.copy().items() if self.shard is None or self.shards_of(one) <= {self.shard}}
+
+    def shards_of(self, schedule: Schedule) -> set[str]:
+        """
+        The shards that a schedule and its jobs name. It is asked anew each time, as a route may come after the declaration.
+        """
+        named = [schedule.shard]
+        with suppress(Exception):  # reported when it is due
+            options_of = self._pusher.registry.push_options
+            named += [job.options.shard or options_of(job.name, NO_PUSH_OPTIONS).shard for job in jobs_in(schedule.work())]
+        return {name for name in named if name is not None}
 
     def on_shard(self, name: str) -> DeclaredSchedules:
         """

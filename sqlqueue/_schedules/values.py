@@ -32,7 +32,7 @@ class Schedule:
     catch_up: bool = False
     overlap: bool = True
     shard: str | None = None
-    """Without it a declared schedule fires on every shard."""
+    """Without it a declared schedule fires on the shard that its jobs name, or on each."""
 
 
 def make_schedule(

@@ -4,9 +4,8 @@ The start of a worker: it waits for its database, checks the tables, and says wh
 
 from __future__ import annotations
 
-import secrets
 import threading
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack, suppress
 from typing import Any
 
@@ -14,18 +13,20 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from .. import migrations
-from .._admin.workers import deregister_worker, register_worker
+from .._admin.shards import marked
 from .._consumer.server_check import find_obstacle
 from .._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of
 from .._database.connections.addresses import Likeness
 from .._database.dialects.citus import find_unsafe_commits
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
-from .._database.shards import has_row, leads_elsewhere
+from .._database.shards import leads_elsewhere
 from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._execution.handler_sessions import is_async_type
 from .._jobs.job import Job
+from .._jobs.options import NO_PUSH_OPTIONS
 from .._jobs.registry import Registry
+from .._schedules.declared import DeclaredSchedules
 from .._telemetry.logs import log
 from .._version import __version__
 from ..errors import NotTransactional, OptionError, UnusableDatabase
@@ -33,7 +34,7 @@ from ..events import WorkerStarting
 from .outages import OutageMonitor
 from .settings import Emit, Settings
 
-__all__ = ["check_async_jobs", "check_sessions", "start_up"]
+__all__ = ["check_async_jobs", "check_named_shards", "check_sessions", "start_up"]
 
 PAUSE = 0.5
 
@@ -91,6 +92,28 @@ def check_async_jobs(jobs: Sequence[Job[..., Any]], database: QueueDatabase, asy
             )
 
 
+def check_named_shards(registry: Registry, declared: DeclaredSchedules, shards: Collection[str]) -> None:
+    """
+    Routes come one at a time, so only a worker can tell that they contradict each other.
+
+    Raises:
+        OptionError: a worker would have to push a job on another shard than the one that it names.
+    """
+    for name, schedule in declared.by_name.items():
+        if len(named := declared.shards_of(schedule)) > 1:
+            raise OptionError(f"shard: schedule {name} and its jobs name different shards")
+        if named.difference(shards):
+            raise OptionError(f"shard: schedule {name} names a shard that the queue does not have")
+    for job in registry.jobs() if shards else ():
+        if (target := registry.code(job.name).on_failure) is not None:
+            own, its = (registry.push_options(one.name, NO_PUSH_OPTIONS).shard for one in (job, target))
+            if its not in (None, own):
+                raise OptionError(
+                    f"{job.name}: on_failure is {target.name}, which names shard {its}, but is pushed on the shard of the failed job. "
+                    "Name that shard for both, or for neither"
+                )
+
+
 def _check_factory(settings: Settings, database: QueueDatabase, registry: Registry) -> None:
     """
     A URL cannot tell where a sessionmaker leads, as it may be that of a pooler. So write a row, and look for it through that engine.
@@ -98,18 +121,16 @@ def _check_factory(settings: Settings, database: QueueDatabase, registry: Regist
     Raises:
         NotTransactional: it leads to another database.
     """
-    tables, name = database.tables, f"check:{secrets.token_hex(8)}"  # not the worker's name, which it has on the other shards too
     kinds = {is_async_type(kind) for job in registry.jobs(settings.queues) if (kind := job.signature.session_type) is not None}
     for engine in (database.factory_engine(is_async=is_async) for is_async in kinds):
-        if engine is None or database.likeness(engine) >= Likeness.LOGIN:
+        if engine is None or database.likeness(engine) >= Likeness.LOGIN:  # the first job finds other connect_args
             continue
-        database.write(lambda connection: register_worker(connection, tables, name, settings.queues))
-        with ExitStack() as cleanup, suppress(*DATABASE_ERRORS, OptionError):  # then each job checks for itself
-            cleanup.callback(database.write, lambda connection: deregister_worker(connection, tables, name))
+        # After an error each job checks for itself.
+        with marked(database, settings.queues) as sees_mark, ExitStack() as cleanup, suppress(*DATABASE_ERRORS, OptionError):
             if (probe := consumer_engine(engine) if engine.dialect.is_async else engine) is not engine:
                 cleanup.callback(probe.dispose)
             with probe.connect() as connection:
-                if not has_row(connection, sa.select(tables.workers.c.id).where(tables.workers.c.id == name)):
+                if not sees_mark(connection):
                     remedy = "leave it without a bind" if database.shard else "bind it to the queue's database"
                     raise NotTransactional(f"{leads_elsewhere(database, engine)}, so handlers could not complete their jobs: {remedy}")
             database.recognize(engine)

@@ -31,7 +31,7 @@ from ..errors import OptionError, RegistrationError
 from .all_shards import AllShards
 from .isolation.loading import QueueLoader, check_factory
 from .settings import Settings
-from .startup import check_async_jobs, check_sessions
+from .startup import check_async_jobs, check_named_shards, check_sessions
 from .supervisor import Supervisor
 
 __all__ = ["Summary", "Worker", "request_stop"]
@@ -320,16 +320,14 @@ def request_stop(worker: Worker, reason: str, *, abort: bool) -> bool:
 
 def check_jobs(worker: Worker) -> None:
     """
-    Import the jobs, and check that their sessions can be opened.
+    Import the jobs, and check that their sessions can be opened and their shards fit.
     """
     parts = parts_of(worker.queue)
     (registry := parts.registry).load()
     for database in [parts_of(shard).database for shard in parts.shards.values()] or [parts.database]:
         check_sessions(registry.jobs(worker.queues), database)
         check_async_jobs(registry.async_jobs(worker.queues), database, worker.async_concurrency)
-    for name, schedule in parts_of(parts.root).schedules.by_name.items():
-        if schedule.shard not in (None, *parts.database.shards):
-            raise OptionError(f"shard: schedule {name} names a shard that the queue does not have")
+    check_named_shards(registry, parts_of(parts.root).schedules, parts.database.shards)
 
 
 def settings_of(worker: Worker) -> Settings:

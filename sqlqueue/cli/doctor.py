@@ -16,15 +16,17 @@ import sqlalchemy as sa
 from sqlalchemy.schema import CreateIndex
 
 from .. import migrations
+from .._admin.shards import marked
 from .._admin.workers import is_unserved
 from .._consumer.server_check import find_obstacle
-from .._database import ErrorKind, database_of, first_line, kind_of, now, schema_of
+from .._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.connections.limits import connection_limit
 from .._database.schema import Tables
 from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._queue import Queue, parts_of
 from .._schedules.declared_rows import find_conflicts
 from .._schedules.stored_rows import scheduled_jobs
+from ..errors import SqlQueueError
 from .app import main, open_queue, setting, takes_database, user_code
 from .output import add_to_total, plural, printable
 
@@ -102,6 +104,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
     yield from _examine_connections(queue)
     yield from _examine_jobs(queue, moment)
     yield from _examine_schemas(queue)
+    yield from _examine_shards(queue)
     yield from _examine_schedules(queue)
 
 
@@ -204,6 +207,20 @@ def _examine_schemas(queue: Queue) -> Iterator[Finding]:
                 f"jobs are pending in the schema {schema}, and no live worker serves it",
                 "start a worker whose engine has that schema_translate_map, or keep all tenants' jobs together with Queue(schema=…)",
             )
+
+
+def _examine_shards(queue: Queue) -> Iterator[Finding]:
+    """
+    Shards at one address may differ in their connect_args, so only a row can tell whether they are the same.
+    """
+    database = parts_of(queue).database
+    for name, other in database.shards.items():
+        with suppress(*DATABASE_ERRORS, SqlQueueError):  # named by the other checks
+            if other is not database and database.likeness(other.engine):
+                with marked(database) as sees_mark:
+                    is_same = other.read(sees_mark)
+                if is_same:
+                    yield f"shard {name} has the same tables, so totals count their jobs twice", "give each its own database or schema"
 
 
 def _examine_schedules(queue: Queue) -> Iterator[Finding]:

@@ -54,6 +54,8 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
         elif totals:
             without = f" without {', '.join(failed)}" if failed else ""
             click.echo(f"total{without}: {', '.join(f'{what} {count}' for what, count in totals.items())}")
+        if not results and all(isinstance(error, WrongUsage) for error in errors.values()):
+            raise next(iter(errors.values()))
         if failed and not (one_is_enough and results):
             raise Failure(f"this has failed on shard {', '.join(failed)}")
         click.get_current_context().exit(max(result.exit_code for result in results.values()))

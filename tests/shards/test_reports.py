@@ -9,26 +9,20 @@ import re
 import socket
 
 import pytest
-from click.testing import CliRunner
+import sqlalchemy as sa
 from starlette.applications import Starlette
 from starlette.routing import Mount
 from starlette.testclient import TestClient
 
-from sqlqueue import Worker
-from sqlqueue.cli import main
+from sqlqueue import Queue, Worker
 from sqlqueue.prometheus import Metrics
 from sqlqueue.web import dashboard
 from tests.shards import shop
+from tests.shards.shop import cli
 from tests.support.internals import wait_for_shards
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.databases("sqlite")
-
-
-def cli(line, exit_code=0):
-    result = CliRunner().invoke(main, line.split(), catch_exceptions=False)
-    assert result.exit_code == exit_code, result.output
-    return result
 
 
 @pytest.fixture
@@ -84,6 +78,33 @@ def test_what_needs_one_shard_is_refused_without_it(deploy, command):
     assert "--shard: eu, us" in cli(command, 2).output
 
 
+@pytest.mark.parametrize("command", ["pause a,b", "failed retry", "failed forget", "reencrypt", "jobs list --queue a,b"])
+def test_wrong_usage_exits_2_as_on_one_shard(deploy, command):
+    assert cli(command, 2).stderr.endswith(cli(f"{command} --shard eu", 2).stderr)
+
+
+@pytest.mark.databases("postgresql")
+def test_doctor_names_shards_that_have_the_same_tables(engines, monkeypatch):
+    eu, us = engines.values()
+    arguments, keywords = eu.dialect.create_connect_args(eu.url)
+    alike = sa.create_engine(us.url, creator=lambda: eu.dialect.connect(*arguments, **keywords))
+    monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:given")
+    monkeypatch.setattr(shop, "given", Queue(shards={"eu": eu, "twin": sa.create_engine(eu.url), "us": us}), raising=False)
+    assert re.findall(r"shard (\w+) has the same tables", cli("doctor", 1).output) == ["twin", "eu"]
+    monkeypatch.setattr(shop, "given", Queue(shards={"eu": alike, "us": us}))
+    assert "no problems" in cli("doctor --shard us").output
+    assert shop.given.shard("us").workers() == []
+
+
+def test_fair_keys_are_listed_for_each_shard(deploy):
+    for name in ("eu", "us", "us"):
+        cli(f"push write --fair-by acme --shard {name}")
+    assert [(row["shard"], row["fair_by"], row["pending"]) for row in json.loads(cli("jobs keys --json").stdout)] == [
+        ("eu", "acme", 1),
+        ("us", "acme", 2),
+    ]
+
+
 def test_an_id_means_the_job_of_the_named_shard(queue):
     cli("jobs cancel 2 --shard us")
     assert [queue.shard(name).failed.count() for name in queue.shards] == [1, 2]
@@ -111,6 +132,7 @@ def test_migrate_goes_on_after_a_shard_that_is_down(deploy, down, tmp_path):
     cli("status --shard new")
 
 
+@pytest.mark.databases("sqlite", "postgresql")
 def test_reencrypt_covers_all_shards_and_never_lets_a_key_go_for_one(deploy, down, monkeypatch):
     old, new = (f"{letter * 42}A=" for letter in "bc")
     monkeypatch.setenv("SHOP_KEYS", old)

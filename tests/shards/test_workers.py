@@ -146,6 +146,7 @@ async def test_async_handlers_of_all_shards_share_one_loop_and_lifespan(engines,
 
 
 @pytest.mark.slow
+@pytest.mark.databases("sqlite", "postgresql")
 def test_the_child_of_an_isolated_job_finds_its_shard_in_the_whole_queue(deploy, engines):
     push_on_each(queue := deploy(), "isolated")
     assert Worker(queue, stop_when_empty=True, queue_factory=shop.create).run() == 0
@@ -178,6 +179,42 @@ def test_a_batch_grows_and_ends_on_its_shard(queue, write, engines):
     queue.drain().assert_all_done()
     assert queue.shard(pushed.shard).batches.get(pushed.id).succeeded
     assert notes(engines) == {"eu": [], "us": ["us member", "us end"]}
+
+
+@pytest.mark.databases("sqlite", "postgresql")
+def test_fair_keys_take_turns_on_each_shard(queue, write, engines):
+    for name in queue.shards:
+        for key in "aaaaaaaab":
+            write.options(shard=name, fair_by=key).enqueue_now(key)
+    assert Worker(queue, concurrency=1, stop_when_empty=True).run() == 0
+    for name, found in notes(engines).items():
+        assert (len(found), f"{name} b" in found[:2]) == (9, True)
+
+
+@pytest.mark.databases("sqlite", "postgresql")
+def test_one_relay_sends_the_messages_of_all_shards_and_keeps_their_order_on_each(queue, engines):
+    sent = []
+
+    class Broker:
+        def connect(self):
+            return self
+
+        def send(self, messages, receipts):
+            for message in messages:
+                sent.append(message)
+                receipts.confirm(message)
+
+        def close(self):
+            pass
+
+    events = queue.relay("events", Broker())
+    with sharded_sessions(engines).begin() as session:
+        for number in range(3):
+            assert events.options(shard="eu").push(session, "eu", number, key="same").shard == "eu"
+            assert events.push(session.connection(bind_arguments={"shard_id": "us"}), "us", number, key="same").shard == "us"
+    assert Worker(queue, stop_when_empty=True).run() == 0
+    assert [[one.json() for one in sent if one.topic == name] for name in queue.shards] == [[0, 1, 2]] * 2
+    assert len({one.id for one in sent}) == 6
 
 
 # --- the testing kit
@@ -217,6 +254,17 @@ def test_fake_records_the_shard_and_refuses_an_ambiguous_push(queue, write, engi
         session.commit()
     assert [one.shard for one in pushed] == ["eu", "us", None]
     assert not queue.drain()
+
+
+def test_fake_keeps_the_keys_of_once_and_delete_apart_by_shard(queue, write, engines):
+    with queue.fake() as pushed, Session(engines["eu"]) as eu, Session(engines["us"]) as us:
+        assert [queue.once(session, "key") for session in (eu, us, eu)] == [True, True, False]
+        first, _ = (write.options(unique="key").push(session) for session in (eu, us))
+        assert [write.delete(us, unique="key"), write.delete(us, unique="key"), queue.delete(us, first.id)] == [True, False, False]
+        assert ([one.shard for one in pushed], pushed.once_keys) == (["eu"], ["key"])
+        assert write.delete(None, unique="key")  # like a mock, which tells no shard
+        eu.commit()
+        us.commit()
 
 
 def test_inline_runs_each_job_on_its_shard(queue, write, engines):
@@ -262,6 +310,36 @@ def test_work_with_processes_learns_of_the_shards_and_fails_for_one_that_it_coul
     assert program.wait() == 1
     assert "Error: shard asia: " in program.log
     assert notes(engines) == {"eu": [], "us": ["us written"]}
+
+
+@pytest.mark.slow
+def test_work_with_processes_says_how_many_it_starts(host):
+    program = work(host, "--processes 2")
+    program.await_workers(4)
+    assert program.await_log(r"supervising (\d+) worker")[-1] == "4"
+    assert program.stop() == 0
+
+
+@pytest.mark.slow
+def test_reload_replaces_the_worker_of_each_shard(host):
+    def save(word):
+        draft = host.folder / "draft"
+        draft.write_text(
+            "from tests.shards.shop import create\nqueue = create()\nfrom sqlqueue import current_job\n"
+            f"queue.job(name='say')(lambda: print(current_job().shard + ' says ' + {word}))\n"
+        )
+        draft.replace(host.folder / "edited.py")
+
+    save("'old'")
+    push_on_each(host.queue, "say")
+    program = host.work("--reload --app edited:queue")
+    assert sorted(program.await_log(r"(eu|us) says old", 2)) == ["eu", "us"]
+    save("(")
+    program.await_log("waiting for a file to change", 2)
+    push_on_each(host.queue, "say")
+    save("'brand new'")
+    assert sorted(program.await_log(r"(eu|us) says brand new", 2)) == ["eu", "us"]
+    assert program.stop() == 0
 
 
 @pytest.mark.slow

@@ -61,7 +61,7 @@ class Group:
         """Those for which no worker has failed yet."""
         self._signals: SimpleQueue[int | None] = SimpleQueue()
         self._changes: SimpleQueue[str] = SimpleQueue()
-        self._has_started = self._is_stopping = self._was_signalled = False
+        self._has_started = self._is_stopping = self._was_signalled = self._knows_shards = False
         self._exit_code = 0
         self.error: str | None = None
         """Why no worker could start."""
@@ -146,6 +146,10 @@ class Group:
                 log.warning("%s", what)
                 self._exit_code = self._exit_code or 1
         elif member.found_shards:
+            if not self._knows_shards:
+                count, each = len(member.found_shards), self._settings.processes
+                log.info("the queue has shards: supervising %d worker processes in all, %d for each shard", count * each, each)
+            self._knows_shards = True
             self._vacancies += [(0.0, 0, name) for name in member.found_shards]
             self._untried_shards.update(member.found_shards)
         elif member.reason == "restart":  # the deploy may have replaced this program, its directory or its environment
