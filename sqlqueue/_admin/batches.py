@@ -98,7 +98,7 @@ class Batches:
         """
         members = batch(jobs).members
         running = current_job()
-        if running is None or id is None or running.batch != id:
+        if running is None or id is None or running.batch != id or self._pusher.shard not in (None, running.shard):
             raise OptionError(f"only a running member can add jobs to a batch, and this code does not run in a member of batch {id}")
         return self._pusher.routed(session, "add", [running.shard]).push_workflows(session, members, id).count
 
