@@ -20,6 +20,7 @@ from .._admin.shards import marked
 from .._admin.workers import is_unserved
 from .._consumer.server_check import find_obstacle
 from .._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
+from .._database.connections.addresses import is_same_database
 from .._database.connections.limits import connection_limit
 from .._database.schema import Tables
 from .._database.versions import HOW_TO_MIGRATE, table_version
@@ -201,8 +202,10 @@ def _examine_schemas(queue: Queue) -> Iterator[Finding]:
     A push follows the `schema_translate_map` of its connection, and a worker serves one schema.
     """
     database = parts_of(queue).database
+    beside = [one.engine for one in database.shards.values() if is_same_database(one.source, database.engine)]
+    of_shards = {schema_of(engine, database.tables.jobs) for engine in beside}  # each has its own report
     for schema in database.read(lambda connection: database_of(connection.dialect).other_schemas(connection, database.tables)):
-        if database.read(partial(is_unserved, tables=database.tables, schema=schema)):
+        if schema not in of_shards and database.read(partial(is_unserved, tables=database.tables, schema=schema)):
             yield (
                 f"jobs are pending in the schema {schema}, and no live worker serves it",
                 "start a worker whose engine has that schema_translate_map, or keep all tenants' jobs together with Queue(schema=…)",

@@ -30,7 +30,7 @@ from .._admin.report_cache import Cache
 from .._admin.search import MAX_ID
 from .._database.connections.reporting import OutOfTime
 from .._queue import Queue
-from .._telemetry.logs import log
+from .._telemetry.logs import log, logged_shard
 from .._version import __version__
 from ..errors import OptionError, SqlQueueError
 from . import changes, pages
@@ -175,6 +175,7 @@ class _Site:
         fields = {name: values[0] for name, values in form.items()}
         back = fields["back"] if re.fullmatch(r"/(?![/\\])[!-~]*", fields.get("back", "")) else "/"
         view = self._view(request, fields | {"back": back, "patient": "yes"})
+        logged_shard.set(view.parts.database.shard)  # the thread has a copy of the request's context
         try:
             view.parts.registry.import_all()
             if not isinstance(outcome := change(view, form, user), str):

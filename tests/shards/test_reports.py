@@ -96,6 +96,20 @@ def test_doctor_names_shards_that_have_the_same_tables(engines, monkeypatch):
     assert shop.given.shard("us").workers() == []
 
 
+@pytest.mark.databases("postgresql")
+def test_doctor_does_not_take_a_shard_for_a_forgotten_schema(fresh_database, monkeypatch):
+    engine = sa.create_engine(fresh_database.url)
+    with engine.begin() as connection:
+        connection.exec_driver_sql("CREATE SCHEMA eu; CREATE SCHEMA us")
+    queue = Queue(shards={name: engine.execution_options(schema_translate_map={None: name}) for name in ("eu", "us")})
+    queue.job(name="write")(shop.write)
+    monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:given")
+    monkeypatch.setattr(shop, "given", queue, raising=False)
+    cli("migrate")
+    cli("push write --shard us")
+    assert re.search(r"eu\nno problems.*us\njobs are pending on the queue.*total: problems 1", cli("doctor", 1).output, re.DOTALL)
+
+
 def test_fair_keys_are_listed_for_each_shard(deploy):
     for name in ("eu", "us", "us"):
         cli(f"push write --fair-by acme --shard {name}")
@@ -194,7 +208,8 @@ def test_metrics_have_a_label_and_no_counts_for_a_shard_that_is_down(queue, depl
         assert [only_eu("sqlqueue_runs_total", done | {"shard": name}) for name in app.shards] == [None, 0, None]
 
 
-def test_the_dashboard_has_an_overview_of_all_and_the_usual_pages_for_each(queue, deploy, down):
+def test_the_dashboard_has_an_overview_of_all_and_the_usual_pages_for_each(queue, deploy, down, caplog):
+    caplog.set_level("INFO", "sqlqueue")
     deploy(asia=down)
     with shop.create() as app:
         client = TestClient(Starlette(routes=[Mount("/admin", dashboard(app, authorize=lambda request: "ann"))]))
@@ -207,6 +222,7 @@ def test_the_dashboard_has_an_overview_of_all_and_the_usual_pages_for_each(queue
         form = {"token": re.search(r'name="token" value="([^"]+)"', page)[1], "back": "/jobs"}
         assert "use queue.shard" in client.post("/admin/jobs/2/cancel", data=form).text
         assert client.post("/admin/shards/us/jobs/2/cancel", data=form).url.path == "/admin/shards/us/jobs"
+        assert "shard us: dashboard: ann: " in caplog.text
         assert [app.shard(name).failed.count() for name in ("eu", "us")] == [1, 2]
         paths = ("shards/eu/", "shards/eu/static/style.css", "shards/asia/", "shards/ue/", "jobs/2")
         assert [client.get(f"/admin/{path}").status_code for path in paths] == [200, 200, 503, 404, 404]
