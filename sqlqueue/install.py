@@ -18,10 +18,11 @@ from alembic import operations
 from alembic.config import Config
 from alembic.migration import MigrationContext
 from alembic.script import Script, ScriptDirectory
-from alembic.util import rev_id
+from alembic.util import CommandError, rev_id
 
 from . import migrations
 from ._database import OFFLINE_URLS, schema_of
+from ._database.connections.addresses import is_same_address
 from ._database.schema import Tables, build_tables
 from ._database.versions import table_version
 from ._deprecated import Operations, RevisionAsPath, create_tables, render_ddl, render_operations, tables_exist
@@ -166,7 +167,7 @@ def write_revision(tables: Queue | Tables, directory: Path, *, head: str | None 
         raise InstallError(f"no such directory: {directory}")
     try:
         with contextlib.chdir(directory):  # relative paths in alembic.ini start there
-            return _write(_tables(tables), _shards_like(tables), _find_config(directory), head)
+            return _write(tables, _find_config(directory), head)
     except SqlQueueError:
         raise
     except Exception as error:  # of Alembic, of the project's files, or of the code in its revisions
@@ -174,13 +175,27 @@ def write_revision(tables: Queue | Tables, directory: Path, *, head: str | None 
         raise InstallError(f"Alembic cannot use the project in {directory}: {type(error).__name__}: {message}") from error
 
 
-def _shards_like(given: Queue | Tables) -> list[str]:
+def _databases_to_fill(given: Queue | Tables, config: Config, arguments: str) -> list[str]:
     """
-    All shards that the revision for these tables fits.
+    Alembic's template for several databases has a pair of functions for each. Returns the databases that get these tables.
     """
-    if not isinstance(given, Queue):
-        return []
-    return [name for name in parts_of(given).database.shards if _names(_tables(given.shard(name))) == _names(_tables(given))]
+    databases = (config.get_main_option("databases") or "").replace(",", " ").split()
+    if isinstance(given, Queue) and (names := parts_of(given).database.shards):
+        shards = [name for name in names if _names(_tables(given.shard(name))) == _names(_tables(given))]
+        if databases and (missing := [name for name in shards if name not in databases]):
+            raise InstallError(f"databases in alembic.ini lacks {', '.join(missing)}: give them the names of the queue's shards")
+        return shards
+    source = parts_of(given).database.source if isinstance(given, Queue) else None
+    for name in databases:
+        with contextlib.suppress(sa.exc.ArgumentError, CommandError):  # env.py may supply the URL
+            if is_same_address(source, sa.make_url(config.get_section_option(name, "sqlalchemy.url") or "")):
+                return [name]
+    if len(databases) > 1:
+        raise InstallError(
+            f"none of the databases {', '.join(databases)} in alembic.ini has the queue's URL: give that with --app or --url, or write "
+            f"a revision with `from sqlqueue import migrations`, migrations.upgrade({arguments}) and migrations.downgrade({arguments})"
+        )
+    return databases
 
 
 def _find_config(directory: Path) -> Config:
@@ -203,8 +218,8 @@ def _find_config(directory: Path) -> Config:
     )
 
 
-def _write(tables: Tables, shards: list[str], config: Config, head: str | None) -> Revision:
-    script = ScriptDirectory.from_config(config)
+def _write(given: Queue | Tables, config: Config, head: str | None) -> Revision:
+    tables, script = _tables(given), ScriptDirectory.from_config(config)
     env = Path(script.dir, "env.py")
     # The env.py of Flask-Migrate asks Flask for the database. Flask-Alembic has no env.py.
     program = "alembic" if env.is_file() and "current_app" not in env.read_text(encoding="utf-8") else "flask db"
@@ -217,14 +232,12 @@ def _write(tables: Tables, shards: list[str], config: Config, head: str | None) 
     if not head and len(heads) > 1:
         raise InstallError(f"the project has {len(heads)} heads: {', '.join(heads)}; choose one with --head")
 
-    # Alembic's template for several databases has a pair of functions for each.
-    databases = (config.get_main_option("databases") or "").replace(",", " ").split()
-    if databases and (missing := [name for name in shards if name not in databases]):
-        raise InstallError(f"databases in alembic.ini lacks {', '.join(missing)}: give them the names of the queue's shards")
     arguments = revision_arguments(tables, after)
+    template = Path(script.dir, "script.py.mako").read_text(encoding="utf-8")
+    databases = _databases_to_fill(given, config, arguments) if "_upgrades" in template else []
     calls: dict[str, Any] = {
         f"{database}{way}s": f"migrations.{way}({arguments})"
-        for database in ("", *(f"{name}_" for name in shards))
+        for database in ("", *(f"{name}_" for name in databases))
         for way in ("upgrade", "downgrade")
     }
     # Alembic overwrites a file that has the name of the new one, as happens if the template has only a date.

@@ -74,6 +74,29 @@ def test_install_writes_no_revision_that_would_miss_a_shard(empty, tmp_path):
     assert list(tmp_path.glob("alembic/versions/*.py")) == []
 
 
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(("databases", "given"), [("eu, us", "us"), ("us", None)])
+def test_without_shards_install_finds_its_database_in_a_project_with_several(empty, tmp_path, monkeypatch, databases, given):
+    monkeypatch.delenv("SQLQUEUE_APP")
+    start_project(tmp_path, "multidb", databases)
+    with (tmp_path / "alembic.ini").open("a") as ini:
+        ini.writelines(f"\n[{name}]\nsqlalchemy.url = {url}\n" for name, url in empty.items())
+    cli(f"install --dir {tmp_path}" + (f" --url {empty[given]}" if given else ""))
+    command.upgrade(Config(tmp_path / "alembic.ini"), "head")
+    assert has_tables(empty) == [False, True]
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("url", ["", "sqlalchemy.url = not a URL", "sqlalchemy.url = sqlite:///other.db"])
+def test_without_shards_install_writes_no_empty_revision(tmp_path, url):
+    start_project(tmp_path, "multidb", "eu, us")
+    with (tmp_path / "alembic.ini").open("a") as ini:
+        ini.write(f"\n[eu]\n{url}\n")
+    with Queue(f"sqlite:///{tmp_path}/queue.db") as queue, pytest.raises(InstallError, match=r"eu, us.*migrations\.upgrade\(op, "):
+        write_revision(queue, tmp_path)
+    assert list(tmp_path.glob("alembic/versions/*.py")) == []
+
+
 @pytest.mark.databases("postgresql")
 def test_shards_that_are_schemas_get_a_revision_each(fresh_database, tmp_path):
     engine, config = sa.create_engine(fresh_database.url, poolclass=sa.NullPool), start_project(tmp_path)

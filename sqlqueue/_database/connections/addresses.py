@@ -9,7 +9,7 @@ from pathlib import Path
 
 import sqlalchemy as sa
 
-__all__ = ["Likeness", "is_same_database", "likeness"]
+__all__ = ["Likeness", "is_same_address", "is_same_database", "likeness"]
 
 LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 DEFAULT_PORTS = (5432, 3306)
@@ -40,12 +40,13 @@ def likeness(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> Likeness:
 
 
 def is_same_database(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> bool:
-    if source is None:
+    return (isinstance(source, sa.Engine) and source.pool is engine.pool) or is_same_address(source, engine.url)
+
+
+def is_same_address(source: sa.URL | sa.Engine | None, url: sa.URL) -> bool:
+    if source is None or (address := _address(url)) is None:
         return False
-    if isinstance(source, sa.Engine) and source.pool is engine.pool:
-        return True
-    address = _address(engine.url)
-    return address is not None and address == _address(source.url if isinstance(source, sa.Engine) else source)
+    return address == _address(source.url if isinstance(source, sa.Engine) else source)
 
 
 def _address(url: sa.URL) -> object:
