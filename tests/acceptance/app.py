@@ -13,6 +13,7 @@ import logging
 import os
 import signal
 import sys
+import threading
 import time
 from pathlib import Path
 from typing import Any
@@ -128,12 +129,40 @@ def linger(context: JobContext, folder: str) -> None:
         time.sleep(0.01)
 
 
+in_use: set[object] = set()
+in_use_changed = threading.Condition()
+
+
+def track_connections() -> None:
+    """Keep `in_use` up to date. While a thread holds `in_use_changed`, no other one gets a connection."""
+
+    def add(connection: object, record: object, proxy: object) -> None:
+        with in_use_changed:
+            in_use.add(record)
+
+    def remove(connection: object, record: object) -> None:
+        with in_use_changed:
+            in_use.discard(record)
+            in_use_changed.notify_all()
+
+    for name, listener in (("checkout", add), ("checkin", remove), ("detach", remove)):
+        sa.event.listen(sa.Pool, name, listener)
+
+
 @queue.job(name="freeze", max_attempts=2)
-def freeze(context: JobContext, folder: str) -> None:
-    """Keeps the GIL from all other threads until somebody writes to the pipe, and tells whether it learns that its lease is lost."""
+def freeze(context: JobContext, folder: str, neighbour: int) -> None:
+    """
+    Keeps the GIL from all other threads until somebody writes to the pipe, and tells whether it learns that its lease is lost.
+
+    It does so between two transactions of the worker. One that is frozen halfway keeps its locks, and then nobody can claim these jobs.
+    """
+    while not Path(folder, f"began-{neighbour}").exists():
+        time.sleep(0.01)
     pipe = os.open(Path(folder, "pipe"), os.O_RDWR)
-    Path(folder, f"began-{context.id}").touch()
-    ctypes.PyDLL(None).read(pipe, ctypes.create_string_buffer(1), 1)
+    with in_use_changed:
+        in_use_changed.wait_for(lambda: not in_use)
+        Path(folder, f"began-{context.id}").touch()
+        ctypes.PyDLL(None).read(pipe, ctypes.create_string_buffer(1), 1)
     os.close(pipe)
     while not context.lost:
         time.sleep(0.01)
@@ -156,7 +185,10 @@ def stop() -> None:
 def main() -> None:
     logging.basicConfig(level=logging.INFO, format="%(levelname)s %(name)s %(message)s")
     logging.getLogger("sqlqueue.jobs").setLevel(logging.WARNING)
-    code = Worker(queue, **json.loads(sys.argv[1])).run()
+    options = json.loads(sys.argv[1])
+    if options.pop("track_connections", False):
+        track_connections()
+    code = Worker(queue, **options).run()
     sys.stderr.flush()
     os._exit(code)  # handlers that were cut short may still run
 

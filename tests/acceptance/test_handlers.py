@@ -16,9 +16,9 @@ def test_the_settlement_of_a_handler_that_kept_the_gil_longer_than_the_lease_is_
     folder = {"folder": str(site.folder)}
     os.mkfifo(site.folder / "pipe")
     (neighbour,) = site.push("wait", 1, folder, max_attempts=2)
-    process = site.start(concurrency=2, lease=1)
-    eventually((site.folder / f"began-{neighbour}").exists)
-    (frozen,) = site.push("freeze", 1, folder)
+    (frozen,) = site.push("freeze", 1, folder | {"neighbour": neighbour})
+    # One claim fills both slots. With a free one, a worker that stalls for a lease would reclaim the neighbour itself.
+    process = site.start(concurrency=2, lease=1, track_connections=True)
     eventually((site.folder / f"began-{frozen}").exists)
     deliveries = [eventually(lambda: site.queue.claim(lease=60))[0] for _ in range(2)]
     assert {delivery.id for delivery in deliveries} == {frozen, neighbour}
