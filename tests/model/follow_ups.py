@@ -29,8 +29,8 @@ class FollowUps(Machine):
         with self.step(f"run the on_failure jobs of {waiting}"):
             # With the limit, the drain ends before it would repair anything.
             assert self.system.queue.drain(queues=[FOLLOW_UPS], limit=len(waiting)).counts == {"done": len(waiting)}
-            while self.system.followed_up:
-                handler = self.system.followed_up.pop()
+            while self.system.application.followed_up:
+                handler = self.system.application.followed_up.pop()
                 matches = [(id, plan) for id, plan in waiting if (id, plan.label) == (handler.context.failure_of, handler.label)]
                 assert matches, f"I2 an on_failure job has a wrong `failure_of`: {handler.label} has {handler.context.failure_of}"
                 checks.check_delivery(handler, matches[0][1], timeout=None)

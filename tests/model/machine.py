@@ -6,9 +6,10 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -24,6 +25,8 @@ from tests.model.system import WAYS, Handler, Snapshot, System
 
 OUTCOMES = (*["done"] * 6, "discarded", *ERRORS, "other error", "fail", "fail", "release", "postpone", "died", "died")
 MAX_BACKLOG = 8
+OPERATIONS: dict[str, Callable[[Any], object]] = {}
+"""The precondition of each operation, by its name."""
 
 
 def operation(when: Callable[[Any], object] = lambda machine: True) -> Callable[[Callable[[Any], None]], Any]:
@@ -35,6 +38,7 @@ def operation(when: Callable[[Any], object] = lambda machine: True) -> Callable[
             self.traffic(self.random.randint(0, 4))
 
         with_traffic.__name__ = method.__name__
+        OPERATIONS[method.__name__] = when
         return precondition(lambda machine: bool(when(machine)))(rule()(with_traffic))
 
     return decorate
@@ -70,14 +74,23 @@ class Machine(RuleBasedStateMachine):
 
     # --- checking
 
+    def note(self, text: str) -> None:
+        note(f"  # {text}")
+
     @contextmanager
     def step(self, description: str) -> Iterator[None]:
         """Change both the queue and the model inside the block. They are compared after it."""
-        note(f"  # {description}")
-        self.model.step += 1
-        self._seen = None
+        self.note(description)
+        for machine in self.machines():
+            machine.model.step += 1
+            machine._seen = None
         yield
-        self.check(self.observe())
+        for machine in self.machines():
+            machine.check(machine.observe())
+
+    def machines(self) -> Sequence[Machine]:
+        """Those that each step checks."""
+        return [self]
 
     def observe(self) -> Snapshot:
         self._seen = self._seen or self.system.snapshot()
@@ -114,6 +127,7 @@ class Machine(RuleBasedStateMachine):
             self.model.failed.clear()
         for batch in self.model.batches:
             assert self.system.queue.batches.forget(batch.id), f"I6 a batch never finished: {batch.label}"
+        self.model.batches.clear()
         checks.check_nothing_is_left(self.model, self.system)
 
     # --- producers
@@ -138,8 +152,8 @@ class Machine(RuleBasedStateMachine):
 
     def push_many(self) -> None:
         plans = [self.planner.job() for _ in range(self.random.randint(2, 4))]
-        with self.step(f"push_many {plans}"), self.system.engine.begin() as connection:
-            written = self.system.queue.push_many(connection, map(self.system.bind, plans))
+        with self.step(f"push_many {plans}"):
+            written = self.system.push_many(plans)
             assert written == self.model.push((plan,) for plan in plans), f"P3 push_many returned a wrong count: {written}"
 
     def push_workflow(self) -> None:
@@ -167,14 +181,10 @@ class Machine(RuleBasedStateMachine):
 
     @operation(running_members)
     def add_members(self) -> None:
-        run, plans, queue = self.random.choice(self.running_members()), [self.planner.workflow(1)], self.system.queue
+        run, plans = self.random.choice(self.running_members()), [self.planner.workflow(1)]
         assert run.job.member is not None
         batch = run.job.member.batch
-
-        def add() -> int:
-            with queue.begin() as session:
-                return queue.batches.add(session, batch.id, map(self.system.bind, plans))
-
+        add = partial(self.system.add, batch.id, plans)
         with self.step(f"{run.job} adds {plans}"):
             assert self.system.call(self.handlers[run], add) == self.model.push(plans, batch), "P3 batches.add returned a wrong count"
 
@@ -185,7 +195,7 @@ class Machine(RuleBasedStateMachine):
         model, queues = self.model, [name for name in QUEUES if name not in self.model.paused]
         with self.step("claim"):
             handler = self.system.start(list(QUEUES))
-            note(f"  #   -> {handler and handler.label}")
+            self.note(f"  -> {handler and handler.label}")
             self._seen = self.system.snapshot()
             before = set(model.jobs)
             unhalted = {job for job in before if not claims.is_halted(job, ignore_stop=job.retried or job.has_run)}
@@ -198,7 +208,7 @@ class Machine(RuleBasedStateMachine):
             (job,) = (job for job in model.jobs if job.plan.label == handler.label)
             claims.check_start(model, job, queues, seen, removed=before - set(model.jobs), was_unhalted=job in unhalted)
             self.handlers[run := model.start(job)] = handler
-            checks.compare("C3 a context", handler.label, handler.context, id=job.id, attempt=job.attempts)
+            checks.compare("C3 a context", handler.label, handler.context, id=job.id, attempt=job.attempts, shard=self.system.shard)
             checks.check_delivery(handler, job.plan, timeout=job.plan.timeout)
             checks.compare("a context", handler.label, handler.context, failure_of=None)
             if job.callback_of is not None:
@@ -209,8 +219,8 @@ class Machine(RuleBasedStateMachine):
 
     def finish(self, run: Run, outcome: str) -> None:
         with self.step(f"{run.job} ends: {outcome}"):
-            if run.plan.handler == "transactional" and self.random.random() < 0.3:
-                self._enqueue_in_handler(run, is_committed=outcome == "done")
+            if run.plan.handler == "transactional":
+                self.work_in_transaction(run, is_committed=outcome == "done")
             status = self.system.finish(self.handlers.pop(run), outcome)
             if outcome == "died":
                 run.dead = True
@@ -223,12 +233,14 @@ class Machine(RuleBasedStateMachine):
             if outcome in ERRORS and status != "lost":
                 checks.check_error(run.job, self.observe(), "ValueError" if outcome == "error" else "KeyError")
 
-    def _enqueue_in_handler(self, run: Run, *, is_committed: bool) -> None:
-        plan = self.planner.job(may_be_unique=False)
-        note(f"  #   enqueues {plan}")
-        self.system.call(self.handlers[run], self.system.bind(plan).enqueue)
-        if is_committed:
-            self.model.push([(plan,)])
+    def work_in_transaction(self, run: Run, *, is_committed: bool) -> None:
+        """What a transactional handler does before it ends."""
+        if self.random.random() < 0.3:
+            plan = self.planner.job(may_be_unique=False)
+            self.note(f"  enqueues {plan}")
+            self.system.call(self.handlers[run], self.system.application.bind(plan).enqueue)
+            if is_committed:
+                self.model.push([(plan,)])
 
     def finish_any(self) -> None:
         self.finish(self.random.choice(list(self.handlers)), self.random.choice(OUTCOMES))
@@ -257,6 +269,9 @@ class Machine(RuleBasedStateMachine):
     def advance(self, hours: int) -> None:
         with self.step(f"{hours} h pass"):
             Clock(self.system.queue).advance(hours=hours)
-            leased = claims.leased(self.model)
-            self.model.hour += hours
-            self.model.needs_repair |= leased != claims.leased(self.model)
+            self.age(hours)
+
+    def age(self, hours: int) -> None:
+        leased = claims.leased(self.model)
+        self.model.hour += hours
+        self.model.needs_repair |= leased != claims.leased(self.model)

@@ -97,12 +97,14 @@ class Planner:
     Generates plans from a random subset of the features. Few features and few keys in a run make jobs collide often (swarm testing).
     """
 
-    def __init__(self, random: Random) -> None:
+    def __init__(self, random: Random, *, transactional: bool = False) -> None:
+        """With `transactional`, some jobs have a transactional handler whatever the features are."""
         self.random = random
         self.features = sorted(random.sample(FEATURES, random.choice((2, 3, 3, 4, 5, len(FEATURES)))))
         self.may_copy = random.random() < 0.3
         """Once in some runs, because new tables are slow to create."""
         self._handlers = random.sample([name for name, limits in LIMITS.items() if limits], random.randint(1, 3))
+        self._unlimited = ("plain", "picky", "plain", "transactional") if transactional else ("plain", "picky")
         self._unique_keys = UNIQUE_KEYS[: random.randint(1, 3)]
         # Few members in deep structures, or more members in flat ones.
         self._nesting, self._lengths, self._sizes = random.choice(((0.85, (1, 2, 2), (1, 1, 1, 1)), (0.35, (1, 1, 2), (1, 1, 2, 2, 3))))
@@ -112,7 +114,7 @@ class Planner:
         def pick(feature: str, values: Sequence[Any]) -> Any:
             return self.random.choice(values) if feature in self.features else values[0]
 
-        handler = pick("limits", (self.random.choice(("plain", "picky")), *self._handlers * 3))
+        handler = pick("limits", (self.random.choice(self._unlimited), *self._handlers * 3))
         unique = pick("unique", (None, *self._unique_keys)) if may_be_unique else None
         return JobPlan(
             f"job{next(self._numbers)}",

@@ -6,10 +6,11 @@ from __future__ import annotations
 
 import json
 import threading
-from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from functools import partial
 from queue import SimpleQueue
 from typing import Annotated, Any
 
@@ -69,6 +70,7 @@ class Handler:
     label: str
     context: JobContext
     arguments: tuple[object, ...]
+    session: Session | None = None
     thread: threading.Thread = field(default_factory=threading.current_thread)
     orders: SimpleQueue[str | Callable[[], object]] = field(default_factory=SimpleQueue)
 
@@ -79,23 +81,15 @@ class Handler:
         return running.delivery.timeout
 
 
-class System:
-    """
-    Each delivery is a `drain(limit=1)` in a thread of its own. Only one thread makes progress at a time, so a run is reproducible.
-    """
+class Application:
+    """The queue and its jobs. With shards, the systems of all of them share one."""
 
-    def __init__(self, url: str) -> None:
-        self.url = url
-        self.engine = sa.create_engine(url)
-        self._session: ContextVar[Session] = ContextVar("session")
-        self.queue = Queue(self.engine, current_session=self._session.get)
+    def __init__(self, **options: Any) -> None:
+        self._session: ContextVar[Session | sa.Connection] = ContextVar("session")
+        self.queue = Queue(current_session=self._session.get, **options)
         self.followed_up: list[Handler] = []
-        self.queue.metadata.create_all(self.engine)
-        self.tables = {name.removeprefix("sqlqueue_"): table for name, table in self.queue.metadata.tables.items()}
-        self.initial_controls = [row.name for row in self.rows("controls")]
         self._answers: SimpleQueue[Any] = SimpleQueue()
-        self._blocked: list[Handler] = []
-        self._jobs = self._register()
+        self.jobs = self._register()
 
     def _register(self) -> dict[str, Any]:
         def plain(context: JobContext, label: str, tenant: int, secret: Annotated[str, Sensitive], value: Any) -> str:
@@ -105,7 +99,7 @@ class System:
         def transactional(
             context: JobContext, session: Session, label: str, tenant: int, secret: Annotated[str, Sensitive], value: Any
         ) -> str:
-            self._obey(Handler(label, context, (label, tenant, secret, value)))
+            self._obey(Handler(label, context, (label, tenant, secret, value), session))
             return f"{label}/{context.attempt}"
 
         @self.queue.job(name="follow_up", queue=FOLLOW_UPS, max_attempts=9)
@@ -131,12 +125,14 @@ class System:
             for name, given in options.items()
         }
 
-    def bind(self, plan: Plan | JobPlan | BatchPlan) -> Any:
+    def bind(self, plan: Plan | JobPlan | BatchPlan, shards: Mapping[str, str] | None = None) -> Any:
+        """`shards` has the shard that a job names, by its label."""
+        bind = partial(self.bind, shards=shards)
         if isinstance(plan, tuple):
-            return chain(*map(self.bind, plan)) if len(plan) > 1 else self.bind(plan[0])
+            return chain(*map(bind, plan)) if len(plan) > 1 else bind(plan[0])
         if isinstance(plan, BatchPlan):
-            callbacks = {name: self.bind(callback) for name, callback in plan.callbacks.items()}
-            return batch(map(self.bind, plan.members), name=plan.label, stop_on_failure=plan.stop_on_failure, **callbacks)
+            callbacks = {name: bind(callback) for name, callback in plan.callbacks.items()}
+            return batch(map(bind, plan.members), name=plan.label, stop_on_failure=plan.stop_on_failure, **callbacks)
         options = {
             **{name: getattr(plan, name) for name in ("queue", "priority", "max_attempts", "ordered_by")},
             "headers": {"label": plan.label},
@@ -146,30 +142,80 @@ class System:
             "unique": plan.unique and Key(plan.unique),
             "unique_until": plan.until_started and "started",
             "on_conflict": plan.replace and "replace",
+            "shard": shards and shards.get(plan.label),
         }
-        job = self._jobs[plan.handler].options(**{name: value for name, value in options.items() if value})
+        job = self.jobs[plan.handler].options(**{name: value for name, value in options.items() if value})
         return job.bind(*plan.arguments)
 
-    def push(self, plan: Plan | JobPlan | BatchPlan, way: str, *, commit: bool = True) -> Any:
-        """Push in one of the `WAYS`, while a transaction is open that then ends."""
-        work = self.bind(plan)
+    def send(self, work: Any, way: str, session: Session | sa.Connection) -> Any:
+        """Push in one of the `WAYS`, with this as the current session."""
+        token = self._session.set(session)
+        try:
+            return work.push(session) if way == "push" else getattr(work, way)()
+        finally:
+            self._session.reset(token)
+
+    def _obey(self, handler: Handler) -> None:
+        self._answers.put(handler)
+        while callable(order := handler.orders.get()):
+            self.answer(order)
+        if order in RAISED:
+            raise RAISED[order]()
+
+    def answer(self, function: Callable[[], object]) -> None:
+        try:
+            self._answers.put(function())
+        except BaseException as error:
+            self._answers.put(error)
+
+    def wait(self) -> Any:
+        if isinstance(answer := self._answers.get(timeout=PATIENCE), BaseException):
+            raise answer
+        return answer
+
+
+class System:
+    """
+    One database. Each delivery is a `drain(limit=1)` in a thread of its own. Only one thread makes progress at a time, so a run is
+    reproducible.
+    """
+
+    def __init__(self, engine: sa.Engine, application: Application | None = None, shard: str | None = None) -> None:
+        self.url = engine.url.render_as_string(hide_password=False)
+        self.engine = engine
+        self.application = application or Application(engine=engine)
+        self.shard = shard
+        self.queue = self.application.queue.shard(shard)
+        self.queue.metadata.create_all(self.engine)
+        self.tables = {name.removeprefix("sqlqueue_"): table for name, table in self.queue.metadata.tables.items()}
+        self.initial_controls = [row.name for row in self.rows("controls")]
+        self._blocked: list[Handler] = []
+
+    @contextmanager
+    def _transaction(self, *, commit: bool) -> Iterator[Session]:
         with Session(self.engine) as session:
-            token = self._session.set(session)
-            try:
-                pushed = work.push(session) if way == "push" else getattr(work, way)()
-            finally:
-                self._session.reset(token)
+            yield session
             if commit:
                 session.commit()
-        return pushed
+
+    def push(self, plan: Plan | JobPlan, way: str, *, commit: bool = True) -> Any:
+        """Push in one of the `WAYS`, while a transaction is open that then ends."""
+        with self._transaction(commit=commit) as session:
+            return self.application.send(self.application.bind(plan), way, session)
+
+    def push_many(self, plans: Sequence[JobPlan]) -> int:
+        with self.engine.begin() as connection:
+            return self.queue.push_many(connection, map(self.application.bind, plans))
+
+    def add(self, batch_id: int, plans: Sequence[Plan]) -> int:
+        with self.queue.begin() as session:
+            return self.queue.batches.add(session, batch_id, map(self.application.bind, plans))
 
     def delete(self, plan: JobPlan, id: int | None, *, commit: bool) -> bool:
         """Without an id, by the unique key of the plan."""
-        with Session(self.engine) as session:
-            deleted = self.queue.delete(session, id) if id else self._jobs[plan.handler].delete(session, unique=Key(str(plan.unique)))
-            if commit:
-                session.commit()
-        return bool(deleted)
+        job = self.application.jobs[plan.handler]
+        with self._transaction(commit=commit) as session:
+            return bool(self.queue.delete(session, id) if id else job.delete(session, unique=Key(str(plan.unique))))
 
     def repair(self) -> None:
         """A drain that finds nothing does what idle workers do."""
@@ -180,10 +226,10 @@ class System:
     def start(self, queues: Sequence[str]) -> Handler | None:
         """Claim until a handler has started or nothing is due."""
         for _ in range(ALL):
-            thread = threading.Thread(target=self._answer, args=[lambda: self.queue.drain(queues=queues, limit=1, lease=LEASE * HOUR)])
-            thread.daemon = True
+            drain = partial(self.queue.drain, queues=queues, limit=1, lease=LEASE * HOUR)
+            thread = threading.Thread(target=self.application.answer, args=[drain], daemon=True)
             thread.start()
-            if isinstance(answer := self._wait(), Handler):
+            if isinstance(answer := self.application.wait(), Handler):
                 self._blocked.append(answer)
                 return answer
             thread.join()
@@ -194,34 +240,16 @@ class System:
     def call(self, handler: Handler, function: Callable[[], object]) -> Any:
         """Call a function inside a handler."""
         handler.orders.put(function)
-        return self._wait()
+        return self.application.wait()
 
     def finish(self, handler: Handler, outcome: str) -> str:
         """Returns the status of the delivery."""
         self._blocked.remove(handler)
         with worker_dies(self.queue) if outcome == "died" else nullcontext():
             handler.orders.put(outcome)
-            drained = self._wait()
+            drained = self.application.wait()
         handler.thread.join()
         return str(drained[-1].status)
-
-    def _obey(self, handler: Handler) -> None:
-        self._answers.put(handler)
-        while callable(order := handler.orders.get()):
-            self._answer(order)
-        if order in RAISED:
-            raise RAISED[order]()
-
-    def _answer(self, function: Callable[[], object]) -> None:
-        try:
-            self._answers.put(function())
-        except BaseException as error:
-            self._answers.put(error)
-
-    def _wait(self) -> Any:
-        if isinstance(answer := self._answers.get(timeout=PATIENCE), BaseException):
-            raise answer
-        return answer
 
     # --- tables
 

@@ -12,6 +12,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
+import sqlalchemy as sa
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
@@ -45,7 +46,7 @@ def explore(server: Server, tmp_path: Path) -> Callable[..., None]:
             if server.url is not None:
                 stack.callback(server.drop_database, database := server.create_database())
                 url = database.url
-            system = stack.enter_context(closing(System(url)))
+            system = stack.enter_context(closing(System(sa.create_engine(url))))
             stack.callback(system.reset)
             yield system
 
