@@ -3,6 +3,7 @@ CPU per job in workers and in database servers, with one shard and with four: `p
 
 Each shard has its own server and the same backlog. `sqlqueue work` starts on paused queues, so its start is not measured.
 The shards are emptied in turn, and then all at once. With fewer cores than busy processes, the latter also measures their contention.
+So do as many separate queues of one shard each, which shows what is left for sharding.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ import time
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -56,19 +58,24 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return seconds
 
 
-def drain(shards: Sequence[Queue], work: subprocess.Popen[bytes]) -> None:
+def has_exited(programs: Sequence[subprocess.Popen[bytes]]) -> bool:
+    return any(program.poll() is not None for program in programs)
+
+
+def drain(shards: Sequence[Queue], programs: Sequence[subprocess.Popen[bytes]]) -> None:
     for shard in shards:
         shard.resume("default")
     until = time.monotonic() + PATIENCE
     while shards := [shard for shard in shards if not shard.wait_empty(0)]:
-        if work.poll() is not None or time.monotonic() > until:
+        if has_exited(programs) or time.monotonic() > until:
             sys.exit("the workers have not emptied the queues")
         time.sleep(0.5)
 
 
-def measure(servers: Sequence[Server], kind: str, count: int, *, in_turn: bool) -> tuple[float, float]:
+def measure(servers: Sequence[Server], kind: str, count: int, *, in_turn: bool, apart: bool = False) -> tuple[float, float]:
     """Microseconds of CPU per job, in Python and in the servers."""
-    os.environ["BENCH_SHARDS"] = json.dumps({f"s{number}": server.shared.url for number, server in enumerate(servers)})
+    urls = {f"s{number}": server.shared.url for number, server in enumerate(servers)}
+    os.environ["BENCH_SHARDS"] = json.dumps(urls)
     pids = [server.instance.process.pid for server in servers if server.instance and server.instance.process]
     queue, jobs = build()
     with queue, ExitStack() as stack:
@@ -90,14 +97,18 @@ def measure(servers: Sequence[Server], kind: str, count: int, *, in_turn: bool) 
                 with shard.begin() as session:
                     queue.push_many(session, [jobs[kind]] * count)
             command = [sys.executable, "-m", "sqlqueue", "work", "--app", "benchmarks.shards:create()"]
-            work = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
-            stack.callback(work.terminate)
-            while not all(shard.workers() for shard in shards) and work.poll() is None:
+            programs = []
+            for own in [{name: url} for name, url in urls.items()] if apart else [urls]:
+                environment = os.environ | {"BENCH_SHARDS": json.dumps(own)}
+                programs.append(stack.enter_context(subprocess.Popen(command, env=environment, stderr=subprocess.DEVNULL)))
+                stack.callback(programs[-1].terminate)
+            while not all(shard.workers() for shard in shards) and not has_exited(programs):
                 time.sleep(0.2)
-            before = cpu_seconds([work.pid]), cpu_seconds(pids)
+            workers = [program.pid for program in programs]
+            before = cpu_seconds(workers), cpu_seconds(pids)
             for group in [[shard] for shard in shards] if in_turn else [shards]:
-                drain(group, work)
-            after = cpu_seconds([work.pid]), cpu_seconds(pids)
+                drain(group, programs)
+            after = cpu_seconds(workers), cpu_seconds(pids)
     python, server = ((end - start) / count / len(servers) * 1e6 for start, end in zip(before, after, strict=True))
     return python, server
 
@@ -113,12 +124,16 @@ def main() -> None:
     with ExitStack() as stack:
         servers = [stack.enter_context(closing(BenchServers({}))).get(options.database) for _ in range(options.shards)]
         print(f"{options.database} {servers[0].version}: µs of CPU per job, medians of {options.rounds} rounds")
-        many = f"{options.shards} shards"
-        setups = {"1 shard": (1, True), f"{many} in turn": (options.shards, True), f"{many} at once": (options.shards, False)}
+        setups = {
+            "1 shard": partial(measure, servers[:1], in_turn=True),
+            f"{options.shards} shards in turn": partial(measure, servers, in_turn=True),
+            f"{options.shards} shards at once": partial(measure, servers, in_turn=False),
+        }
+        control = {f"{options.shards} queues at once": partial(measure, servers, in_turn=False, apart=True)}
         for kind in options.kind:
             found = defaultdict(list)
-            for label, (count, in_turn) in [*setups.items()] * options.rounds:
-                found[label].append(measure(servers[:count], kind, options.jobs // SHARES[kind], in_turn=in_turn))
+            for label, setup in [*(setups if kind == "push" else setups | control).items()] * options.rounds:
+                found[label].append(setup(kind, options.jobs // SHARES[kind]))
             for place, name in enumerate(("producer" if kind == "push" else "workers", "servers")):
                 medians = {label: statistics.median(figures[place] for figures in rounds) for label, rounds in found.items()}
                 cells = (f"{label} {value:6.1f} ({value / medians['1 shard'] - 1:+4.0%})" for label, value in medians.items())
