@@ -10,7 +10,7 @@ import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
-RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463"}
+RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf"}
 
 HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
