@@ -4,17 +4,13 @@ A network that swallows what it is given: no connection is closed, and no answer
 
 from __future__ import annotations
 
-import contextlib
-import ctypes
 import os
 import socket
-import struct
 import sys
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from selectors import EVENT_READ, DefaultSelector
 from typing import Any
 
 import pytest
@@ -23,6 +19,7 @@ from sqlalchemy import Engine, event, make_url
 
 from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
 from tests.support.internals import has_claimed, outage_clock, own_database, supervisor_of
+from tests.support.network import Network
 from tests.support.rows import driver_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, run_beside, working
@@ -32,121 +29,28 @@ pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="packets are dropped by a filter of Linux"),
 ]
 
-SO_ATTACH_FILTER = 26
-DROP_EVERYTHING = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # one instruction: keep 0 bytes
 SHORT = {
     "postgresql": {"keepalives_idle": "1", "keepalives_interval": "1", "keepalives_count": "1", "tcp_user_timeout": "1000"},
     "mysql": {"read_timeout": "1", "write_timeout": "1"},  # the latter while it shakes hands, too
 }
 
 
-class Network:
-    """A proxy before the server, in one thread. What it swallows is not even acknowledged."""
-
-    def __init__(self, host: str, port: int) -> None:
-        self.server = (host, port)
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port: int = self.listener.getsockname()[1]
-        self.others: dict[socket.socket, socket.socket] = {}
-        self.dark: list[socket.socket] = []
-        self.answers_only = False
-        self._guard = threading.Lock()
-        self._waker, self._woken = socket.socketpair()
-        self._selector = DefaultSelector()
-        for one in (self.listener, self._woken):
-            self._selector.register(one, EVENT_READ)
-        self._thread = threading.Thread(target=self._work, name="network")
-        self._thread.start()
-
-    def swallow(self) -> None:
-        """Nothing more goes through the connections that there are. The server has noticed; we have not."""
-        with self._guard:
-            self._swallow()
-
-    def swallow_answers(self) -> None:
-        """What is sent next still arrives, and its answer does not come back."""
-        self.answers_only = True
-
-    def close(self) -> None:
-        """End everything; who still waits hears of it."""
-        self._waker.close()
-        self._thread.join(PATIENCE)
-
-    def _work(self) -> None:
-        while True:
-            for key, _ in self._selector.select():
-                one = key.fileobj
-                assert isinstance(one, socket.socket)
-                if one is self._woken:
-                    self._end()
-                    return
-                with self._guard:
-                    self._accept() if one is self.listener else self._pass_on(one)
-
-    def _accept(self) -> None:
-        client, _ = self.listener.accept()
-        server = socket.create_connection(self.server)
-        for one, other in ((client, server), (server, client)):
-            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.others[one] = other
-            self._selector.register(one, EVENT_READ)
-
-    def _pass_on(self, one: socket.socket) -> None:
-        other = self.others.get(one)
-        if other is None:  # closed, or swallowed, since select saw it
-            return
-        data = b""
-        with contextlib.suppress(OSError):
-            data = one.recv(65536)
-        if not data:
-            self._forget(one, other)
-            return
-        with contextlib.suppress(OSError):
-            other.sendall(data)
-        if self.answers_only and one.getsockname()[1] == self.port:
-            self.answers_only = False
-            self._swallow()
-
-    def _forget(self, *both: socket.socket) -> None:
-        for one in both:
-            del self.others[one]
-            self._selector.unregister(one)
-            one.close()
-
-    def _swallow(self) -> None:
-        for one, other in list(self.others.items()):
-            if one.getsockname()[1] == self.port:
-                one.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HL", 1, ctypes.addressof(DROP_EVERYTHING)))
-                self.dark.append(one)
-                for each in (one, other):
-                    del self.others[each]
-                    self._selector.unregister(each)
-                other.shutdown(socket.SHUT_WR)  # after what it has been sent
-                self.dark.append(other)
-
-    def _end(self) -> None:
-        for one in (*self.others, *self.dark):
-            one.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # a reset; all else would wait for its turn
-            one.close()
-        self.listener.close()
-        self._woken.close()
-        self._selector.close()
+def go_dark(network: Network) -> None:
+    """Nothing more goes through the connections that there are. The server has noticed; we have not."""
+    network.cut("half-open", new_connections=False)
 
 
 @pytest.fixture
 def network(database: Database) -> Iterator[Network]:
-    url = make_url(database.url)
-    assert url.host is not None
-    network = Network(url.host, url.port or {"postgresql": 5432}.get(database.name, 3306))
-    yield network
-    network.close()
+    with Network(database.url) as network:
+        yield network
 
 
 @pytest.fixture
-def far(network: Network, database: Database, queue: Queue) -> Iterator[Queue]:
+def far(network: Network, queue: Queue) -> Iterator[Queue]:
     """A queue on the same tables, through the network, that loses patience soon."""
-    url = make_url(database.url)
-    far = Queue(url.set(host="127.0.0.1", port=network.port).update_query_dict(SHORT[url.get_backend_name()]))
+    url = make_url(network.url)
+    far = Queue(url.update_query_dict(SHORT[url.get_backend_name()]))
     yield far
     far.close()
 
@@ -157,7 +61,7 @@ def test_an_idle_worker_whose_connections_went_dark(far: Queue, queue: Queue, ne
         one.job(name="note")(ran.set)
     with working(far) as worker:
         eventually(lambda: has_claimed(worker))
-        network.swallow()
+        go_dark(network)
         push(queue, "note")
         assert ran.wait(PATIENCE)
 
@@ -174,13 +78,16 @@ def test_a_settlement_whose_connection_went_dark_is_written_once(
     def note(context: JobContext) -> None:
         runs[context.id] += 1
 
-    def go_dark(connection: sa.Connection) -> None:
+    def cut(connection: sa.Connection) -> None:
         if threading.current_thread().name == "sqlqueue-settle" and not swallowed.is_set():
             swallowed.set()
-            network.swallow_answers() if applied else network.swallow()
+            if applied:
+                network.cut_at(b"", "half-open", whole_host=True, forward=True, new_connections=False)
+            else:
+                go_dark(network)
 
     ids = push(queue, "note", max_attempts=1)
-    event.listen(own_database(far).engine, "commit", go_dark)
+    event.listen(own_database(far).engine, "commit", cut)
     with working(far, concurrency=1) as worker:
         assert swallowed.wait(PATIENCE)
         assert queue.wait_empty(PATIENCE)
@@ -203,7 +110,7 @@ def test_a_renewal_whose_connection_went_dark_costs_the_lease_at_its_end_and_not
     far.job(name="wait")(gate.pass_through)
 
     def is_told() -> bool:
-        network.swallow()  # new connections, too: one could renew in time
+        go_dark(network)  # new connections, too: one could renew in time
         return "may run elsewhere now" in caplog.text
 
     push(queue, "wait")
@@ -218,8 +125,8 @@ def test_a_renewal_whose_connection_went_dark_costs_the_lease_at_its_end_and_not
 
 
 @pytest.fixture
-def patient(network: Network, database: Database, queue: Queue) -> Iterator[Queue]:
-    patient = Queue(make_url(database.url).set(host="127.0.0.1", port=network.port))
+def patient(network: Network, queue: Queue) -> Iterator[Queue]:
+    patient = Queue(network.url)
     yield patient
     eventually(lambda: not any(thread.name.startswith("sqlqueue-") for thread in threading.enumerate()))
     patient.close()
@@ -259,7 +166,7 @@ def test_a_worker_survives_a_network_that_went_dark_without_any_settings(patient
         one.job(name="note")(ran.set)
     with working(patient) as worker:
         eventually(lambda: has_claimed(worker))
-        network.swallow()
+        go_dark(network)
         push(queue, "note")
         survived = ran.wait(60)
         if not survived:
@@ -274,7 +181,7 @@ def test_a_worker_that_gets_no_answer_at_all_ends_loudly(patient: Queue, network
     eventually(lambda: has_claimed(worker))
     until = time.monotonic() + PATIENCE
     while not ended.done() and time.monotonic() < until:
-        network.swallow()  # new connections, too
+        go_dark(network)  # new connections, too
         skipped.append(30)
         time.sleep(0.05)
     error = ended.exception(0)
