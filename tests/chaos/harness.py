@@ -38,6 +38,7 @@ from tests.chaos.checker import Evidence, Incidents, Violation
 from tests.chaos.citus import citus
 from tests.chaos.cluster import Arena, galera, restarts_of
 from tests.chaos.failover import group_replication, postgresql_failover
+from tests.chaos.network import ENGINES, rage_on_network
 from tests.chaos.shards import rage_on_shards
 from tests.support.internals import tables_of
 from tests.support.servers import NAMES, SCHEMES, Servers
@@ -400,6 +401,8 @@ def main() -> int:
     parser.add_argument("--url", help="a database to use instead of a private server")
     parser.add_argument("--servers-only", action="store_true", help="disrupt only the servers, and let all other processes live")
     parser.add_argument("--shards", type=int, metavar="N", help="so many servers as the shards of one queue, of which one is killed")
+    parser.add_argument("--network", action="store_true", help="cut workers and connections off silently, and disturb nothing else")
+    parser.add_argument("--engines", default=",".join(ENGINES), metavar="KIND,…", help="with --network: whose engines the workers use")
     options = parser.parse_args()
     databases = options.database.split(",")
     if unknown := set(databases) - set(PLACES):
@@ -407,6 +410,13 @@ def main() -> int:
     if options.url and (databases[0] in CLUSTERS or len(databases) > 1):
         parser.error("--url: for one database, and the cluster is always our own")
     seed = secrets.randbelow(2**31) if options.seed is None else options.seed
+    if options.network:
+        engines = options.engines.split(",")
+        if options.url or options.shards or options.servers_only or not set(databases) <= {"postgresql", "mysql", "mariadb"}:
+            parser.error("--network: alone, on private servers of --database postgresql, mysql or mariadb")
+        if not set(engines) <= set(ENGINES):
+            parser.error(f"--engines: some of {', '.join(ENGINES)}")
+        return rage_on_network(databases, engines, options.minutes, seed)
     if options.shards is not None:
         if options.shards < 2 or options.url or options.database not in SCHEMES.keys() - {"sqlite"}:
             parser.error("--shards: at least 2, on private servers of one --database: postgresql, mysql or mariadb")
