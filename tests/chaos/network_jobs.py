@@ -146,6 +146,8 @@ def work(role):
     log = os.open(f"{role.folder}/{role.name}.log", os.O_CREAT | os.O_APPEND | os.O_WRONLY)
     os.dup2(log, 1)
     os.dup2(log, 2)
+    os.setsid()  # Linux shares the CPU by session: in one, a few workers that start would stall the renewals of all others
+    os.environ["SSL_CERT_FILE"] = os.devnull  # PyMySQL would parse the system's certificates for each connection
     threading.Thread(target=_end_with_parent, args=(os.getppid(),), daemon=True).start()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%H:%M:%S")
     logging.info("%s", role.setup)
