@@ -12,16 +12,19 @@ from datetime import datetime
 import sqlalchemy as sa
 
 from .._database import after, database_of, now, queue_list
+from .._database.controls import TROUBLE, remove_control, set_control
 from .._database.schema import Tables, built_once
 from .._version import __version__
 
 __all__ = [
+    "DEAD_AFTER",
     "WorkerInfo",
-    "delete_dead_workers",
+    "delete_dead_worker",
     "deregister_worker",
     "is_unserved",
     "list_workers",
     "register_worker",
+    "report_trouble",
     "set_asleep",
     "write_heartbeat",
 ]
@@ -52,6 +55,8 @@ class WorkerInfo:
     """How many runs had ended by then."""
     alive: bool
     """Whether it was heard of within the last minute."""
+    trouble: str | None = None
+    """Why it has been unable to claim, renew or settle for 45 seconds, although it is alive. None if it is healthy."""
 
 
 def register_worker(connection: sa.Connection, tables: Tables, name: str, queues: Sequence[str], *, asleep: bool = False) -> None:
@@ -91,15 +96,22 @@ def deregister_worker(connection: sa.Connection, tables: Tables, name: str) -> N
     connection.execute(sa.delete(tables.workers).where(tables.workers.c.id == name))
 
 
-def delete_dead_workers(connection: sa.Connection, tables: Tables) -> None:
+def report_trouble(connection: sa.Connection, tables: Tables, name: str, trouble: str | None) -> None:
     """
-    Delete the rows of workers that were killed. One that was only slow registers again.
+    Record why a worker cannot do its work, or that it can again.
+    """
+    if trouble is None:
+        remove_control(connection, tables, TROUBLE + name)
+    else:
+        set_control(connection, tables, TROUBLE + name, database_of(connection.dialect).storable(connection, trouble))
+
+
+def delete_dead_worker(connection: sa.Connection, tables: Tables, name: str) -> None:
+    """
+    Delete the row of a worker that was killed. One that was only slow registers again.
     """
     workers = tables.workers.c
-    is_dead = workers.heartbeat < after(sa.literal(-int(DEAD_AFTER * 1_000_000), sa.BigInteger()))
-    # Nearly always there are none, and a DELETE that looks for them waits on InnoDB for every heartbeat that is being written.
-    if dead := connection.scalars(sa.select(workers.id).where(is_dead)).all():
-        connection.execute(sa.delete(tables.workers).where(workers.id.in_(dead), is_dead))
+    connection.execute(sa.delete(tables.workers).where(workers.id == name, workers.heartbeat <= _ago(DEAD_AFTER)))
 
 
 def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
@@ -107,6 +119,8 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
     All workers, the one that was started first at the beginning.
     """
     workers = tables.workers.c
+    controls = tables.controls.c
+    troubles = {row.name: row.value for row in connection.execute(sa.select(tables.controls).where(controls.name.like(f"{TROUBLE}%")))}
     same = (workers.id, workers.queues, workers.version, workers.since, workers.heartbeat, workers.running, workers.ended)
     return [
         WorkerInfo(
@@ -117,6 +131,7 @@ def list_workers(connection: sa.Connection, tables: Tables) -> list[WorkerInfo]:
             heartbeat=row.heartbeat,
             ended=row.ended,
             alive=bool(row.alive),
+            trouble=troubles.get(TROUBLE + row.id),
             running={int(id): name for id, name in json.loads(row.running or "{}").items()},
         )
         for row in connection.execute(sa.select(*same, _alive(tables).label("alive")).order_by(workers.since, workers.id))
@@ -132,7 +147,11 @@ def is_unserved(connection: sa.Connection, tables: Tables, schema: str) -> bool:
 
 
 def _alive(tables: Tables) -> sa.ColumnElement[bool]:
-    return tables.workers.c.heartbeat > after(sa.literal(-int(ALIVE_FOR * 1_000_000), sa.BigInteger()))
+    return tables.workers.c.heartbeat > _ago(ALIVE_FOR)
+
+
+def _ago(seconds: float) -> sa.ColumnElement[datetime]:
+    return after(sa.literal(-int(seconds * 1_000_000), sa.BigInteger()))
 
 
 @built_once

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from .._database.queue_database import QueueDatabase
 from .._jobs.registry import Registry
 from .._telemetry.event_bus import Listeners
+from .._waiting.locked_keys import LockedKeys
 from .job_source import JobSource
 from .lanes import LaneCache
 from .outcome_writer import OutcomeWriter
@@ -33,9 +34,10 @@ class Consumer:
         self, database: QueueDatabase, registry: Registry, listeners: Listeners, clock: Callable[[], float] = time.monotonic
     ) -> None:
         self.lanes = lanes = LaneCache(database.tables, registry.held_queues, clock)
-        self.repairs = repairs = Repairs(database, lanes)
-        self.writer = OutcomeWriter(database, registry, listeners, clock, lanes, repairs)
-        self.source = JobSource(database, registry, listeners, clock, lanes, repairs, self.writer)
+        self.locked = locked = LockedKeys(database, clock)
+        self.repairs = repairs = Repairs(database, lanes, locked)
+        self.writer = OutcomeWriter(database, registry, listeners, clock, lanes, locked, repairs)
+        self.source = JobSource(database, registry, listeners, clock, lanes, locked, repairs, self.writer)
 
 
 def host_name() -> str:

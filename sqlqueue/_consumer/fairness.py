@@ -25,6 +25,7 @@ from .._database.schema import EARLIEST, Query, Tables, built_once, in_utc
 from .._jobs.stored_keys import fair_prefix
 from .lanes import LATE_COMMIT
 from .leases import ClaimedRow, Lane
+from .pacing import pause_after
 from .shares import Contender, QueueShares, share_out
 
 __all__ = ["FairLane", "Fairness", "KeyLoad"]
@@ -70,7 +71,7 @@ class _Throttle:
     took: float = 0.0
 
     def allows(self, now: float, *, is_eager: bool) -> bool:
-        return (is_eager and self.took < SEARCH_EVERY) or now - self.ended >= max(self.share * self.took, SEARCH_EVERY)
+        return (is_eager and self.took < SEARCH_EVERY) or now - self.ended >= max(pause_after(self.took, self.share), SEARCH_EVERY)
 
     def note(self, began: float, ended: float) -> None:
         self.ended, self.took = ended, ended - began
@@ -231,7 +232,7 @@ class Fairness:
         asks = (began := self._clock()) >= self._ask_at or is_eager
         yield asks
         if asks and (took := self._clock() - began) > CHEAP_CLAIM:
-            self._ask_at = began + ASKING_SHARE * took
+            self._ask_at = began + took + pause_after(took, ASKING_SHARE - 1)
 
     def contended(self, lane: Lane) -> FairLane | None:
         found = self._lanes.get((lane.queue, lane.priority))

@@ -24,6 +24,7 @@ from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp, Transition
 from .._telemetry.event_bus import Listeners
 from .._telemetry.logs import log
+from .._waiting.locked_keys import LockedKeys
 from .claims import Claim
 from .fairness import Fairness
 from .judging import judge, quarantine_of
@@ -51,6 +52,7 @@ class JobSource:
     _listeners: Listeners
     _clock: Callable[[], float]
     _lanes: LaneCache
+    _locked: LockedKeys
     _repairs: Repairs
     _writer: OutcomeWriter
 
@@ -106,7 +108,7 @@ class JobSource:
         claims: list[Claim] = []
 
         def take(connection: sa.Connection) -> FollowUp:
-            transition = Transition(connection, self._tables, self._registry)
+            transition = Transition(connection, self._tables, self._registry, locked=self._locked)
             claims.append(claim := Claim(transition, request, self._clock, self._fairness, lookahead))
             enough = known is not None and claim.take_from(known, lanes)
             if may_search and not enough:
@@ -116,7 +118,7 @@ class JobSource:
             return transition.finish()
 
         try:
-            work = self._database.write(take)
+            work = self._locked.write(take)
         except DBAPIError as error:
             if claims and (kind_of(error) is ErrorKind.LOST or is_failover(error)):
                 self._writer.note_lost(claims[-1])

@@ -18,10 +18,11 @@ import sqlalchemy as sa
 from .._database.schema import Tables, in_utc
 from .lane_probes import probe_lanes
 from .leases import Lane, find_lanes
+from .pacing import pause_after
 
 __all__ = ["KnownLanes", "LaneCache"]
 
-REMEMBERED, LONGEST_REMEMBERED = 0.5, 10.0  # seconds for which a busy worker can miss a new, more urgent lane
+REMEMBERED = 0.5  # seconds for which a busy worker can miss a new, more urgent lane
 SHARE = 10  # a search may follow after ten times as long as the last one took
 CHEAP_SEARCH = 0.002  # seconds. Shorter ones are not worth saving.
 COMPLETE_SHARE = 100  # likewise for a complete search, while probes can stand in for it
@@ -72,11 +73,11 @@ class KnownLanes:
         """
         Seconds until the next search may follow.
         """
-        return self.took * SHARE - self.age if self.took > CHEAP_SEARCH else 0.0
+        return self.took + pause_after(self.took, SHARE - 1) - self.age if self.took > CHEAP_SEARCH else 0.0
 
     @property
     def is_fresh(self) -> bool:
-        return not self.is_outdated and self.age < min(max(REMEMBERED, SHARE * self.took), LONGEST_REMEMBERED)
+        return not self.is_outdated and self.age < max(REMEMBERED, pause_after(self.took, SHARE))
 
     def due(self) -> list[Lane]:
         """
@@ -117,7 +118,7 @@ class KnownLanes:
         """
         now = self.clock()
         if now - began > SLOW_PREFETCH:
-            self.no_prefetch[lane.queue, lane.priority] = now + SHARE * (now - began)
+            self.no_prefetch[lane.queue, lane.priority] = now + pause_after(now - began, SHARE)
 
     def may_prefetch(self, lane: Lane) -> bool:
         return self.no_prefetch.get((lane.queue, lane.priority), 0.0) < self.clock()
@@ -248,7 +249,8 @@ class LaneCache:
         """
         now, took = self._clock(), min(self._complete_took)
         # At least one probe follows each complete search, which shows what probes save.
-        is_due = known.complete_at < known.searched_at and now - known.complete_at >= COMPLETE_SHARE * (took - self._fastest)
+        extra = took - self._fastest
+        is_due = known.complete_at < known.searched_at and now - known.complete_at >= extra + pause_after(extra, COMPLETE_SHARE - 1)
         if took <= CHEAP_SEARCH or is_due or not (starts := known.probe_starts(now)) or max(len(starts), len(queues)) > MAX_PROBED:
             return None
         return probe_lanes(connection, self._tables, queues, starts)

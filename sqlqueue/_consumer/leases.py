@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from .._arguments.serialization import to_json
 from .._database import ClaimFilter, Database, after, by_primary_key, by_ready_index, database_of, now
 from .._database.expressions import microseconds
-from .._database.schema import EARLIEST, Query, Tables, built_once, in_utc
+from .._database.schema import EARLIEST, FAR, Query, Tables, built_once, in_utc
 from .._database.versions import has_fair_keys
 from .._runs.held_job import Progress
 
@@ -28,6 +28,7 @@ __all__ = [
     "Notes",
     "find_lanes",
     "first_due",
+    "has_leases",
     "in_lane",
     "lease_due",
     "lease_end",
@@ -262,6 +263,16 @@ def lost_leases(connection: sa.Connection, tables: Tables, leases: Iterable[tupl
     tokens = dict(leases)
     rows = look_at_leases(connection, tables, tokens)
     return set(tokens) - {row.id for row in rows if row.held and row.reserved_token == tokens[row.id]}
+
+
+def has_leases(connection: sa.Connection, tables: Tables, worker: str) -> bool:
+    """
+    Whether a lease of this worker has time left. Reads the scheduled jobs too, but not the backlog.
+    """
+    jobs = tables.jobs.c
+    leased = sa.select(jobs.id).where(jobs.available_at.between(now(), FAR), jobs.reserved_by == worker, jobs.reserved_until.is_not(None))
+    queries = (by_ready_index(leased.where(*in_lane(tables, lane)).limit(1), tables) for lane in find_lanes(connection, tables, ()))
+    return any(connection.scalar(query) is not None for query in queries)
 
 
 def lease_end(connection: sa.Connection, tables: Tables, id: int, token: str) -> datetime | None:

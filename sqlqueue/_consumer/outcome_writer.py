@@ -17,6 +17,7 @@ from .._jobs.outcomes import RETURNED
 from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp, Transition
 from .._telemetry.event_bus import Listeners
+from .._waiting.locked_keys import LockedKeys
 from .claims import Claim
 from .fairness import Fairness
 from .lanes import LaneCache
@@ -42,6 +43,7 @@ class OutcomeWriter:
     _listeners: Listeners
     _clock: Callable[[], float]
     _lanes: LaneCache
+    _locked: LockedKeys
     _repairs: Repairs
 
     def __post_init__(self) -> None:
@@ -87,7 +89,7 @@ class OutcomeWriter:
 
         def write(connection: sa.Connection) -> tuple[Results, FollowUp]:
             repeated = {one.id for one, _ in group if (one.id, one.token) in maybe_applied} if maybe_applied else frozenset()
-            transition = Transition(connection, self._tables, self._registry)
+            transition = Transition(connection, self._tables, self._registry, locked=self._locked)
             results = settle(transition, group, worker, repeated=repeated, is_last_try=is_last_try)
             if handover is not None:
                 claims.append(claim := Claim(transition, handover, self._clock, Fairness(self._tables, self._clock)))
@@ -99,7 +101,7 @@ class OutcomeWriter:
             return results, transition.finish()
 
         try:
-            results, work = self._database.write(write, maybe_applied=note)
+            results, work = self._locked.write(write, maybe_applied=note)
         except Exception as error:
             if handover is None or not may_be_of_one_row(error):
                 raise

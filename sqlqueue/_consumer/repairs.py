@@ -11,6 +11,7 @@ from .._database import DATABASE_ERRORS, database_of
 from .._database.queue_database import QueueDatabase
 from .._lifecycle.follow_up import Stall, find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp
+from .._waiting.locked_keys import LockedKeys
 from .._waiting.snapshots import watch_of
 from .lanes import LaneCache
 
@@ -22,10 +23,11 @@ class Repairs:
     Passes turns and slots on, and folds batches, in transactions of their own.
     """
 
-    def __init__(self, database: QueueDatabase, lanes: LaneCache) -> None:
+    def __init__(self, database: QueueDatabase, lanes: LaneCache, locked: LockedKeys) -> None:
         self._database = database
         self._tables = database.tables
         self._lanes = lanes
+        self._locked = locked
 
     def follow_up(self, work: FollowUp) -> bool:
         """
@@ -34,12 +36,17 @@ class Repairs:
         if work.unparked and database_of(self._database.engine.dialect).walks_dead_rows:
             for job in work.unparked:
                 self._lanes.rewind(job.queue, job.priority, job.due_at)
-        if has_changed := follow_up(self._database.write, self._tables, work):
+        if has_changed := follow_up(self._locked, self._tables, work):
             self._lanes.invalidate()
         return has_changed
 
     def find_stalls(self) -> set[Stall]:
-        return self._database.read(lambda connection: find_stalls(connection, self._tables))
+        """
+        Not those of locked keys: a repair would be in vain, and the next one would come later and later.
+        """
+        self._locked.recheck()
+        stalls = self._database.read(lambda connection: find_stalls(connection, self._tables))
+        return {stall for stall in stalls if (stall.kind, stall.key) not in self._locked.keys}
 
     def watch(self) -> set[Stall]:
         """

@@ -23,6 +23,7 @@ from .._telemetry.event_bus import Listeners
 from .._telemetry.logs import log, log_ended
 from .._telemetry.tracing import report_failure
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
+from .._waiting.locked_keys import RECHECK, LockedKeys
 from .._workflows.nesting import stopped_batches
 from ..errors import ArgumentError
 from ..events import JobFailed
@@ -81,7 +82,9 @@ class Screening:
             return []
         now = in_utc(rows[0].now)
         rows = self._skip_stopped(lane, self._renew_own(rows, now), now)
-        return self._postpone_locked_keys(self._judge(lane, rows, lease, now), now)
+        candidates = self._postpone_locked_keys(self._judge(lane, rows, lease, now), now)
+        locked = self._transition.admission.locked
+        return self._postpone_blocked(candidates, locked, now) if locked is not None and locked.keys else candidates
 
     def _renew_own(self, rows: Sequence[ClaimedRow], now: datetime) -> Sequence[ClaimedRow]:
         """
@@ -153,6 +156,17 @@ class Screening:
         self._postpone([one.row for one in candidates if one.id in locked], now + timedelta(seconds=LOCKED_KEY_PAUSE))
         self.has_locked_keys |= bool(locked)
         return [one for one in candidates if one.id not in locked]
+
+    def _postpone_blocked(self, candidates: list[Candidate], locked: LockedKeys, now: datetime) -> list[Candidate]:
+        """
+        A job cannot even be parked while another transaction holds its order key or its limit.
+        """
+        if self._request.find_limits is not None:
+            self._request.find_limits([one.delivery for one in candidates])
+        blocked = {one.id: one.row for one in candidates if locked.blocks(one.delivery)}
+        self._postpone(list(blocked.values()), now + timedelta(seconds=RECHECK))
+        self.has_locked_keys |= bool(blocked)
+        return [one for one in candidates if one.id not in blocked]
 
     def _remove(self, endings: Sequence[Ending], rows: Sequence[ClaimedRow], now: datetime) -> set[int]:
         """

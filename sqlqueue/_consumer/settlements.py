@@ -144,11 +144,12 @@ def _give_up_slots(admission: Admission, staying: Sequence[Settlement]) -> None:
     """
     Free the slots of jobs that stay, and park those that found no slot when they started.
     """
-    blocked = []
+    blocked, locked = [], () if admission.locked is None else admission.locked.keys
     for delivery, outcome in staying:
         admission.settled(delivery, keeps_turn=True)
-        if delivery.blocked_by is not None and outcome.status is Status.RELEASED and not outcome.delay:
-            blocked.append((delivery, delivery.blocked_by))
+        limit = delivery.blocked_by
+        if limit is not None and outcome.status is Status.RELEASED and not outcome.delay and ("limit", limit.key) not in locked:
+            blocked.append((delivery, limit))
     if blocked:
         admission.lock(limits=[limit for _, limit in blocked])
         for delivery, limit in blocked:

@@ -1,5 +1,5 @@
 """
-Requests to all workers: pause a queue, restart, cancel a running job.
+Requests to all workers: pause a queue, restart, cancel a running job. Also what a worker reports of its own trouble.
 """
 
 from __future__ import annotations
@@ -12,9 +12,19 @@ import sqlalchemy as sa
 from . import after, database_of, now
 from .schema import Tables
 
-__all__ = ["CANCEL", "PAUSE", "RESTART", "delete_old_controls", "list_controls", "paused_queues", "remove_control", "set_control"]
+__all__ = [
+    "CANCEL",
+    "PAUSE",
+    "RESTART",
+    "TROUBLE",
+    "delete_old_controls",
+    "list_controls",
+    "paused_queues",
+    "remove_control",
+    "set_control",
+]
 
-PAUSE, CANCEL, RESTART = "pause:", "cancel:", "restart"
+PAUSE, CANCEL, RESTART, TROUBLE = "pause:", "cancel:", "restart", "trouble:"
 CANCELS_KEPT = 600 * 1_000_000
 """Microseconds after which every worker has seen that a job was cancelled."""
 
@@ -52,9 +62,10 @@ def remove_control(connection: sa.Connection, tables: Tables, name: str) -> bool
 
 def delete_old_controls(connection: sa.Connection, tables: Tables) -> None:
     """
-    Forget which jobs were cancelled while they ran.
+    Forget which jobs were cancelled while they ran, and the trouble of workers that are gone.
     """
     controls = tables.controls.c
     is_old = controls.created_at < after(sa.literal(-CANCELS_KEPT, sa.BigInteger()))
-    if old := connection.scalars(sa.select(controls.name).where(controls.name.like(f"{CANCEL}%"), is_old)).all():
+    is_passing = controls.name.like(f"{CANCEL}%") | controls.name.like(f"{TROUBLE}%")
+    if old := connection.scalars(sa.select(controls.name).where(is_passing, is_old)).all():
         connection.execute(sa.delete(tables.controls).where(controls.name.in_(old)))

@@ -5,7 +5,7 @@ Classifies errors of the database by what to do about them.
 from __future__ import annotations
 
 from enum import Enum
-from typing import Any
+from typing import Any, cast
 
 from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.exc import DBAPIError, InterfaceError, InternalError, OperationalError, SQLAlchemyError
@@ -19,6 +19,7 @@ __all__ = [
     "first_line",
     "is_failover",
     "is_lack_of_connection",
+    "is_lock_timeout",
     "is_serialization_failure",
     "is_temporary",
     "kind_of",
@@ -28,6 +29,8 @@ __all__ = [
 
 DATABASE_ERRORS = (DBAPIError, PoolTimeout)
 """What operations on the database raise. PoolTimeout: all connections of the pool were in use."""
+DRIVERS = ("psycopg", "asyncpg", "pg8000", "pymysql", "asyncmy", "MySQLdb", "sqlite3", "sqlalchemy.dialects")
+"""Where the exceptions of drivers are defined."""
 MAX_LINE = 1000  # a trigger can raise a message of any length
 
 
@@ -164,9 +167,22 @@ def is_temporary(error: BaseException) -> bool:
     """
     if isinstance(error, OSError) or "None of the hosts match the target attribute" in str(error):  # no primary at present
         return True
-    if hasattr(error, "sqlstate"):
-        error = DBAPIError(None, None, error)
-    return isinstance(error, DATABASE_ERRORS) and kind_of(error).is_transient
+    wrapped = error if isinstance(error, PoolTimeout) else _wrapped(error) or _wrapped(error.__cause__)
+    return wrapped is not None and kind_of(wrapped).is_transient
+
+
+def _wrapped(error: BaseException | None) -> DBAPIError | None:
+    """
+    A database error as SQLAlchemy would raise it. A `handle_error` listener of the application may have raised the driver's own instead.
+    """
+    kinds = type(error).__mro__  # not isinstance: a handler's exception may lie about its class
+    if DBAPIError in kinds:
+        return cast(DBAPIError, error)
+    if error is None or not any(kind.__module__.lstrip("_").startswith(DRIVERS) for kind in kinds):
+        return None
+    names = {kind.__name__ for kind in kinds}
+    wrapper = next((one for one in (OperationalError, InterfaceError, InternalError) if one.__name__ in names), DBAPIError)
+    return wrapper(None, None, error)
 
 
 def note_failed_connect(context: ExceptionContext) -> None:
@@ -206,10 +222,16 @@ def is_serialization_failure(error: BaseException) -> bool:
     """
     Whether the server has refused a transaction in favour of another one, and expects it to be repeated. A deadlock is one, a timeout not.
     """
-    if not issubclass(type(error), DBAPIError):
-        return False
-    number, state = _codes(error.orig)  # type: ignore[attr-defined]
+    number, state = _codes(getattr(_wrapped(error), "orig", None))
     return state in ("40001", "40P01") if number is None else number in (1020, 1213, 3101)
+
+
+def is_lock_timeout(error: BaseException) -> bool:
+    """
+    Whether a server has given up waiting for a lock, or was told not to wait.
+    """
+    number, state = _codes(getattr(_wrapped(error), "orig", None))
+    return state == "55P03" if number is None else number in (1205, 3572)
 
 
 def _codes(origin: BaseException | None) -> tuple[int | None, str | None]:

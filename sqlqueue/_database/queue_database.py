@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from copy import copy
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -24,6 +25,7 @@ from .connections.addresses import Likeness, likeness
 from .connections.async_engines import OwnAsyncEngines, pool_capacity
 from .connections.sessions import fixed_bind, is_sharded, jobs_bind, pinned, sync_session
 from .connections.transactions import TRIES, OwnEngine, Run, Transactions
+from .connections.watching import watch_jobs
 from .expressions import now
 from .schema import Tables
 
@@ -127,7 +129,35 @@ class QueueDatabase:
         """
         Remember that this has been found to lead to the queue's tables.
         """
+        self.watch_jobs(bind.engine)
         self._likeness.setdefault(bind.engine.pool, {})[schema_of(bind, self.tables.jobs)] = Likeness.CHECKED
+
+    def watch_jobs(self, engine: URL | Engine | None) -> None:
+        """
+        Protect the jobs that use an engine of the application's against a silent network.
+        """
+        if isinstance(engine, Engine) and self._transactions is not None:
+            watch_jobs(engine, self._transactions.silence)
+
+    def end_lost_sessions(self) -> None:
+        """
+        End the server's sessions behind connections that jobs have lost. Otherwise that happens within seconds.
+        """
+        if self._transactions is not None:
+            self._transactions.silence.end_discarded()
+
+    def stop_watching(self) -> None:
+        """
+        End the thread that watches for silent connections, until it is needed again.
+        """
+        if self._transactions is not None:
+            self._transactions.silence.close()
+
+    def deadline(self, connection: sa.Connection | None = None) -> AbstractContextManager[None]:
+        """
+        For statements outside `read` and `write`. See `Transactions.deadline`.
+        """
+        return self._configured().deadline(connection)
 
     def configure(self, engine: Any, *, session_factory: SessionFactory | None = None) -> None:
         """
@@ -185,10 +215,14 @@ class QueueDatabase:
     def _set_source(self, engine: str | URL | Engine | AsyncEngine) -> None:
         self.source = source = _source(engine)
         self._likeness = WeakKeyDictionary()
-        self._async_source = OwnAsyncEngines(engine) if isinstance(engine, str | URL) else None if isinstance(engine, Engine) else engine
         self._transactions = Transactions(source)
+        watched = partial(watch_jobs, watch=self._transactions.silence)
+        if isinstance(engine, str | URL):
+            self._async_source = OwnAsyncEngines(engine, watched)
+        else:
+            self._async_source = None if isinstance(engine, Engine) else engine
         self.store = KeyStore(self.tables, self._transactions.read, self._transactions.write)
-        self._producer = OwnEngine(lambda: producer_engine(source))
+        self._producer = OwnEngine(lambda: watched(producer_engine(source)))
 
     @property
     def engine(self) -> Engine:

@@ -17,7 +17,7 @@ from weakref import WeakSet
 
 from sqlalchemy.pool import AsyncAdaptedQueuePool, Pool
 
-from .._database.connections.pools import AsyncShrinkingPool, copy_pool
+from .._database.connections.pools import AsyncShrinkingPool, copies_of, copy_pool
 from .greenlets import await_only, can_await, greenlet_spawn
 
 __all__ = ["has_separate_pools", "use_separate_pools"]
@@ -50,10 +50,10 @@ class LoopPools:
         await_only(anext(self._closer))
 
     def copy_of(self, pool: Pool) -> Pool:
-        copies = _copies(pool)
+        copies = copies_of(pool)
         if self not in copies:
             copies[self] = copy = copy_pool(pool, AsyncShrinkingPool)
-            _copies(copy)[self] = copy  # a pool also calls its own methods
+            copies_of(copy)[self] = copy  # a pool also calls its own methods
             self._originals.add(pool)
         return copies[self]
 
@@ -61,7 +61,7 @@ class LoopPools:
         """
         Detach the copies from their originals, and return them.
         """
-        return [_copies(pool).pop(self) for pool in list(self._originals) if self in _copies(pool)]
+        return [copies_of(pool).pop(self) for pool in list(self._originals) if self in copies_of(pool)]
 
     async def _close_at_shutdown(self) -> AsyncIterator[None]:
         # A generator, because asyncio finalizes it while its loop can still close the connections.
@@ -82,12 +82,6 @@ def _pools_of_this_loop() -> LoopPools | None:
             by_loop.pop(closed).forget()
         by_loop[loop] = LoopPools()
     return by_loop[loop]
-
-
-def _copies(pool: Pool) -> dict[LoopPools, Pool]:
-    # Stored on the pool: a copy refers back to its engine, so a weak dictionary would never free either.
-    copies: dict[LoopPools, Pool] = vars(pool).setdefault("sqlqueue_copies", {})
-    return copies
 
 
 @cache

@@ -21,7 +21,8 @@ from .._database import database_of, failover_during, is_temporary
 from .._database.connections.addresses import Likeness
 from .._database.connections.sessions import producer_connection
 from .._database.dialects.orphans import mark, unmark
-from .._database.errors import is_serialization_failure
+from .._database.errors import is_lock_timeout, is_serialization_failure
+from .._database.heartbeats import overdue_workers
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.shards import has_row, leads_elsewhere
@@ -205,10 +206,25 @@ def _note_cause(run: HandlerRun, error: BaseException, transaction: sa.Transacti
     """
     is_conflict = any(is_serialization_failure(link) for link in chain(error))
     run.fault = Fault.FAILOVER if failover_during(transaction) else Fault.CONFLICT if is_conflict else None
+    if run.fault is None and any(map(is_lock_timeout, chain(error))) and _may_follow_lost_run(run):
+        run.fault = Fault.LOST_RUN
     # The row may have been renewed since the snapshot of a handler that has changed its isolation level, or it is in another database.
     if is_conflict or (isinstance(error, StaleDelivery) and len(run.members) <= 1):
         for job in run.members or [run.held]:
             job.delivery.learn(needs_lock=True)
+
+
+def _may_follow_lost_run(run: HandlerRun) -> bool:
+    """
+    Whether the transaction of a vanished worker may still hold locks. It is ended only some time after its lease.
+    """
+    if any(job.delivery.reclaimed_from is not None for job in run.members or [run.held]):
+        return True
+    with contextlib.suppress(Exception):
+        if run.host.store is not None:
+            ask = partial(run.host.store.read, overdue_workers)
+            return bool(ask() if run.in_thread is None else await_only(run.in_thread(ask)))
+    return False
 
 
 _ended_by_handler: WeakKeyDictionary[Session, bool] = WeakKeyDictionary()

@@ -22,6 +22,7 @@ __all__ = ["blame", "fault_of", "judge_undecrypted", "refuse", "retry_for_free",
 MAX_FREE_RETRIES = 10
 """A handler can cause a conflict or a failover's error every time, for example with a READ ONLY transaction."""
 DATABASE_DELAY = 1.0
+LOST_RUN_DELAY = 10.0  # with the free retries, longer than the locks of a vanished worker last with the default lease
 CONFLICT_BACKOFF = Exponential(base=0.1, cap=2, jitter=0.75)
 CONNECT_BACKOFF = Exponential(base=1, cap=60, jitter=0)
 KEY_BACKOFF = Exponential(base=1, cap=60, jitter=0.25)
@@ -30,6 +31,7 @@ WAIT_REASONS = {
     Fault.UNKNOWN: "failed call of its chunk",
     Fault.CONFLICT: "conflict with another transaction",
     Fault.FAILOVER: "failover",
+    Fault.LOST_RUN: "lock timeout beside a vanished worker",
     Fault.NO_CONNECTION: "lack of connections",
 }
 
@@ -47,7 +49,7 @@ def blame(registry: Registry, deliveries: Sequence[Delivery], cause: Fault | Non
     Decide whose fault the error of one call was.
 
     Args:
-        cause: a conflict, a failover or a lack of connections, if the error came from one.
+        cause: a conflict, a failover, a lost run or a lack of connections, if the error came from one.
     """
     if cause is None or not all(_may_retry_for_free(registry, one, cause) for one in deliveries):
         return fault_of(len(deliveries))
@@ -86,8 +88,8 @@ def retry_for_free(
     for one in deliveries:
         one.learn(free_retries=one.findings.free_retries + 1)
         one.wait_reason = WAIT_REASONS[fault]
-    if delay is None and fault is Fault.FAILOVER:
-        delay = DATABASE_DELAY
+    if delay is None and fault in (Fault.FAILOVER, Fault.LOST_RUN):
+        delay = DATABASE_DELAY if fault is Fault.FAILOVER else LOST_RUN_DELAY
     elif delay is None:
         count = max(one.findings.free_retries for one in deliveries)
         delay = delay_after(CONNECT_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(deliveries[0].name), count)

@@ -21,13 +21,15 @@ class Fault(Enum):
     """The database has rolled back the handler's transaction in favour of another."""
     FAILOVER = auto()
     """The server of the handler's transaction is no longer the primary."""
+    LOST_RUN = auto()
+    """The handler's wait for a lock has timed out, while a vanished worker may still have held it."""
     NO_CONNECTION = auto()
     """The handler has started, and then could not open a connection."""
     QUEUE = auto()
     """The queue could not start the handler."""
 
 
-EXCUSED = (Fault.CONFLICT, Fault.FAILOVER, Fault.NO_CONNECTION, Fault.QUEUE)
+EXCUSED = (Fault.CONFLICT, Fault.FAILOVER, Fault.LOST_RUN, Fault.NO_CONNECTION, Fault.QUEUE)
 """The handler's error is retried for free, whatever it is."""
 
 

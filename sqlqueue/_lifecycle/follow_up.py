@@ -10,18 +10,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
 from .._database import MAX_IDS_PER_STATEMENT, first_line
-from .._database.connections.transactions import Run
 from .._database.schema import Query, Tables, built_once
 from .._telemetry.logs import log
 from .._waiting.admission import Admission
 from .._waiting.cancelled import cancelled_leases
 from .._waiting.limit_rows import limits_in_use
 from .._waiting.limits import stalled_limits
+from .._waiting.locked_keys import Kind, LockedKeys
 from .._waiting.turns import stalled_turns
 from .._workflows.counts import unfolded_batches
 from .batches import fold_batch
@@ -35,32 +35,38 @@ class Stall(NamedTuple):
     Something that waits although it need not. A busy queue shows these for a moment all the time.
     """
 
-    kind: Literal["turn", "limit", "batch"]
+    kind: Kind
     key: Any
     state: int
     """Changes when it makes progress."""
 
 
-def follow_up(write: Run, tables: Tables, work: FollowUp) -> bool:
+def follow_up(locked: LockedKeys, tables: Tables, work: FollowUp) -> bool:
     """
     Do it in short transactions. Errors are logged. Returns whether more jobs may be due now.
     """
 
     def hand_on(connection: sa.Connection) -> bool:
-        admission = Admission(connection, tables)
+        admission = Admission(connection, tables, locked)
         admission.recheck(work.keys)
         return bool(admission.flush(work.wake_at_least)[0])
+
+    def fold(connection: sa.Connection, id: int) -> int | None:
+        if ("batch", id) in locked.keys:
+            return None
+        with locked.locking(connection, "batch", [id]):
+            return fold_batch(connection, tables, id)
 
     has_changed = work.has_woken
     if work.keys:
         with _logging_errors():
-            has_changed |= write(hand_on)
+            has_changed |= locked.write(hand_on)
     batches = set(work.batches)
     while batches:
         parents = set()
         for id in sorted(batches, reverse=True):
             with _logging_errors():  # one that cannot be read must not keep the others waiting
-                parents.add(write(partial(fold_batch, tables=tables, id=id)))
+                parents.add(locked.write(partial(fold, id=id)))
                 has_changed = True
         batches = {id for id in parents if id is not None}
     return has_changed

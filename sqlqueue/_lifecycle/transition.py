@@ -22,6 +22,7 @@ from .._jobs.registry import Registry
 from .._jobs.workflows import Workflow
 from .._unique.freeing import FreedKeys, free_keys
 from .._waiting.admission import Admission, Keys
+from .._waiting.locked_keys import LockedKeys
 from .._workflows.chains import read_chains
 from .._workflows.counts import count_endings
 from .enqueue import enqueue
@@ -64,12 +65,15 @@ class Transition:
 
     Args:
         place: where to read the row, if it is about a single job. See `checked_place`.
+        locked: see `Admission`.
     """
 
-    def __init__(self, connection: sa.Connection, tables: Tables, registry: Registry, place: str | None = None) -> None:
+    def __init__(
+        self, connection: sa.Connection, tables: Tables, registry: Registry, place: str | None = None, locked: LockedKeys | None = None
+    ) -> None:
         self.connection = connection
         self.tables = tables
-        self.admission = Admission(connection, tables)
+        self.admission = Admission(connection, tables, locked)
         self.registry = registry
         self.place = place
         self._batches: set[int] = set()

@@ -46,6 +46,8 @@ class Host(Protocol):
     store: Store | None = None
     """Where checkpoints and built-in middleware write."""
     shard: str | None = None
+    worker: str | None = None
+    """The name of a real worker. The sessions of its jobs are marked with it."""
     is_stopping: bool = False
     is_child: bool = False
     """Its process may be killed in the middle of a run."""

@@ -5,7 +5,8 @@ Decides which claimed jobs may run, parks the others, and brings back those for 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -18,6 +19,7 @@ from .cancelled import cancelled_leases
 from .limit_rows import has_lease
 from .limits import Limits
 from .lines import lock_backlog
+from .locked_keys import Kind, LockedKeys
 from .parking import mark_abandoned, park, unpark
 from .turns import Turns
 
@@ -42,9 +44,13 @@ class Admission:
     What one transaction does to turns and limits. Change the job rows first, and call `flush` last.
 
     All keys are locked in one step and in sorted order, turns before limits, so that two transactions do not deadlock.
+
+    Args:
+        locked: if the transaction is one of its `write`. Then locked keys are not handed on, and the caller has to leave out their jobs.
     """
 
-    def __init__(self, connection: sa.Connection, tables: Tables) -> None:
+    def __init__(self, connection: sa.Connection, tables: Tables, locked: LockedKeys | None = None) -> None:
+        self.locked = locked
         self._connection = connection
         self._tables = tables
         # Not cached: it has to be read after the job whose absence it explains.
@@ -104,6 +110,9 @@ class Admission:
         Lock the keys of these jobs, these limits, and all keys that were left since the last call.
         """
         left, self._left = self._left, Keys()
+        if self.locked is not None and (locked := self.locked.keys):
+            left.order -= {key for kind, key in locked if kind == "turn"}
+            left.limits -= {key for kind, key in locked if kind == "limit"}
         sizes = dict.fromkeys(left.limits, 0)
         for limit in {*limits, *(limit for delivery in claimed for limit in delivery.limits)}:
             sizes[limit.key] = max(limit.size, sizes.get(limit.key, 0))
@@ -114,9 +123,14 @@ class Admission:
                 wanted.add(delivery.ordered_by)
                 self._note_id(delivery.id, delivery.ordered_by)
         if wanted or left.order:
-            self._turns.lock(wanted, left.order, lowest=self._lowest, settled={id for id, _ in self._settled}, exist=exist)
+            with self._locking("turn", wanted | left.order):
+                self._turns.lock(wanted, left.order, lowest=self._lowest, settled={id for id, _ in self._settled}, exist=exist)
         if sizes:
-            self._limits.lock(sizes, settled=self._settled, exist=exist)
+            with self._locking("limit", sizes):
+                self._limits.lock(sizes, settled=self._settled, exist=exist)
+
+    def _locking(self, kind: Kind, keys: Collection[str]) -> AbstractContextManager[None]:
+        return nullcontext() if self.locked is None else self.locked.locking(self._connection, kind, keys)
 
     def park_if_blocked(self, delivery: Delivery) -> bool:
         """

@@ -56,7 +56,7 @@ class ChangeListener:
         if self.is_listening or self._clock() < self._retry_at or not isinstance(self.wakeup, SocketWakeup):
             return False
         try:
-            with self._outages.asking():
+            with self._outages.asking("listen"), self._database.deadline():
                 if self._watch is None:
                     engine, tables = self._database.engine, self._database.tables
                     with outside_the_pool():
@@ -120,7 +120,8 @@ class ChangeListener:
         if self._watch is None or self._watch.connection is None or lane is None or not request.limit:
             return []
         try:
-            return self._source.claim_announced(self._watch.connection, lane, request)
+            with self._database.deadline(self._watch.connection):
+                return self._source.claim_announced(self._watch.connection, lane, request)
         except Exception as error:
             self._lose(error)
             return []
@@ -131,8 +132,9 @@ class ChangeListener:
         """
         if self._watch is not None:
             if self._watch.connection is not None:
-                set_asleep(self._watch.connection, self._database.tables, self._settings.name, asleep=is_idle)
-                self._watch.connection.commit()
+                with self._database.deadline(self._watch.connection):
+                    set_asleep(self._watch.connection, self._database.tables, self._settings.name, asleep=is_idle)
+                    self._watch.connection.commit()
             self.is_listening = is_idle
 
     def _lose(self, error: Exception) -> None:

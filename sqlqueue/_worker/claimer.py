@@ -96,7 +96,7 @@ class Claimer:
         listener.give_way()
         request = self._intake.begin_claim(claim.free, claim.prefetch, best_effort=True, max_jobs=load.jobs_left)
         try:
-            with self._outages.asking():
+            with self._outages.asking("claim"):
                 deliveries, was_announced = self._lease(request, announced_first=claim.announced)
             if not deliveries and settings.stop_when_empty and self._is_empty():
                 self._finish("empty")
@@ -137,7 +137,7 @@ class Claimer:
         """
         Whether no job is due, and none is held here or follows from one that was.
         """
-        if not self._settler.is_idle:
+        if not self._settler.is_idle or self._consumer.locked.keys:
             return False
         due_in = self._consumer.source.due_in(self._settings.queues)
         return (due_in is None or due_in > 0) and not self._consumer.repairs.repair()

@@ -56,7 +56,7 @@ class WorkerHost(Host):
         on_stuck: Callable[[Delivery], None] = lambda delivery: None,
     ) -> None:
         self.store, self.shard = parts.database.store, parts.database.shard
-        self._name = settings.name
+        self.worker = self._name = settings.name
         self._parts = parts
         self._registry, self._listeners = parts.registry, parts.listeners
         self._renew = renew

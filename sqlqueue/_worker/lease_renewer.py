@@ -84,7 +84,7 @@ class LeaseRenewer:
             progress = {id: said for id, held in noted.items() if (said := held.progress) is not None}
             started = {id: held.started for id, held in noted.items() if held.started is not None and held.outcome is None}
             asked, notes = self._clock(), Notes(progress, started, self._clock)
-            with self._outages.asking():
+            with self._outages.asking("renew"):
                 renewed, lost = renew_leases(self._database, [held.lease for held in part], self._lease, notes)
             for id in renewed:
                 group[id].confirm(asked)

@@ -1,5 +1,5 @@
 """
-Periodic work: the worker's heartbeat, unused connections, expired keys, and the rows of workers that were killed.
+Periodic work: statistics, repairs, and the cleaning of tables.
 """
 
 from __future__ import annotations
@@ -9,10 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 
-import sqlalchemy as sa
-
 from .._admin.pruning import prune_failed, prune_finished, prune_keys, prune_statistics
-from .._admin.workers import delete_dead_workers, deregister_worker, register_worker, write_heartbeat
 from .._database.controls import delete_old_controls
 from .._database.queue_database import QueueDatabase
 from .._finished.statistics import write_tallies
@@ -20,37 +17,33 @@ from .._schedules.declared_rows import delete_old_schedules
 from .._unique.freeing import LONGEST_AGO
 from .._waiting.cancelled import delete_ended_leases
 from .._workflows.batches import delete_old_batches
-from .change_listener import ChangeListener
+from .heartbeat import HEARTBEAT
 from .in_flight import InFlight
 from .periodic import Task
 from .repairer import REPAIR_EVERY, Repairer
-from .settings import Settings
+from .vanished_workers import VanishedWorkers
 
 __all__ = ["Maintenance"]
 
-HEARTBEAT, STATISTICS, PRUNING, CLEANING = 10.0, 10.0, 10.0, 60.0  # seconds between two runs of a task
+STATISTICS, PRUNING, CLEANING = 10.0, 10.0, 60.0  # seconds between two runs of a task
 STEP_PAUSE = 0.02  # between two steps of a task, so that others get at SQLite's write lock
-MAX_LISTED = 100
 
 
 @dataclass(eq=False)
 class Maintenance:
     """
-    The tasks that keep the worker's row fresh and the tables small.
+    The tasks that keep the tables small and correct.
     """
 
-    _settings: Settings
     _database: QueueDatabase
     _in_flight: InFlight
-    _listener: ChangeListener
     _expired_since: datetime = LONGEST_AGO
 
-    def tasks(self, repairer: Repairer, keep_failed: float | None) -> list[Task]:
+    def tasks(self, repairer: Repairer, vanished: VanishedWorkers, keep_failed: float | None) -> list[Task]:
         database = self._database
         tasks = [
-            Task("heartbeat", HEARTBEAT, self._write_heartbeat),
             Task("expired keys", CLEANING, _in_steps(self._delete_expired_keys)),
-            Task("dead workers", CLEANING, partial(self._write, delete_dead_workers)),
+            Task("dead workers", HEARTBEAT, vanished.run),
             Task("repair", REPAIR_EVERY, repairer.run),
             Task("leases of cancelled jobs", CLEANING, partial(self._write, delete_ended_leases)),
             Task("history", STATISTICS, self.write_history),
@@ -63,28 +56,6 @@ class Maintenance:
         if keep_failed is not None:
             tasks.append(Task("old failed jobs", PRUNING, _in_steps(partial(prune_failed, database, keep_failed))))
         return tasks
-
-    def register(self) -> None:
-        self._write(register_worker, self._settings.name, self._settings.queues)
-
-    def deregister(self) -> None:
-        self._write(deregister_worker, self._settings.name)
-
-    def _write_heartbeat(self) -> None:
-        """
-        Say that the worker is alive, and what it runs. If others took it for dead, it registers again.
-        """
-        self._database.shrink_pools()
-        settings = self._settings
-        started = sorted((held.started, held.label) for held in self._in_flight.running() if held.started is not None)
-        running = dict(label for _, label in started[:MAX_LISTED])
-
-        def write(connection: sa.Connection) -> None:
-            tables = self._database.tables
-            if not write_heartbeat(connection, tables, settings.name, running, self._in_flight.counts.total()):
-                register_worker(connection, tables, settings.name, settings.queues, asleep=self._listener.is_listening)
-
-        self._database.write(write)
 
     def write_history(self) -> None:
         if recent := self._in_flight.take_recent():

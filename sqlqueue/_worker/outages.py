@@ -1,5 +1,5 @@
 """
-How long a worker goes on trying while its database fails.
+Whether a worker can do its work, and how long it goes on trying while its database fails.
 """
 
 from __future__ import annotations
@@ -7,6 +7,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Literal, NamedTuple, TypeAlias
 
 from .._database import ErrorKind, first_line, kind_of
 from .._database.advice import unusable
@@ -18,40 +19,86 @@ __all__ = ["LONGEST_OUTAGE", "REMINDER", "OutageMonitor"]
 
 LONGEST_OUTAGE = 300.0  # without one successful statement
 REMINDER = 60.0  # after which trouble that goes on is logged again
+UNHEALTHY_AFTER = 45.0  # seconds without a success of one duty. A connection that was silent is replaced well before
+RETRIED_WITHIN = 10.0  # a duty that has failed and is not tried again has nothing left to do
+
+Duty: TypeAlias = Literal["start", "claim", "listen", "renew", "settle"]
+
+
+class _Failure(NamedTuple):
+    since: float
+    last: float
+    reason: str
+    is_conflict: bool
 
 
 class OutageMonitor:
     """
-    Knows whether the database answers, and gives up when it has been away for too long.
+    Knows for each duty of a worker whether the database answers, so that the success of one does not hide the failure of another. Gives up
+    when none has succeeded for too long.
     """
 
     def __init__(self, patience: float, clock: Callable[[], float]) -> None:
         self._clock = clock
         self.patience = patience
         """Seconds that a database may be away before the worker ends; infinite for a worker inside another program."""
-        self.trouble: str | None = None
-        """What keeps the worker from working at present, and what to do about it."""
         self.lacks_connections = False
         """The worker or a job could not connect. The listener resets it."""
         self._failing_since: float | None = None
         self._answered = self._clock()
-        self._asking: dict[object, float] = {}
+        self._asking: dict[object, tuple[Duty, float]] = {}
+        self._failures: dict[Duty, _Failure] = {}
         self._logged: dict[ErrorKind, float] = {}
+        self._reminded = -math.inf
 
     @contextmanager
-    def asking(self) -> Iterator[None]:
+    def asking(self, duty: Duty) -> Iterator[None]:
         """
         The caller waits for an answer of the database inside the block. Without an error the block counts as an answer.
         """
-        self._asking[caller := object()] = self._clock()
+        began = self._clock()
+        if (failure := self._failures.get(duty)) is not None and began - failure.last > RETRIED_WITHIN:
+            self._failures.pop(duty, None)
+        self._asking[caller := object()] = duty, began
         try:
             yield
+        except Exception as error:
+            self._note_failure(duty, began, error)
+            raise
         finally:
             del self._asking[caller]
-        self._failing_since = self.trouble = None
-        self._answered = self._clock()
+        self._failures.pop(duty, None)
+        self._failing_since, self._answered = None, self._clock()
         if self.patience < math.inf:
             self.patience = LONGEST_OUTAGE
+
+    def _note_failure(self, duty: Duty, began: float, error: Exception) -> None:
+        if duty != "listen":  # polls find jobs too
+            is_conflict = not isinstance(error, UnusableDatabase) and kind_of(error) is ErrorKind.CONFLICT
+            reason = str(error if isinstance(error, UnusableDatabase) else unusable(error))
+            before = self._failures.get(duty)
+            self._failures[duty] = _Failure(began if before is None else before.since, self._clock(), reason, is_conflict)
+
+    @property
+    def trouble(self) -> str | None:
+        """
+        What keeps the worker from working at present, and what to do about it.
+        """
+        return next((failure.reason for failure in self._current_failures().values() if not failure.is_conflict), None) or self.lasting
+
+    @property
+    def lasting(self) -> str | None:
+        """
+        What has kept the worker from one of its duties for so long that it is not healthy.
+        """
+        stalls = [(failure.since, duty, failure.reason) for duty, failure in self._current_failures().items()]
+        stalls += [(began, duty, "the database does not answer") for duty, began in list(self._asking.values())]
+        since, duty, reason = min(stalls, default=(math.inf, "", ""))
+        return f"it cannot {duty}: {reason}" if self._clock() - since > UNHEALTHY_AFTER else None
+
+    def _current_failures(self) -> dict[Duty, _Failure]:
+        now, asking = self._clock(), {duty for duty, _ in list(self._asking.values())}
+        return {duty: one for duty, one in dict(self._failures).items() if duty in asking or now - one.last <= RETRIED_WITHIN}
 
     def limit_patience(self) -> None:
         """
@@ -73,8 +120,6 @@ class OutageMonitor:
             kind, verdict = ErrorKind.UNSUPPORTED, UnusableDatabase(*error.args)
         else:
             kind, verdict = kind_of(error), unusable(error)
-        if kind is not ErrorKind.CONFLICT:
-            self.trouble = str(verdict)
         # Counted from the first failure: a worker that had nothing to ask for an hour has not been without an answer.
         since = self._failing_since = now if self._failing_since is None else self._failing_since
         if self.patience < math.inf:
@@ -88,14 +133,15 @@ class OutageMonitor:
 
     def check(self) -> None:
         """
-        Look whether threads have been waiting for an answer for too long. Sends nothing to the database.
+        Log lasting trouble, and look whether threads have been waiting for an answer for too long. Sends nothing to the database.
 
         Raises:
             UnusableDatabase: no thread has had an answer for too long.
         """
         now = self._clock()
-        since = min(list(self._asking.values()), default=now)
-        if now - max(since, self._answered) > LONGEST_OUTAGE:
-            self.trouble = f"no statement has succeeded for {LONGEST_OUTAGE:g} s: the database does not answer"
-            if self.patience < math.inf:
-                raise UnusableDatabase(self.trouble)
+        if now - self._reminded >= REMINDER and (lasting := self.lasting) is not None:
+            self._reminded = now
+            log.error("the worker is not healthy: %s", lasting)
+        since = min((began for _, began in list(self._asking.values())), default=now)
+        if now - max(since, self._answered) > LONGEST_OUTAGE and self.patience < math.inf:
+            raise UnusableDatabase(f"no statement has succeeded for {LONGEST_OUTAGE:g} s: the database does not answer")

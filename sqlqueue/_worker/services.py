@@ -20,6 +20,7 @@ from ..events import WorkerStopping
 from .change_listener import ChangeListener
 from .claimer import Claimer
 from .ended_jobs import EndedJobs
+from .heartbeat import HEARTBEAT, Heartbeat
 from .host import WorkerHost
 from .in_flight import InFlight
 from .intake import Intake
@@ -35,6 +36,7 @@ from .settler import Settler
 from .slots import Slots
 from .startup import start_up
 from .steering import STEER_EVERY, Steering
+from .vanished_workers import VanishedWorkers
 
 __all__ = ["Services"]
 
@@ -44,8 +46,8 @@ SCHEDULE_JITTER = 0.2
 
 class Services:
     """
-    `claimer`, `settler`, `renewer`, `steering`, `maintenance` and `scheduling` each have `step(now)`, which returns its next deadline.
-    Whoever calls those and serves `slots` is the worker: the supervisor's threads, `queue.drain()`, or a simulation.
+    `claimer`, `settler`, `renewer`, `steering`, `heartbeat`, `maintenance` and `scheduling` each have `step(now)`, which returns its next
+    deadline. Whoever calls those and serves `slots` is the worker: the supervisor's threads, `queue.drain()`, or a simulation.
 
     Args:
         patience: seconds for which the database may be away at the start.
@@ -88,11 +90,15 @@ class Services:
         restart = restart or partial(self.stop, "restart")
         self.controls = Steering(database, consumer.lanes, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs))
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
-        self.chores = Maintenance(settings, database, in_flight, listener)
-        # Three loops: a pause must take effect within two seconds and a schedule on time, while maintenance can wait for a lock.
+        self.chores = Maintenance(database, in_flight)
+        self._row = Heartbeat(settings, database, in_flight, listener, outages)
+        # Four loops: a pause must take effect within two seconds, a schedule and a heartbeat on time. Maintenance can wait for a lock.
         self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
         self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
-        self.maintenance = Periodic(environment, self.chores.tasks(Repairer(consumer.repairs, clock, wakeup.set), parts.keep_failed))
+        self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT, self._row.beat)])
+        self.vanished = VanishedWorkers(database, clock)
+        repairer = Repairer(consumer.repairs, clock, wakeup.set)
+        self.maintenance = Periodic(environment, self.chores.tasks(repairer, self.vanished, parts.keep_failed))
 
     @property
     def is_claiming(self) -> bool:
@@ -106,6 +112,7 @@ class Services:
             UnusableDatabase: it cannot be reached in time, or cannot be used.
         """
         parts = self._parts
+        parts.database.watch_jobs(parts.database.source)
         self.has_started = start_up(
             self._settings, parts.database, parts.registry, emit=self.emit, outages=self.outages, stop=self.stopping
         )
@@ -118,7 +125,7 @@ class Services:
         return self.scheduler.try_to_run(self.stopping) + self._random() * SCHEDULE_JITTER
 
     def register(self) -> None:
-        self.maintenance.attempt("register", self.chores.register)
+        self.heartbeat.attempt("register", self._row.register)
 
     @contextlib.contextmanager
     def claiming(self) -> Iterator[None]:
@@ -169,10 +176,10 @@ class Services:
 
     def deregister(self) -> None:
         """
-        After the last step of `maintenance`.
+        After the last step of `heartbeat`.
         """
-        self.maintenance.attempt("history", self.chores.write_history)
-        self.maintenance.attempt("deregister", self.chores.deregister)
+        self.heartbeat.attempt("history", self.chores.write_history)
+        self.heartbeat.attempt("deregister", self._row.deregister)
 
     def withdraw_schedules(self) -> None:
         """

@@ -156,7 +156,7 @@ class Settler:
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
             if settlements:
-                with self._outages.asking():
+                with self._outages.asking("settle"):
                     results = self._write(settlements, is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
             self._emit(SettlementFailed, jobs=len(settlements))

@@ -50,7 +50,7 @@ def start_up(
     """
     while not stop.is_set():
         try:
-            with outages.asking():
+            with outages.asking("start"):
                 label = database.read(lambda connection: _check_tables(connection, database.tables))
                 _check_server(database)
                 _check_factory(settings, database, registry)
@@ -138,7 +138,7 @@ def _check_factory(settings: Settings, database: QueueDatabase, registry: Regist
 
 def _check_server(database: QueueDatabase) -> None:
     try:
-        with database.engine.connect() as connection:
+        with database.deadline(), database.engine.connect() as connection:
             obstacle = find_obstacle(connection, database.tables)
             if obstacle is None and (risk := find_unsafe_commits(connection, database.tables)) is not None:
                 log.warning("%s; %s", *risk)

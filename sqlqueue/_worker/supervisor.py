@@ -92,7 +92,8 @@ class Supervisor:
         self._renewing = self._thread("renew", partial(self._repeat, services.renewer.step))
         self._periodic = [
             self._thread("steer", partial(self._repeat, services.steering.step)),
-            self._thread("maintain", partial(self._repeat, services.maintenance.step, then=services.deregister)),
+            self._thread("heartbeat", partial(self._repeat, services.heartbeat.step, then=services.deregister)),
+            self._thread("maintain", partial(self._repeat, services.maintenance.step)),
             self._thread("schedule", partial(self._repeat, services.scheduling.step, then=services.withdraw_schedules)),
         ]
         self._running = [self._thread(f"slot-{number + 1}", self._serve_slot) for number in range(settings.concurrency)]
@@ -301,6 +302,7 @@ class Supervisor:
         for thread in (self._renewing, *self._periodic, *(self._running if is_clean else ())):
             if thread.ident is not None:  # it was started
                 thread.join(max(until - time.monotonic(), 0.0))
+        self._database.stop_watching()
 
 
 def _step_while(condition: Callable[[], bool], step: Callable[[float], float], sleep: Callable[[float], object]) -> None:

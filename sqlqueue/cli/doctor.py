@@ -23,6 +23,7 @@ from .._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kin
 from .._database.connections.addresses import is_same_database
 from .._database.connections.limits import connection_limit
 from .._database.schema import Tables
+from .._database.session_check import Note, examine_sessions
 from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._queue import Queue, parts_of
 from .._schedules.declared_rows import find_conflicts
@@ -52,7 +53,10 @@ def doctor() -> None:
     Exits 1 if there is something. With --app it also knows the jobs of your code.
     """
     queue = open_queue()
-    findings = list(_examine(queue))
+    found = list(_examine(queue))
+    findings = [one for one in found if not isinstance(one, Note)]
+    for fact, advice in (one for one in found if isinstance(one, Note)):
+        click.echo(f"note: {fact}\n    {advice}")
     add_to_total("problems", len(findings))
     for problem, remedy in findings:
         click.echo(f"{printable(problem)}\n    {printable(remedy)}")
@@ -103,6 +107,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
     if isinstance(source, sa.Engine) and isinstance(source.pool, sa.QueuePool) and not source.dialect.is_async:
         yield from _examine_pool(source)
     yield from _examine_connections(queue)
+    yield from examine_sessions(parts_of(queue).database)
     yield from _examine_jobs(queue, moment)
     yield from _examine_schemas(queue)
     yield from _examine_shards(queue)
@@ -175,6 +180,9 @@ def _examine_connections(queue: Queue) -> Iterator[Finding]:
 
 def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
     workers = [worker for worker in queue.workers() if worker.alive]
+    for worker in workers:
+        if worker.trouble is not None:
+            yield f"worker {worker.name} is alive, but {worker.trouble}", "read its log, and restart it if the other workers are healthy"
     watched = {name for worker in workers for name in worker.queues}
     everything = any(not worker.queues for worker in workers)
     paused = queue.paused()

@@ -13,15 +13,16 @@ import click
 
 from .._admin.job_queries import QueueStats, by_state
 from .._admin.states import QUEUED
+from .._admin.workers import WorkerInfo
 from .._consumer.consumer import host_name
 from .._queue import Queue, parts_of
-from .._worker.maintenance import MAX_LISTED
+from .._worker.heartbeat import MAX_LISTED
 from .app import Failure, main, open_queue, takes_database
 from .job_options import takes_json
 from .output import add_to_total, cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
 
 MOST_BATCHES, MOST_RUNNING = 10, 20
-WATCH_PAUSE = 2.0
+WATCH_PAUSE, MAX_WATCH_PAUSE = 2.0, 60.0
 
 
 @main.command()
@@ -89,7 +90,7 @@ def _watch(queue: Queue, height: int) -> None:
     took = 0.0
     with suppress(KeyboardInterrupt):
         while True:
-            time.sleep(max(WATCH_PAUSE, 5 * took))  # counting a long backlog must not keep the database busy
+            time.sleep(min(max(WATCH_PAUSE, 5 * took), MAX_WATCH_PAUSE))  # counting a long backlog must not keep the database busy
             began = time.monotonic()
             found = {worker.name: worker for worker in queue.workers() if worker.alive}
             for name, worker in found.items():
@@ -126,7 +127,7 @@ def workers(as_json: bool) -> None:
             ", ".join(worker.queues) or "all",
             worker.version,
             format_age((moment - worker.since).total_seconds()),
-            f"{format_age((moment - worker.heartbeat).total_seconds())} ago{'' if worker.alive else ': dead'}",
+            f"{format_age((moment - worker.heartbeat).total_seconds())} ago{_condition(worker)}",
             ", ".join(f"{id} {name}" for id, name in worker.running.items()) or "-",
         )
         for worker in found
@@ -134,11 +135,15 @@ def workers(as_json: bool) -> None:
     print_lines(table(("worker", "queues", "version", "up", "heartbeat", "running"), rows) if rows else ["no workers"])
 
 
+def _condition(worker: WorkerInfo) -> str:
+    return ": dead" if not worker.alive else f": {printable(worker.trouble)}" if worker.trouble else ""
+
+
 @main.command()
 @takes_database
 def health() -> None:
     """
-    Exit 0 if a worker of this host is alive, for the health check of a container.
+    Exit 0 if a worker of this host is alive and can work, for the health check of a container.
 
     With shards, one is enough: a restart for a shard that is down would stop the others.
     """
@@ -148,4 +153,6 @@ def health() -> None:
     if not any(worker.alive for worker in here):
         last = f": the last one was heard of at {format_time(here[-1].heartbeat)}" if here else ""
         raise Failure(f"no worker of {host} is alive{last}")
+    if all(worker.trouble for worker in here if worker.alive):
+        raise Failure(next(f"worker {worker.name} is alive, but {printable(worker.trouble or '')}" for worker in here if worker.alive))
     click.echo("healthy")

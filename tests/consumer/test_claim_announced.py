@@ -198,7 +198,7 @@ def test_it_is_read_committed_whatever_the_server_s_default(queue: Queue, observ
 def asleep(queue: Queue, **options: Any) -> Iterator[SteppedWorker]:
     """An idle worker that listens, and does nothing but claim, run and settle."""
     with SteppedWorker(queue, "default", listens=True, **options) as worker:
-        worker.stalled = {"maintenance", "steering", "scheduling"}
+        worker.stalled = {"heartbeat", "maintenance", "steering", "scheduling"}
         worker.advance(5)
         yield worker
 

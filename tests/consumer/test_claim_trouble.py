@@ -52,7 +52,7 @@ def test_a_worker_takes_the_next_job_after_any_trouble_that_passes(
 
     makers = kinds(observer)
     with SteppedWorker(queue) as worker:
-        worker.stalled = {"maintenance", "steering", "scheduling"}  # so that it is a claim that meets the trouble
+        worker.stalled = {"heartbeat", "maintenance", "steering", "scheduling"}  # so that it is a claim that meets the trouble
         for make in makers:
             push(queue, "note")
             with at_statement(own_database(queue).engine, Trap(raising(make), times=times), "UPDATE") as trap:

@@ -53,7 +53,7 @@ def test_a_worker_after_a_slow_search_for_lanes(queue):
     queue.job(name="third")(lambda: None)
     push(queue, "first")
     worker = SteppedWorker(queue, stop_when_empty=True)
-    worker.stalled = {"maintenance", "steering", "scheduling"}
+    worker.stalled = {"heartbeat", "maintenance", "steering", "scheduling"}
     with slow_statements(queue, worker, 0.1):
         assert worker.run() == {"done": 3}
 

@@ -92,7 +92,7 @@ def test_a_settlement_of_n(queue: Queue, observer: Engine, kind: ServerKind, out
 
 def test_an_idle_minute(queue: Queue, kind: ServerKind) -> None:
     with SteppedWorker(queue, ("default", "mail"), listens=True) as worker, statements_of(own_database(queue).engine) as sent:
-        worker.stalled = {"maintenance", "steering", "scheduling"}
+        worker.stalled = {"heartbeat", "maintenance", "steering", "scheduling"}
         worker.advance(MINUTE)
         first = len(sent)
         worker.advance(MINUTE)

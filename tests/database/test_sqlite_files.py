@@ -52,7 +52,7 @@ def test_a_file_that_cannot_be_written_is_named_as_such(tmp_path: Path) -> None:
     push(queue_in(file, "delete"), "noop")
     queue = Queue(f"sqlite:///file:{file}?mode=ro&uri=true")
     worker = SteppedWorker(queue)
-    worker.stalled = {"maintenance", "steering", "scheduling"}
+    worker.stalled = {"heartbeat", "maintenance", "steering", "scheduling"}
     with pytest.raises(UnusableDatabase, match=r"no statement has succeeded .*readonly database"):
         worker.run()
     queue.close()

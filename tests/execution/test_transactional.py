@@ -511,7 +511,7 @@ LEVELS = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
 def renewing_worker(queue: Queue) -> SteppedWorker:
     """While its handler calls `advance`, it does nothing but renew."""
     worker = SteppedWorker(queue, stop_when_empty=True, concurrency=1, lease=LEASE)
-    worker.stalled = {"maintenance", "steering", "scheduling"}
+    worker.stalled = {"heartbeat", "maintenance", "steering", "scheduling"}
     return worker
 
 

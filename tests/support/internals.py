@@ -289,6 +289,7 @@ __all__ = [
     "transactions",
     "unique_keys",
     "wakeups",
+    "watch_quickly",
 ]
 
 
@@ -412,6 +413,12 @@ def outage_clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     monitor = outages.OutageMonitor
     monkeypatch.setattr("sqlqueue._worker.services.OutageMonitor", lambda most, clock: monitor(most, lambda: clock() + sum(skipped)))
     return skipped
+
+
+def watch_quickly(queue: Queue) -> Queue:
+    """Let the queue ask the server about a connection after 3 s of silence, and give up its own after 4."""
+    own_database(queue)._configured().silence.tick = 0.5
+    return queue
 
 
 def services_for(worker: Worker, environment: Environment, **options: Any) -> Services:

@@ -14,7 +14,7 @@ from typing import Any
 from sqlqueue import Queue, Worker
 from tests.support.internals import Environment, SocketWakeup, Wakeup, services_for
 
-SERVICES = ("settler", "renewer", "steering", "claimer", "scheduling", "maintenance")
+SERVICES = ("settler", "renewer", "steering", "claimer", "scheduling", "heartbeat", "maintenance")
 MAX_STEPS = 1_000_000
 
 
@@ -99,10 +99,12 @@ class SteppedWorker:
 
     def maintain(self, seconds: float) -> None:
         """Skip so much time, and do the maintenance that is due by then. `advance` would poll all the while."""
-        self.step("maintenance")  # its first step starts the intervals
+        for name in ("heartbeat", "maintenance"):
+            self.step(name)  # its first step starts the intervals
         self.now += seconds
-        while self.deadlines["maintenance"] <= self.now:
-            self.step("maintenance")
+        for name in ("heartbeat", "maintenance"):
+            while self.deadlines[name] <= self.now:
+                self.step(name)
 
     def run_until(self, condition: Callable[[], Any], within: float = 600.0) -> None:
         assert self._run(self.now + within, condition), f"it did not come true within {within} s of the worker's clock"

@@ -237,7 +237,7 @@ def test_what_another_worker_hands_back_wakes_one_that_sleeps(runs: Runs) -> Non
 @pytest.mark.databases("postgresql", "sqlite")
 def test_a_delayed_push_shortens_the_pause(runs: Runs, engine: Engine) -> None:
     with asleep(runs.queue, poll_max=HOUR) as worker:
-        worker.stalled |= {"steering", "scheduling", "maintenance"}
+        worker.stalled |= {"steering", "scheduling", "heartbeat", "maintenance"}
         worker.now += HOUR  # after so much silence, the next poll comes in half an hour
         worker.advance(0)
         from_elsewhere(engine, runs.queue, delay=600)
@@ -638,7 +638,7 @@ def test_a_look_in_vain_is_one_statement_and_the_pauses_grow(queue: Queue, liste
     polls: list[float] = []
     queue.on(WorkerLooping)(lambda event: polls.append(worker.now))
     with SteppedWorker(queue, ("default", "mail"), listens=listens) as worker:
-        worker.stalled |= {"steering", "scheduling", "maintenance"}
+        worker.stalled |= {"steering", "scheduling", "heartbeat", "maintenance"}
         worker.advance(0)
         polls.clear()
         with statements_of(own_database(queue).engine) as sent:

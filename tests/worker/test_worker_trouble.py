@@ -472,7 +472,7 @@ def test_trouble_that_goes_on_is_told_once(queue: Queue, caplog: pytest.LogCaptu
 
     monkeypatch.setattr(JobSource, "claim", away)
     with SteppedWorker(queue, is_embedded=True) as worker:
-        worker.stalled |= {"steering", "scheduling", "maintenance"}
+        worker.stalled |= {"steering", "scheduling", "heartbeat", "maintenance"}
         for seconds, lines in ((59, 1), (2, 2)):  # and again each minute
             worker.advance(seconds)
             assert caplog.text.count("trouble with the database") == lines

@@ -5,7 +5,7 @@ Async engines for a queue that was given only a URL, and the size of an engine's
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +18,7 @@ from ..dialects.base import CONNECT_TIMEOUT
 from ..dialects.libpq_arguments import OF_OTHER_CLIENTS
 from ..dialects.postgresql import prepare_nothing_behind_a_pooler
 from ..failover import follow_failovers
+from ..sockets import enable_keepalive
 from .awaiting import await_only
 from .connecting import connect_to_url
 from .engines import PRODUCER_WAIT, consumer_url, database_of, read_url
@@ -35,9 +36,13 @@ DRIVERS = {"postgresql": ("psycopg", "asyncpg"), "mysql": MYSQL_DRIVERS, "mariad
 class OwnAsyncEngines:
     """
     One engine for each event loop that asks for it, disposed of when that loop shuts down.
+
+    Args:
+        set_up: called with each new engine.
     """
 
-    def __init__(self, url: str | URL) -> None:
+    def __init__(self, url: str | URL, set_up: Callable[[Engine], object]) -> None:
+        self._set_up = set_up
         self._given = read_url(url)
         self._normalized = consumer_url(url)
         self._engines: dict[asyncio.AbstractEventLoop, tuple[AsyncEngine, AsyncIterator[AsyncEngine]]] = {}
@@ -73,6 +78,7 @@ class OwnAsyncEngines:
                     self._engines.pop(other, None)
             holder = _hold_engine(self.url())
             found = self._engines[loop] = await anext(holder), holder
+            self._set_up(found[0].sync_engine)
         return found[0]
 
     def close(self) -> None:
@@ -90,6 +96,7 @@ async def _hold_engine(url: URL) -> AsyncIterator[AsyncEngine]:
         url = url.set(query={"timeout": str(PRODUCER_WAIT), **url.query})
     engine = create_async_engine(url, poolclass=AsyncShrinkingPool, pool_size=10, max_overflow=5, pool_pre_ping=True)
     follow_failovers(engine.sync_engine)
+    event.listen(engine.sync_engine, "connect", lambda connection, record: enable_keepalive(connection))
     if engine.driver == "psycopg":
         connect_to_url(engine.sync_engine, database_of(engine.dialect))
         event.listen(engine.sync_engine, "connect", prepare_nothing_behind_a_pooler)

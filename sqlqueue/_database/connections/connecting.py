@@ -166,4 +166,10 @@ def _intercepting(dialect: sa.Dialect, hook: Hook) -> Iterator[None]:
 
 def _connect_or_hook(dialect: sa.Dialect, connect: Connect, /, *args: Any, **arguments: Any) -> Any:
     active = _hook.get()
-    return active[1](connect, args, arguments) if active and active[0] is dialect else connect(*args, **arguments)
+    if not active or active[0] is not dialect:
+        return connect(*args, **arguments)
+    token = _hook.set(None)  # `connect` may be another wrapper around this function
+    try:
+        return active[1](connect, args, arguments)
+    finally:
+        _hook.reset(token)

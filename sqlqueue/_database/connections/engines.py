@@ -7,6 +7,7 @@ from __future__ import annotations
 import math
 import os
 import time
+from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
@@ -25,6 +26,7 @@ from ..dialects.postgresql import PostgreSQL, prepare_nothing_behind_a_pooler
 from ..dialects.sqlite import SQLite
 from ..errors import ErrorKind, kind_of, note_failed_connect
 from ..failover import follow_failovers
+from ..sockets import enable_keepalive
 from .connecting import connect_like, connect_through, connect_to_url
 from .pools import SharingPool, ShrinkingPool, copy_pool
 
@@ -139,6 +141,7 @@ def consumer_engine(source: URL | Engine) -> Engine:
     elif database.locks_rows:
         connect_through(engine, database, source)
     database.prepare(engine)
+    _keep_errors(engine)
     event.listen(engine, "handle_error", _leave_a_server_that_refuses)
     return engine
 
@@ -158,6 +161,7 @@ def producer_engine(source: URL | Engine) -> Engine:
     _set_up_connecting(engine, database, source)
     if database.locks_rows:
         _ping_after_a_pause(engine)
+        event.listen(engine, "connect", lambda connection, record: enable_keepalive(connection))
     follow_failovers(engine)
     if isinstance(database, PostgreSQL):
         event.listen(engine, "connect", prepare_nothing_behind_a_pooler)
@@ -209,6 +213,20 @@ def _shares(pool: Pool) -> bool:
     Whether threads share a connection: then what one of them commits or rolls back is what another has done half of.
     """
     return isinstance(pool, StaticPool | AssertionPool | SingletonThreadPool)
+
+
+def _keep_errors(engine: Engine) -> None:
+    """
+    The application's `handle_error` listeners for all engines still see the errors of this one, but cannot replace them with others.
+    """
+    listeners: Any = engine.dialect.dispatch.handle_error.for_modify(engine.dialect.dispatch)
+    theirs, listeners.parent_listeners = listeners.parent_listeners, ()
+
+    @event.listens_for(engine, "handle_error")
+    def show(context: sa.engine.ExceptionContext) -> None:
+        for listener in list(theirs):
+            with suppress(Exception):
+                listener(context)
 
 
 def _leave_a_server_that_refuses(context: sa.engine.ExceptionContext) -> None:

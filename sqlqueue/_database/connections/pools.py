@@ -13,9 +13,9 @@ import math
 import threading
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
-from typing import Any
+from typing import Any, cast
 
 from sqlalchemy import util
 from sqlalchemy.exc import SQLAlchemyError
@@ -23,7 +23,7 @@ from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, Pool, Po
 
 from ...errors import SqlQueueError
 
-__all__ = ["AsyncShrinkingPool", "SharingPool", "ShrinkingPool", "copy_pool", "outside_the_pool"]
+__all__ = ["AsyncShrinkingPool", "SharingPool", "ShrinkingPool", "copies_of", "copy_pool", "outside_the_pool"]
 
 MAX_IDLE = 20.0  # seconds after which an unused connection is closed
 FULL_PAUSE, FULL_WAIT, FULL_POLL = 1.0, 2.0, 0.002  # after a refusal: between two connects, until the caller gets the error, between polls
@@ -39,6 +39,8 @@ class ShrinkingPool(QueuePool):
     """
 
     _sqla_logger_namespace = "sqlalchemy.pool.impl.QueuePool"  # or it would log each checkout as the queue's
+    on_get: Callable[[ConnectionPoolEntry], object] | None = None
+    """Called with each entry that is taken, before its connection is pinged or opened."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         options["use_lifo"] = True
@@ -47,6 +49,11 @@ class ShrinkingPool(QueuePool):
         self._shrunk_at = time.monotonic()
         self._full_until = -math.inf
         self._line = threading.RLock()
+
+    def recreate(self) -> QueuePool:
+        copy: Any = super().recreate()
+        copy.on_get = self.on_get
+        return cast(QueuePool, copy)
 
     def connect(self) -> PoolProxiedConnection:
         if _is_outside.get():
@@ -97,7 +104,12 @@ class ShrinkingPool(QueuePool):
         return None
 
     def _do_get(self) -> ConnectionPoolEntry:
-        self._used_at[record := super()._do_get()] = time.monotonic()
+        record, now = super()._do_get(), time.monotonic()
+        if now - self._used_at.get(record, now) >= MAX_IDLE:  # MySQL is about to close it
+            record.close()
+        self._used_at[record] = now
+        if self.on_get is not None:
+            self.on_get(record)
         return record
 
     def _do_return_conn(self, record: ConnectionPoolEntry) -> None:
@@ -196,6 +208,15 @@ def copy_pool(pool: Pool, kind: type[QueuePool]) -> Pool:
         copy.__class__ = _combined(*kinds)  # no other public method passes on all settings
         return copy.recreate()
     return copy
+
+
+def copies_of(pool: Pool) -> dict[Any, Pool]:
+    """
+    The copies of an async pool that event loops of a worker use, by their owners.
+    """
+    # Stored on the pool: a copy refers back to its engine, so a weak dictionary would never free either.
+    copies: dict[Any, Pool] = vars(pool).setdefault("sqlqueue_copies", {})
+    return copies
 
 
 @cache

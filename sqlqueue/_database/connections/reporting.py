@@ -15,6 +15,7 @@ from sqlalchemy.exc import DBAPIError
 
 from ..dialects.base import driver_connection
 from ..errors import ErrorKind, kind_of
+from .silence import REPORT_DEADLINE, own_wait
 from .transactions import Run
 
 __all__ = ["OutOfTime", "reporting"]
@@ -38,6 +39,8 @@ def reporting(read: Run, seconds: float | None = None) -> Run:
     def limited(connection: sa.Connection, operation: Callable[[sa.Connection], T]) -> T:
         if (left := deadline - time.monotonic()) <= 0:
             raise OutOfTime
+        if (wait := own_wait.get()) is not None:
+            wait.deadline = REPORT_DEADLINE  # behind a pooler nobody can tell a long count from a lost connection
         settings = {"postgresql": _postgresql, "sqlite": _sqlite}.get(connection.dialect.name, _mysql)
         try:
             with settings(connection, None if seconds is None else math.ceil(left * 1000)):

@@ -10,6 +10,7 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from typing import ClassVar, Protocol, TypeVar
 
 import sqlalchemy as sa
@@ -20,6 +21,8 @@ from sqlalchemy.pool import QueuePool
 from ...errors import UnusableDatabase
 from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, database_of, follow_failovers, is_failover, kind_of
 from .pools import ShrinkingPool
+from .silence import SilenceWatch, Wait
+from .watching import watch_own
 
 __all__ = ["TRIES", "OwnEngine", "Run", "Transactions"]
 
@@ -127,8 +130,10 @@ class Transactions:
     """
 
     def __init__(self, source: URL | Engine) -> None:
-        self._own = OwnEngine(lambda: consumer_engine(source))
-        self.close, self.shrink = self._own.close, self._own.shrink
+        self._own = OwnEngine(lambda: watch_own(consumer_engine(source)))
+        self.shrink = self._own.shrink
+        self.silence = SilenceWatch(self._own.get)
+        self._has_server = (source if isinstance(source, URL) else source.url).get_backend_name() != "sqlite"
         if isinstance(source, Engine):
             follow_failovers(source)
 
@@ -138,6 +143,16 @@ class Transactions:
         The queue's own engine in this process.
         """
         return self._own.get()
+
+    def close(self) -> None:
+        self.silence.close()
+        self._own.close()
+
+    def deadline(self, connection: sa.Connection | None = None) -> AbstractContextManager[None]:
+        """
+        Give the waits on one of the queue's own connections a deadline: on this one, or on the one that the block takes.
+        """
+        return Wait(self.silence, None if connection is None else connection.connection) if self._has_server else nullcontext()
 
     def make_room(self) -> None:
         if isinstance(pool := self.engine.pool, ShrinkingPool):
@@ -168,7 +183,7 @@ class Transactions:
         for left in reversed(range(tries)):
             committing, connection, began = False, None, time.monotonic()
             try:
-                with self._own.get().connect() as connection:
+                with self.deadline(), self._own.get().connect() as connection:
                     if reads:
                         connection.execution_options(**{READS: True})
                     with connection.begin():  # a conflict may first show at the COMMIT

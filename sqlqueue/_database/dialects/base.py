@@ -5,7 +5,6 @@ The interface to a database, with the implementation that most of them share. Ea
 from __future__ import annotations
 
 import inspect
-import os
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -26,7 +25,6 @@ __all__ = [
     "CONNECT_TIMEOUT",
     "LOCK_WAIT",
     "MAX_IDS_PER_STATEMENT",
-    "SILENCE",
     "CannotListen",
     "Connect",
     "Database",
@@ -37,7 +35,6 @@ __all__ = [
     "current_password",
     "driver_connection",
     "find_lanes_by_recursion",
-    "give_up_when_silent",
     "in_groups",
     "not_among",
     "schema_of",
@@ -56,11 +53,6 @@ T = TypeVar("T")
 MAX_IDS_PER_STATEMENT = 500
 CONNECT_TIMEOUT = 10
 """Seconds that each host has for accepting a connection, unless the application has set a timeout."""
-SILENCE = 30
-"""
-Seconds after which the other end of a connection is taken for dead. A host that loses its power closes none, and servers keep the locks of
-its transaction for hours.
-"""
 LOCK_WAIT = 5
 """Seconds that a transaction of ours waits for a lock. Other transactions of ours take milliseconds."""
 
@@ -536,24 +528,6 @@ def find_lanes_by_recursion(
         ) AS next_at, {now} AS now
         FROM lane WHERE lane.priority IS NOT NULL"""
     return connection.execute(text(statement), {f"queue_{n}": name for n, name in enumerate(queues)}).all()
-
-
-def give_up_when_silent(descriptor: int) -> None:
-    """
-    Let the system close a connection whose other end has not answered for half a minute, also to its probes. A server that works on a
-    statement answers those. Settings of the application stay.
-    """
-    options = {"TCP_USER_TIMEOUT": SILENCE * 1000, "TCP_KEEPIDLE": SILENCE // 3, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 4}
-    if not hasattr(socket, "TCP_USER_TIMEOUT"):  # Linux only
-        return
-    is_blocking = os.get_blocking(descriptor)
-    with socket.socket(fileno=os.dup(descriptor)) as one:
-        # Under socket.setdefaulttimeout() a new socket object is non-blocking, and a duplicate shares that flag with the original.
-        os.set_blocking(descriptor, is_blocking)
-        if one.family != socket.AF_UNIX and not one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT):
-            one.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            for name, value in options.items():
-                one.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 def current_password(password: Any) -> str:

@@ -27,7 +27,8 @@ from ..expressions import json_table_problem
 from ..failover import follow_failovers
 from ..listening import listen_once
 from ..schema import INNODB, Query, Tables, built_for
-from .base import CONNECT_TIMEOUT, LOCK_WAIT, SILENCE, Connect, Database, FairShare, give_up_when_silent, not_among, table_name, text
+from ..sockets import SILENCE, enable_keepalive
+from .base import CONNECT_TIMEOUT, LOCK_WAIT, Connect, Database, FairShare, not_among, table_name, text
 from .claim_filter import CLAIMED, ClaimFilter
 from .pymysql_arguments import for_pymysql, query_for_pymysql
 from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
@@ -339,17 +340,19 @@ def _hinted(query: Query, table: sa.Table, hint: str) -> Query:
 
 
 def _set_up(connection: Any, record: Any) -> None:
-    give_up_when_silent(connection._sock.fileno())  # noqa: SLF001  # PyMySQL has no fileno()
+    enable_keepalive(connection)
     # An application may connect with a smaller character set, and error texts hold any character.
     if getattr(connection, "charset", "utf8mb4") != "utf8mb4":
         connection.set_character_set("utf8mb4")
     # An application in a laxer mode may have written a date of zeros, and its row must not be refused by the failed table.
     mode = "REPLACE(REPLACE(REPLACE(@@sql_mode, 'NO_ZERO_DATE', ''), 'NO_ZERO_IN_DATE', ''), 'TRADITIONAL', '')"
     waits = f"SESSION innodb_lock_wait_timeout = {LOCK_WAIT}, SESSION lock_wait_timeout = {LOCK_WAIT}"
-    # MySQL makes no difference between a connection that is silent in a transaction and one that rests in the pool.
-    silence = f"idle_transaction_timeout = {SILENCE}" if "MariaDB" in connection.get_server_info() else f"wait_timeout = {20 * SILENCE}"
+    # MySQL makes no difference between a connection that is silent in a transaction and one that rests in the pool. So the pool hands out
+    # none that has rested for nearly as long.
+    idle = "idle_transaction_timeout" if "MariaDB" in connection.get_server_info() else "wait_timeout"
+    silence = f"SESSION {idle} = {SILENCE}, SESSION net_write_timeout = {SILENCE}"
     with connection.cursor() as cursor:
-        cursor.execute(f"SET {waits}, SESSION {silence}, SESSION sql_mode = {mode}")
+        cursor.execute(f"SET {waits}, {silence}, SESSION sql_mode = {mode}")
         # Even at READ COMMITTED it makes an UPDATE wait for locked rows that do not match.
         if "MariaDB" in connection.get_server_info() and has_snapshot_isolation(cursor):
             cursor.execute("SET SESSION innodb_snapshot_isolation = OFF")

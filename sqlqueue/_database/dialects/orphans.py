@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from .. import database_of
 
-__all__ = ["end_marked", "mark", "unmark"]
+__all__ = ["NOT_SUPPORTED", "end_marked", "kill", "mark", "unmark"]
 
 MARKED = "sqlqueue_marked"
 NOT_SUPPORTED, UNKNOWN_THREAD = 1235, 1094  # the first: GET_LOCK, by some versions of Galera
@@ -44,7 +44,14 @@ def end_marked(connection: sa.Connection, lease: tuple[int, str]) -> None:
     if connection.dialect.name == "postgresql":
         connection.exec_driver_sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '{_name(lease)}'")
     elif connection.dialect.name != "sqlite" and (thread := connection.scalar(sa.select(sa.func.is_used_lock(_name(lease))))):
-        _unless(UNKNOWN_THREAD, connection, f"KILL {thread:d}")
+        kill(connection, thread)
+
+
+def kill(connection: sa.Connection, thread: int) -> None:
+    """
+    End a session on MySQL, unless it is gone already.
+    """
+    _unless(UNKNOWN_THREAD, connection, f"KILL {thread:d}")
 
 
 def _name(lease: tuple[int, str]) -> str:

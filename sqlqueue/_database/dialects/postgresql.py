@@ -27,18 +27,17 @@ from ...migrations.v3 import LANES
 from ..expressions import json_rows, on_conflict, rows_as_json
 from ..failover import follow_failovers
 from ..schema import EARLIEST, LATEST, POSTGRESQL_STORAGE, Query, Tables, built_for
+from ..sockets import SILENCE, enable_keepalive
 from ..versions import has_v3, serves_older_releases
 from .base import (
     CONNECT_TIMEOUT,
     LOCK_WAIT,
-    SILENCE,
     Connect,
     Database,
     FairShare,
     Listener,
     driver_connection,
     find_lanes_by_recursion,
-    give_up_when_silent,
     table_name,
     text,
 )
@@ -55,6 +54,8 @@ __all__ = ["AT_PLACE", "PLACE", "PostgreSQL", "insert_with_key", "prepare_nothin
 SETTINGS = {
     "lock_timeout": f"{LOCK_WAIT}s",
     "idle_in_transaction_session_timeout": f"{SILENCE}s",
+    # That does not cover a session whose client vanishes in the middle of a message, or outside a transaction.
+    **{"tcp_user_timeout": f"{SILENCE}s", "tcp_keepalives_idle": "10", "tcp_keepalives_interval": "5", "tcp_keepalives_count": "4"},
     # In another time zone a moment far away can lie beyond the years that Python has. The driver reads dates in ISO style only.
     "TimeZone": "UTC",
     "DateStyle": "ISO",
@@ -441,7 +442,7 @@ def _set_up(connection: Any, record: Any) -> None:
     Send the settings once for each connection. A pooler may give each transaction to another session of the server: there they go with
     each transaction.
     """
-    give_up_when_silent(connection.fileno())
+    enable_keepalive(connection)
     prepare_nothing_behind_a_pooler(connection, record)
     if not record.info[POOLED]:
         connection.execute(_setting(is_local=False))

@@ -33,7 +33,7 @@ from .messages import Finished, Loaded
 __all__ = ["serve"]
 
 
-def serve(loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | None, channel: Channel) -> None:
+def serve(worker: str, loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | None, channel: Channel) -> None:
     try:
         queue = loader.load()
     except RegistrationError as error:
@@ -45,7 +45,8 @@ def serve(loader: QueueLoader, log_levels: Mapping[str, int], max_memory: int | 
         return
     app = parts_of(queue)
     link = WorkerLink(channel, app.database.store)
-    link.shard = app.database.shard
+    link.shard, link.worker = app.database.shard, worker
+    app.database.watch_jobs(app.database.source)
     timeouts = ReportedTimeouts(link)
     forward_unhandled(log_levels, link.send)
     use_separate_pools()  # a plain handler may call asyncio.run()

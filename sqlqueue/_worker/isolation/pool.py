@@ -53,6 +53,7 @@ class ChildPool:
         fail: Callable[[BaseException], None],
     ) -> None:
         self._app = app
+        self._worker = settings.name
         self._registry = app.registry
         self._listeners = listeners
         self._find_loader = cache(find_loader)
@@ -151,7 +152,7 @@ class ChildPool:
         """
         Returns None if the worker stops before the child has loaded the application.
         """
-        child = ChildProcess(partial(serve, self._find_loader(), logger_levels(), self._max_memory), "sqlqueue isolated")
+        child = ChildProcess(partial(serve, self._worker, self._find_loader(), logger_levels(), self._max_memory), "sqlqueue isolated")
         with contextlib.ExitStack() as unless_loaded:
             unless_loaded.callback(child.close)
             if not _await_loading(child, host):

@@ -164,7 +164,8 @@ class Worker(Process):
             with services.claiming():
                 self._periodic += [
                     self._spawn("steer", partial(self._repeat, services.steering.step)),
-                    self._spawn("maintain", partial(self._repeat, services.maintenance.step, services.deregister)),
+                    self._spawn("heartbeat", partial(self._repeat, services.heartbeat.step, services.deregister)),
+                    self._spawn("maintain", partial(self._repeat, services.maintenance.step)),
                     self._spawn("schedule", partial(self._repeat, services.scheduling.step, services.withdraw_schedules)),
                 ]
                 self.started_at = self._scheduler.now

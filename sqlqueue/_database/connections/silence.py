@@ -1,0 +1,259 @@
+"""
+Ends waits for an answer that will never come.
+
+Keepalive probes do not notice a proxy that confirms packets and forwards nothing, and a plain deadline would end a statement that needs an
+hour. So when a connection has been silent for a while, a new connection asks the server whether it is still working for that session.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import math
+import os
+import threading
+import weakref
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+import sqlalchemy as sa
+
+from ..._telemetry.logs import log
+from ..._telemetry.tracing import untraced
+from ..dialects.server_sessions import Activity, ServerSession, activity_of, end_session
+from ..errors import first_line
+from ..sockets import bytes_moved, shut_down
+from .pools import outside_the_pool
+
+__all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "Pooled", "SilenceWatch", "Wait", "own_wait"]
+
+TICK = 2.5
+"""Seconds. Silence is counted in ticks of the watching thread, so the time for which a process is frozen does not count."""
+ASK_AFTER = 6
+DEADLINE, REPORT_DEADLINE = 8, 240
+"""Ticks after which a wait of the queue's own ends, unless the server has said that it is working."""
+IN_TRANSIT = 2  # ticks that the answer of a session may need
+MAX_TRIES = 240  # to end a discarded session, one in each tick
+SESSION = "sqlqueue_session"
+"""The key of the `ServerSession` in the `info` of a connection."""
+
+
+class Pooled(Protocol):
+    """
+    A connection, or the pool's entry for it.
+    """
+
+    @property
+    def dbapi_connection(self) -> Any: ...
+    @property
+    def info(self) -> dict[Any, Any]: ...
+
+
+@dataclass(slots=True, eq=False)
+class Wait:
+    """
+    A thread or task that waits for the database. As a context manager it covers the connection that the block takes from the queue's pool.
+    """
+
+    watch: SilenceWatch
+    connection: Pooled | None = None
+    deadline: float = DEADLINE
+    loop: asyncio.AbstractEventLoop | None = None
+    has_loop_run: bool = True
+    ticks: int = 0
+    moved: bytes | None = None
+    outer: Wait | None = None
+
+    def __enter__(self) -> None:
+        self.outer = own_wait.get()
+        own_wait.set(self)
+        self.watch.add(self)
+
+    def __exit__(self, *error: object) -> None:
+        self.watch.waits.pop(self, None)
+        own_wait.set(self.outer)
+
+    @property
+    def session(self) -> ServerSession | None:
+        with suppress(sa.exc.SQLAlchemyError):  # it was returned to its pool just now
+            return None if self.connection is None else self.connection.info.get(SESSION)
+        return None
+
+    @property
+    def dbapi_connection(self) -> Any:
+        return None if self.connection is None else self.connection.dbapi_connection
+
+    def count(self) -> None:
+        """
+        Count a tick, or start over if data has moved.
+        """
+        if self.has_moved() or self.dbapi_connection is None:  # connecting has its own timeout
+            self.ticks = 0
+        elif self.has_loop_run:  # else the answer may be lying in the buffer of a blocked event loop
+            self.ticks += 1
+            if self.loop is not None:
+                self.has_loop_run = False
+                with suppress(RuntimeError):  # the loop is closed
+                    self.loop.call_soon_threadsafe(setattr, self, "has_loop_run", True)
+
+    def has_moved(self) -> bool:
+        before, self.moved = self.moved, bytes_moved(self.dbapi_connection)
+        return self.moved != before
+
+
+own_wait: contextvars.ContextVar[Wait | None] = contextvars.ContextVar("sqlqueue_own_wait", default=None)
+"""That of the queue's own transaction which this code is part of."""
+
+
+class SilenceWatch:
+    """
+    Watches the waits for one database, in a thread that runs while there are any.
+
+    Args:
+        engine: returns the queue's own engine.
+    """
+
+    def __init__(self, engine: Callable[[], sa.Engine]) -> None:
+        self._engine = engine
+        self.tick = TICK
+        self._start_over()
+        _all.add(self)
+
+    def _start_over(self) -> None:
+        self.waits: dict[Wait, None] = {}
+        self._discarded: dict[ServerSession, int] = {}
+        """Sessions whose connections are closed, each with the tries left to end it."""
+        self._guard = threading.Lock()
+        self._running: tuple[threading.Thread, threading.Event] | None = None
+        self._inquiry: Wait | None = None
+        self._is_used = False
+
+    def add(self, wait: Wait) -> None:
+        """
+        The caller has to remove it from `waits` when the answer has come.
+        """
+        self.waits[wait] = None
+        self._is_used = True
+        if self._running is None:
+            self._start()
+
+    def discard(self, session: ServerSession) -> None:
+        """
+        End the session of a connection that was closed. The server may not have heard of that, and would keep its locks.
+        """
+        self._discarded[session] = MAX_TRIES
+        self._start()
+
+    def end_discarded(self) -> None:
+        """
+        Do that now, before the process may exit.
+        """
+        if self._discarded:
+            self._inquire(Wait(self), ())
+
+    def close(self) -> None:
+        """
+        Stop the thread, unless somebody waits. The next wait starts it again.
+        """
+        self._discarded.clear()
+        self.rest()
+
+    def rest(self) -> None:
+        if (running := self._running) is not None and self._stop() and running[0] is not threading.current_thread():
+            running[0].join(self.tick)
+
+    def _start(self) -> None:
+        with self._guard, suppress(RuntimeError):  # the interpreter is shutting down
+            if self._running is None:
+                stop = threading.Event()
+                self._running = _start_thread("silence", self._watch, stop), stop
+
+    def _stop(self) -> bool:
+        with self._guard:
+            running, self._running = self._running, None  # first: a wait that is added from now on starts another thread
+            if self.waits or self._discarded:
+                self._running = running
+            elif running is not None:
+                running[1].set()
+            return self._running is None
+
+    def _watch(self, stop: threading.Event) -> None:
+        while not stop.wait(self.tick):
+            was_used, self._is_used = self._is_used, False
+            self._look()
+            if not was_used:
+                self._stop()
+
+    def _look(self) -> None:
+        silent = []
+        for wait in list(self.waits):
+            wait.count()
+            if wait.ticks >= wait.deadline:
+                self._break(wait, "it has reached its deadline")
+            # Without byte counters a handler's long upload or download would look like silence.
+            elif wait.ticks >= ASK_AFTER and wait.session is not None and (wait.moved is not None or wait.deadline < math.inf):
+                silent.append(wait)
+        if (silent or self._discarded) and self._inquiry is None:
+            self._inquiry = Wait(self)
+            _start_thread("inquiry", self._inquire, self._inquiry, silent)  # this thread has to enforce its deadline
+
+    def _inquire(self, own: Wait, silent: Sequence[Wait]) -> None:
+        try:
+            # The connections in the pool may be as dead as the silent one.
+            with own, outside_the_pool(), self._engine().connect() as connection:
+                connection.detach()
+                own.connection = connection.connection
+                for wait in silent:
+                    self._judge(connection, wait)
+                for session in list(self._discarded):
+                    end_session(connection, session)
+                    self._discarded.pop(session, None)
+        except Exception as error:
+            log.debug("the server cannot be asked about silent connections: %s", first_line(error))
+            for session, tries in list(self._discarded.items()):
+                self._discarded[session] = tries - 1
+                if tries <= 1:
+                    del self._discarded[session]
+        finally:
+            self._inquiry = None
+
+    def _judge(self, connection: sa.Connection, wait: Wait) -> None:
+        if (session := wait.session) is None:
+            return
+        activity = activity_of(connection, session, IN_TRANSIT * self.tick)
+        if activity is Activity.ABSENT and wait.ticks >= ASK_AFTER and not wait.has_moved():
+            self._break(wait, "the server is not working for it")
+        elif activity is not Activity.UNKNOWN or wait.deadline == math.inf:
+            wait.ticks = 0
+
+    def _break(self, wait: Wait, why: str) -> None:
+        session, seconds, wait.ticks = wait.session, wait.ticks * self.tick, 0
+        if wait in self.waits and shut_down(wait.dbapi_connection):
+            log.warning("a connection to the database has been silent for %.0f s, and is closed: %s", seconds, why)
+            if session is not None:
+                self._discarded[session] = MAX_TRIES
+
+
+def _start_thread(name: str, work: Callable[..., None], *arguments: object) -> threading.Thread:
+    thread = threading.Thread(target=untraced()(work), args=arguments, name=f"sqlqueue-{name}", daemon=True)
+    contextvars.Context().run(thread.start)  # it must not inherit the context of the job that needs it first
+    return thread
+
+
+_all: weakref.WeakSet[SilenceWatch] = weakref.WeakSet()
+
+
+def _before_fork() -> None:
+    for watch in list(_all):
+        watch.rest()  # Python warns of a fork beside threads
+
+
+def _after_fork_in_child() -> None:
+    for watch in list(_all):
+        watch._start_over()  # noqa: SLF001  # its waits are those of the parent's threads
+
+
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(before=_before_fork, after_in_child=_after_fork_in_child)

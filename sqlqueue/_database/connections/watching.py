@@ -1,0 +1,157 @@
+"""
+Tells a `SilenceWatch` of the waits on an engine, and marks the sessions of its connections.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import secrets
+import threading
+from collections.abc import Callable
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy import event
+from sqlalchemy.pool import ConnectionPoolEntry
+from sqlalchemy.util import greenlet_spawn
+
+from ..._jobs.context import current_run
+from ..._telemetry.logs import log
+from ..dialects.server_sessions import mark_session
+from ..errors import first_line
+from ..sockets import SILENCE, enable_keepalive
+from .awaiting import await_only
+from .engines import database_of
+from .pools import ShrinkingPool, copies_of
+from .silence import DEADLINE, SESSION, SilenceWatch, Wait, own_wait
+
+__all__ = ["watch_jobs", "watch_own"]
+
+EXECUTING, ENDING = ("do_execute", "do_executemany", "do_execute_no_params"), ("do_commit", "do_rollback")
+QUICK = ("do_ping", "set_isolation_level")
+
+_installing = threading.Lock()
+
+
+def watch_own(engine: sa.Engine) -> sa.Engine:
+    """
+    Set up the engine of the queue's own transactions, so that each `Wait` around one learns its connection before that is first used.
+    """
+    if engine.dialect.name == "sqlite":
+        return engine
+    marker, owner = _Marker(engine.dialect), secrets.token_hex(16)
+
+    def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
+        if SESSION not in record.info:
+            marker.mark(record, owner)
+
+    def returned(connection: Any, record: ConnectionPoolEntry) -> None:
+        if (wait := own_wait.get()) is not None and wait.connection is record:
+            wait.connection = None
+
+    event.listen(engine, "connect", lambda connection, record: _note_entry(record), insert=True)
+    event.listen(engine, "checkout", taken, insert=True)
+    event.listen(engine, "checkin", returned)
+    if isinstance(engine.pool, ShrinkingPool):
+        engine.pool.on_get = _note_entry  # no event comes before the pool's ping
+    return engine
+
+
+def _note_entry(record: ConnectionPoolEntry) -> None:
+    if (wait := own_wait.get()) is not None and wait.connection is None:
+        wait.connection = record
+
+
+def watch_jobs(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
+    """
+    Watch what jobs send through an engine, and mark their sessions as their worker's. Outside a job nothing changes.
+    """
+    dialect = engine.dialect
+    with _installing:
+        if dialect.name == "sqlite" or "sqlqueue_watched" in vars(dialect):
+            return engine
+        vars(dialect)["sqlqueue_watched"] = True
+    marker = _Marker(dialect)
+
+    def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
+        if (run := current_run()) is None or (worker := run.host.worker) is None or record.info.get("sqlqueue_worker") == worker:
+            return
+        enable_keepalive(connection)
+        with Wait(watch, record, loop=asyncio.get_running_loop() if dialect.is_async else None):
+            marker.mark(record, worker)
+        record.info["sqlqueue_worker"] = worker
+
+    def invalidated(connection: Any, record: ConnectionPoolEntry, error: BaseException | None) -> None:
+        if "sqlqueue_worker" in record.info and (session := record.info.get(SESSION)) is not None:
+            watch.discard(session)
+
+    for pool in {engine.pool, *copies_of(engine.pool).values()}:
+        event.listen(pool, "checkout", taken, insert=True)  # before a listener of the application begins a transaction
+        event.listen(pool, "invalidate", invalidated)
+    # SQLAlchemy has no event after a COMMIT or around a ping, and events on the engine would slow down the application's statements.
+    for name in (*EXECUTING, *ENDING, *QUICK):
+        setattr(dialect, name, _watched(getattr(dialect, name), name, watch, is_async=dialect.is_async))
+    dialect.connect = partial(_connect_in_time, dialect, dialect.connect)  # type: ignore[method-assign]
+    return engine
+
+
+def _connect_in_time(dialect: sa.Dialect, connect: Callable[..., Any], /, *args: Any, **arguments: Any) -> Any:
+    """
+    Most drivers wait for the server's greeting without a limit.
+    """
+    if (run := current_run()) is None or run.host.worker is None:
+        return connect(*args, **arguments)
+    if dialect.is_async:
+        seconds = max(float(arguments.get("connect_timeout") or arguments.get("timeout") or 0), SILENCE)
+        return await_only(asyncio.wait_for(greenlet_spawn(connect, *args, **arguments), seconds))
+    if dialect.driver in ("psycopg", "psycopg2", "pymysql"):
+        return database_of(dialect).connect(connect, args, arguments)
+    return connect(*args, **arguments)
+
+
+def _watched(method: Callable[..., Any], name: str, watch: SilenceWatch, *, is_async: bool) -> Callable[..., Any]:
+    def call(*args: Any, **options: Any) -> Any:
+        if (run := current_run()) is None or run.host.worker is None:
+            return method(*args, **options)
+        wait = Wait(watch, args[0], math.inf, asyncio.get_running_loop() if is_async else None)
+        if name in EXECUTING:
+            context = options.get("context", args[-1])
+            wait.connection = getattr(getattr(context, "root_connection", None), "connection", None)
+        elif name in QUICK:
+            wait.connection, wait.deadline = SimpleNamespace(dbapi_connection=args[0], info={}), DEADLINE
+        try:
+            watch.add(wait)
+            return method(*args, **options)
+        finally:
+            watch.waits.pop(wait, None)
+
+    return call
+
+
+class _Marker:
+    """
+    Marks the sessions of one engine, until it finds that they cannot be marked.
+    """
+
+    def __init__(self, dialect: sa.Dialect) -> None:
+        self._dialect = dialect
+        self._is_pooled = False
+
+    def mark(self, record: ConnectionPoolEntry, owner: str) -> None:
+        connection, before = record.dbapi_connection, record.info.get(SESSION)
+        record.info[SESSION] = None
+        if self._is_pooled or connection is None:
+            return
+        try:
+            record.info[SESSION] = session = mark_session(connection, self._dialect, owner, before)
+            self._is_pooled = session is None
+        except Exception as error:
+            try:
+                connection.rollback()
+                self._dialect.do_ping(connection)
+            except Exception:
+                raise sa.exc.InvalidatePoolError(first_line(error)) from error  # the pool opens another connection
+            log.info("a session cannot be marked, so only keepalives end it after a network failure: %s", first_line(error))

@@ -1,0 +1,143 @@
+"""
+Finds the server's session behind a connection, asks what it is doing, and ends it.
+
+A session is marked once, with a named lock that lasts as long as the session. Only a session that is proved to be the wanted one is ever
+ended. Behind a pooler nothing is marked: it gives each transaction to another session.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from contextlib import closing
+from enum import Enum, auto
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+
+from .orphans import NOT_SUPPORTED, kill
+
+__all__ = ["Activity", "ServerSession", "activity_of", "end_session", "mark_session", "sessions_of"]
+
+STARTED = "CAST(EXTRACT(epoch FROM backend_start) AS text)"
+# MySQL has no start time of a session. The server and the user tell whether another connection would find it in its process list.
+VIEWPOINT = "CONCAT(HEX(CONCAT_WS(' ', @@hostname, @@port, @@server_id)), ' ', HEX(CURRENT_USER()))"
+
+
+class ServerSession(NamedTuple):
+    id: int
+    owner: str
+    """Whose mark it has."""
+    origin: str
+    """On PostgreSQL when it started. On MySQL its server and user."""
+
+
+class Activity(Enum):
+    WORKING = auto()
+    ABSENT = auto()
+    """The session is gone, or waits for its client."""
+    UNKNOWN = auto()
+
+
+def mark_session(connection: Any, dialect: sa.Dialect, owner: str, before: ServerSession | None) -> ServerSession | None:
+    """
+    Mark the session of a driver's connection that has no open transaction. Returns None behind a pooler.
+
+    Args:
+        before: its earlier mark, which is removed.
+    """
+    # A pooler makes up the id that it gives at login.
+    is_direct = f"{'pg_backend_pid' if dialect.name == 'postgresql' else 'CONNECTION_ID'}() = {(id := _login_id(connection)):d}"
+    if dialect.name == "postgresql":
+        unlock = f"pg_advisory_unlock_shared({_key(before.owner)})" if before else "0"
+        statement = f"""
+            SELECT {STARTED}, {unlock}, pg_try_advisory_lock_shared({_key(owner)})
+            FROM pg_stat_get_activity(pg_backend_pid()) WHERE {is_direct}"""
+    else:
+        unlock = f"RELEASE_LOCK('{_prefix(before.owner)}{id}')" if before else "0"
+        statement = f"SELECT {VIEWPOINT}, {unlock}, GET_LOCK('{_prefix(owner)}{id}', 0) FROM DUAL WHERE {is_direct}"
+    with closing(connection.cursor()) as cursor:
+        try:
+            cursor.execute(statement)
+        except dialect.loaded_dbapi.Error as error:
+            if error.args[:1] != (NOT_SUPPORTED,):
+                raise
+            cursor.execute(f"SELECT {VIEWPOINT} FROM DUAL WHERE {is_direct}")
+        rows = cursor.fetchall()
+    connection.commit()
+    return ServerSession(id, owner, rows[0][0]) if rows else None
+
+
+def activity_of(connection: sa.Connection, session: ServerSession, seconds: float) -> Activity:
+    """
+    Args:
+        seconds: a session that has been waiting for its client for less still counts as working. Its answer may be on the way.
+    """
+    if connection.dialect.name == "postgresql":
+        is_waiting = f"COALESCE(wait_event IN ('ClientRead', 'ClientWrite'), false) AND state_change < {_ago(seconds)}"
+        query = f"SELECT {STARTED} <> '{session.origin}' OR {is_waiting}, state_change FROM pg_stat_activity WHERE pid = {session.id:d}"
+        # The sessions of other roles show neither their start nor their state.
+        is_absent, changed = connection.exec_driver_sql(query).first() or (True, None)
+        return Activity.ABSENT if is_absent else Activity.UNKNOWN if changed is None else Activity.WORKING
+    is_waiting = f"command = 'Sleep' AND time >= {seconds:f}"
+    query = f"SELECT {VIEWPOINT}, (SELECT {is_waiting} FROM information_schema.processlist WHERE id = {session.id:d})"
+    viewpoint, is_absent = connection.exec_driver_sql(query).one()
+    is_elsewhere = viewpoint.split()[0] != session.origin.split()[0]  # on a former primary, or working on another node of a cluster
+    if is_elsewhere or (is_absent is None and viewpoint != session.origin):
+        return Activity.UNKNOWN
+    return Activity.WORKING if is_absent == 0 else Activity.ABSENT
+
+
+def sessions_of(connection: sa.Connection, owner: str, seconds: float) -> dict[ServerSession, bool]:
+    """
+    The sessions with an owner's mark that may hold locks, each with whether it has not begun or ended a statement for so long.
+    """
+    if connection.dialect.name == "postgresql":
+        query = f"""
+            SELECT pid, {STARTED}, state_change < {_ago(seconds)} FROM pg_locks JOIN pg_stat_activity USING (pid)
+            WHERE locktype = 'advisory' AND objsubid = 1 AND CAST(classid AS bigint) << 32 | CAST(objid AS bigint) = {_key(owner)}
+                AND xact_start IS NOT NULL"""
+    else:  # only a privileged user can see which of them are in a transaction
+        query = f"""
+            SELECT id, '', time >= {seconds:f} FROM information_schema.processlist
+            WHERE IS_USED_LOCK(CONCAT('{_prefix(owner)}', id)) = id"""
+    return {ServerSession(id, owner, origin): bool(is_silent) for id, origin, is_silent in connection.exec_driver_sql(query)}
+
+
+def end_session(connection: sa.Connection, session: ServerSession) -> None:
+    """
+    End a session, which rolls back its transaction. Does nothing if another session has its id by now.
+    """
+    if connection.dialect.name == "postgresql":
+        same = f"pid = {session.id:d} AND {STARTED} = '{session.origin}'"
+        connection.exec_driver_sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {same}")
+    elif connection.exec_driver_sql(f"SELECT IS_USED_LOCK('{_prefix(session.owner)}{session.id}')").scalar() == session.id:
+        kill(connection, session.id)
+
+
+def _login_id(connection: Any) -> int:
+    """
+    The id of its session that the driver was told at login. 0 for an unknown driver.
+    """
+    driver = getattr(connection, "driver_connection", connection)  # inside the adapter for asyncio
+    # asyncpg, psycopg2, the MySQL drivers
+    for name in ("get_server_pid", "get_backend_pid", "thread_id"):
+        if callable(ask := getattr(driver, name, None)):
+            return int(ask())
+    if key := getattr(driver, "_backend_key_data", None):  # pg8000
+        return int.from_bytes(key[:4])
+    return int(getattr(getattr(driver, "info", None), "backend_pid", 0))  # psycopg
+
+
+def _ago(seconds: float) -> str:
+    return f"statement_timestamp() - interval '{seconds:f} seconds'"
+
+
+def _key(owner: str) -> int:
+    return int.from_bytes(hashlib.sha256(f"sqlqueue {owner}".encode()).digest()[:8]) >> 1
+
+
+def _prefix(owner: str) -> str:
+    """
+    On MySQL a named lock has one holder and cannot be listed, so its name ends with the id of its session.
+    """
+    return f"sqlqueue {_key(owner):x} "

@@ -1,0 +1,29 @@
+"""
+Finds the workers that have missed a heartbeat.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+import sqlalchemy as sa
+
+from .expressions import after, microseconds, now
+from .schema import Query, Tables, built_once
+
+__all__ = ["overdue_workers"]
+
+OVERDUE = 13.0  # seconds. Heartbeats are at most 12.5 apart
+
+
+def overdue_workers(connection: sa.Connection, tables: Tables) -> dict[tuple[str, datetime], float]:
+    """
+    The name and the last heartbeat of each, with the seconds since.
+    """
+    return {(name, beat): (moment - beat).total_seconds() for name, beat, moment in connection.execute(_overdue(tables))}
+
+
+@built_once
+def _overdue(tables: Tables) -> Query:
+    workers, limit = tables.workers.c, after(sa.literal(-microseconds(OVERDUE), sa.BigInteger()))
+    return sa.select(workers.id, workers.heartbeat, now()).where(workers.heartbeat < limit)

@@ -1,0 +1,80 @@
+"""
+For `doctor`: whether workers could end the transaction of a handler whose host has vanished. It tries that on a session of its own.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, suppress
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from ..errors import SqlQueueError
+from . import DATABASE_ERRORS, consumer_engine, database_of, is_temporary
+from .dialects.server_sessions import end_session, mark_session, sessions_of
+from .queue_database import QueueDatabase
+
+__all__ = ["Note", "examine_sessions"]
+
+
+class Note(NamedTuple):
+    """
+    Something that has to be set where `doctor` cannot look. It does not count as a problem.
+    """
+
+    fact: str
+    advice: str
+
+
+POOLER = "connections go through a pooler or proxy, so only that can end the transactions of a host that has vanished"
+POOLER_SETTINGS = {
+    "postgresql": "in PgBouncer set tcp_keepidle = 10, tcp_keepintvl = 5, tcp_keepcnt = 4 and tcp_user_timeout = 30000",
+    "mysql": "let it send TCP keepalives to its clients, and give up on one after half a minute",
+}
+GRANTS = {
+    "postgresql": "grant it pg_read_all_stats and pg_signal_backend, and access to pg_stat_activity and pg_locks",
+    "mysql": "grant it PROCESS and CONNECTION_ADMIN (on MariaDB: CONNECTION ADMIN)",
+}
+NO_NAMED_LOCKS = Note(
+    "this server has no GET_LOCK, so workers cannot end the transactions of a host that has vanished",
+    "let the server send TCP keepalives: set tcp_keepalive_time = 10, tcp_keepalive_interval = 5 and tcp_keepalive_probes = 4",
+)
+
+
+def examine_sessions(database: QueueDatabase) -> Iterator[tuple[str, str]]:
+    if not database_of(database.engine.dialect).locks_rows:
+        return
+    engines = {database.factory_engine(is_async=is_async) or database.engine for is_async in (False, True)}
+    found = set()
+    for engine in engines:
+        # An engine that cannot connect is not this check's subject.
+        with suppress(*DATABASE_ERRORS, SqlQueueError, database.engine.dialect.loaded_dbapi.Error), ExitStack() as cleanup:
+            if (probe := consumer_engine(engine) if engine.dialect.is_async else engine) is not engine:
+                cleanup.callback(probe.dispose)
+            found.add(_try_to_end_a_session(database, probe))
+    yield from sorted(filter(None, found))
+
+
+def _try_to_end_a_session(database: QueueDatabase, engine: sa.Engine) -> tuple[str, str] | None:
+    kind, owner = "postgresql" if engine.dialect.name == "postgresql" else "mysql", secrets.token_hex(16)
+    with engine.connect() as victim:
+        victim.detach()
+        with closing(driver := victim.connection.dbapi_connection):  # type: ignore[type-var]
+            try:
+                if mark_session(driver, engine.dialect, owner, None) is None:
+                    return Note(POOLER, POOLER_SETTINGS[kind])
+                victim.execute(sa.select(1))
+                if sessions := database.read(lambda connection: sessions_of(connection, owner, 0)):
+                    database.read(lambda connection: end_session(connection, next(iter(sessions))))
+                    return None
+                if engine.url.username == database.engine.url.username and kind == "mysql":
+                    return NO_NAMED_LOCKS
+            except (sa.exc.DBAPIError, engine.dialect.loaded_dbapi.Error) as error:
+                if is_temporary(error):
+                    raise
+            finally:
+                victim.invalidate()
+    problem = "the queue's user cannot end the sessions of handlers, so a host that vanishes keeps its locks for hours"
+    return problem, f"{GRANTS[kind]}, or connect the queue as the user of its session_factory"

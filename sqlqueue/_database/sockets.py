@@ -1,0 +1,83 @@
+"""
+The TCP socket under a driver's connection.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+__all__ = ["SILENCE", "bytes_moved", "enable_keepalive", "shut_down"]
+
+SILENCE = 30
+"""
+Seconds after which the other end of a connection is taken for dead. A host that loses its power closes none, and servers keep the locks of
+its transaction for hours.
+"""
+BYTE_COUNTERS = slice(120, 136)  # tcpi_bytes_acked and tcpi_bytes_received in Linux's struct tcp_info
+
+
+def enable_keepalive(connection: Any) -> None:
+    """
+    Let the system close a connection whose other end has not answered for half a minute, also to its probes. A server that works on a
+    statement answers those. Settings of the application stay.
+    """
+    if sys.platform != "linux":
+        return
+    options = {socket.TCP_USER_TIMEOUT: SILENCE * 1000, socket.TCP_KEEPIDLE: SILENCE // 3, socket.TCP_KEEPINTVL: 5, socket.TCP_KEEPCNT: 4}
+    with suppress(OSError), _duplicate(connection) as own:
+        if own.family != socket.AF_UNIX and not own.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT):
+            own.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            for option, value in options.items():
+                own.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+def bytes_moved(connection: Any) -> bytes | None:
+    """
+    A value that changes whenever the connection sends or receives data. None where the system does not tell.
+    """
+    if sys.platform == "linux":
+        with suppress(OSError), _duplicate(connection) as own:
+            return own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, BYTE_COUNTERS.stop)[BYTE_COUNTERS] or None
+    return None
+
+
+def shut_down(connection: Any) -> bool:
+    """
+    From any thread: make the driver raise the error of a lost connection. Returns False if it has no open socket.
+    """
+    with suppress(OSError), _duplicate(connection) as own:
+        own.shutdown(socket.SHUT_RDWR)
+        return True
+    return False
+
+
+@contextmanager
+def _duplicate(connection: Any) -> Iterator[socket.socket]:
+    """
+    Raises:
+        OSError: the connection is closed, or its driver is unknown.
+    """
+    descriptor = _descriptor(connection)
+    is_blocking = os.get_blocking(descriptor)
+    # Under socket.setdefaulttimeout() a new socket object would become non-blocking, and a duplicate shares that flag with the original.
+    with socket.socket(type=socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0), fileno=os.dup(descriptor)) as own:
+        os.set_blocking(own.fileno(), is_blocking)
+        if _descriptor(connection) != descriptor:  # it was closed meanwhile, and the number may be another file's
+            raise OSError("the connection is closed")
+        yield own
+
+
+def _descriptor(connection: Any) -> int:
+    driver = getattr(connection, "driver_connection", connection)  # inside the adapter for asyncio
+    try:
+        # asyncpg and asyncmy have a transport, aiomysql a writer, PyMySQL and pg8000 a socket, the others `fileno`.
+        if (transport := getattr(driver, "_transport", None) or getattr(driver, "_writer", None)) is not None:
+            return int(transport.get_extra_info("socket").fileno())
+        return int((getattr(driver, "_usock", None) or getattr(driver, "_sock", None) or driver).fileno())
+    except Exception as error:  # each driver has its own way to say that it is closed
+        raise OSError("the connection has no socket") from error

@@ -1,0 +1,160 @@
+"""
+Order keys, limits and batches whose rows another transaction holds for long, such as that of a worker that was cut off.
+
+Claims and settlements leave such a key alone, so that only its own jobs wait. The repair hands it on when it is free again.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+import threading
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, nullcontext
+from typing import Any, Literal, TypeAlias, TypeVar
+
+import sqlalchemy as sa
+from sqlalchemy.exc import DBAPIError
+
+from .._database import database_of, in_groups
+from .._database.errors import is_lock_timeout
+from .._database.queue_database import QueueDatabase
+from .._database.sockets import SILENCE
+from .._jobs.delivery import Delivery
+from .._telemetry.logs import log
+from .limit_rows import LOCK
+
+__all__ = ["RECHECK", "Kind", "LockedKeys"]
+
+T = TypeVar("T")
+Kind: TypeAlias = Literal["turn", "limit", "batch"]
+Key: TypeAlias = tuple[Kind, Any]
+
+RECHECK = 2.0  # seconds
+MAX_SEARCH = 0.25  # seconds for telling locked keys from free ones. The rest counts as locked until the next search
+ROUNDS = 3
+
+
+class _Blocked(Exception):
+    """
+    Ends a transaction that has met a locked key. Not a database error, after which it would be repeated as it is.
+    """
+
+    def __init__(self, keys: set[Key], error: DBAPIError) -> None:
+        self.keys, self.error = keys, error
+
+
+class LockedKeys:
+    """
+    What one consumer knows of them. It costs no statement until a lock has timed out.
+    """
+
+    def __init__(self, database: QueueDatabase, clock: Callable[[], float]) -> None:
+        self._database = database
+        self._tables = database.tables
+        self._clock = clock
+        self.keys: frozenset[Key] = frozenset()
+        self._searching = threading.Lock()
+        self._recheck_at = self._wary_until = -math.inf
+        self._thread = threading.local()
+
+    def blocks(self, delivery: Delivery) -> bool:
+        return ("turn", delivery.ordered_by) in self.keys or any(("limit", limit.key) in self.keys for limit in delivery.limits)
+
+    def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
+        """
+        Run a transaction that locks keys inside `locking`. If one of them is locked, run it again, so that it can leave that one out.
+        """
+        if self.keys:
+            self.recheck()
+        # One transaction may hold many keys. To wait for each of them in turn would hold up all other jobs again.
+        self._thread.may_wait = not self.keys or self._clock() > self._wary_until
+        for left in reversed(range(ROUNDS)):
+            try:
+                return self._database.write(operation, **options)
+            except _Blocked as blocked:
+                if self._thread.may_wait:
+                    self._wary_until = self._clock() + SILENCE
+                    log.warning("another transaction has locked an order key, a limit or a batch: its jobs wait, and the others go on")
+                with self._searching:
+                    found = self._find_locked(blocked.keys)
+                    self.keys |= found
+                if not left:
+                    raise blocked.error from None
+                self._thread.may_wait = not found or left == 1  # it was only ordinary contention
+        raise AssertionError("unreachable")
+
+    @contextmanager
+    def locking(self, connection: sa.Connection, kind: Kind, keys: Collection[Any]) -> Iterator[None]:
+        """
+        The block locks these keys, in a transaction of `write`.
+        """
+        try:
+            with nullcontext() if self._thread.may_wait else self._at_once(connection, kind, keys):
+                yield
+        except DBAPIError as error:
+            if is_lock_timeout(error):
+                raise _Blocked({(kind, key) for key in keys}, error) from None
+            raise
+
+    def recheck(self) -> None:
+        """
+        Forget the keys that are free again, if it is time to look.
+        """
+        if self.keys and self._clock() >= self._recheck_at and self._searching.acquire(blocking=False):
+            try:
+                self.keys = self._find_locked(self.keys)
+            finally:
+                self._searching.release()
+
+    def _find_locked(self, keys: Collection[Key]) -> frozenset[Key]:
+        """
+        Bisect. A row that another transaction has inserted is invisible, so only a try to lock it can tell.
+        """
+        until, locked = self._clock() + MAX_SEARCH, set[Key]()
+        parts = [random.sample(sorted(keys), len(keys))]
+        while parts and (part := parts.pop(0)):
+            if self._clock() > until:
+                locked.update(part)
+            elif not self._are_free(part):
+                locked.update(part if len(part) == 1 else ())
+                parts += [part[::2], part[1::2]] if len(part) > 1 else []
+        self._recheck_at = self._clock() + RECHECK
+        return frozenset(locked)
+
+    def _are_free(self, part: list[Key]) -> bool:
+        def try_to_lock(connection: sa.Connection) -> bool:
+            try:
+                for kind in {kind for kind, _ in part}:
+                    with self._at_once(connection, kind, keys := [key for other, key in part if other == kind]):
+                        if kind != "batch":
+                            database_of(connection.dialect).insert_missing(connection, *self._rows(kind, keys))
+            except DBAPIError as error:
+                if not is_lock_timeout(error):
+                    raise
+                return False
+            finally:
+                connection.rollback()
+            return True
+
+        return self._database.write(try_to_lock)
+
+    @contextmanager
+    def _at_once(self, connection: sa.Connection, kind: Kind, keys: Collection[Any]) -> Iterator[None]:
+        """
+        Lock the rows that exist without waiting, and let inserts in the block wait as briefly as the server allows.
+        """
+        database, (table, rows) = database_of(connection.dialect), self._rows(kind, keys)
+        (column,) = table.primary_key.columns
+        query = database.lock_by_key(sa.select(column), table).with_for_update(nowait=True, of=table)
+        with database.without_waiting(connection):
+            for group in in_groups(rows):
+                connection.execute(query, {"ids": [row[column.name] for row in group]}).all()
+            yield
+
+    def _rows(self, kind: Kind, keys: Collection[Any]) -> tuple[sa.Table, list[dict[str, Any]]]:
+        if kind == "turn":
+            return self._tables.turns, [{"key": key, "job_id": 0, "has_waiting": False} for key in sorted(keys)]
+        if kind == "limit":
+            return self._tables.keys, [{"key": key + LOCK} for key in sorted(keys)]
+        return self._tables.batches, [{"id": id} for id in sorted(keys)]

@@ -1,0 +1,62 @@
+"""
+The worker's row: that it is alive, what it runs, and whether it can do its work.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import sqlalchemy as sa
+
+from .._admin.workers import deregister_worker, register_worker, report_trouble, write_heartbeat
+from .._database.queue_database import QueueDatabase
+from .change_listener import ChangeListener
+from .in_flight import InFlight
+from .outages import OutageMonitor
+from .settings import Settings
+
+__all__ = ["HEARTBEAT", "MAX_LISTED", "Heartbeat"]
+
+HEARTBEAT = 10.0  # seconds
+MAX_LISTED = 100
+
+
+@dataclass(eq=False)
+class Heartbeat:
+    """
+    It needs a thread of its own: if it stops, other workers end the transactions of this one's jobs.
+    """
+
+    _settings: Settings
+    _database: QueueDatabase
+    _in_flight: InFlight
+    _listener: ChangeListener
+    _outages: OutageMonitor
+    _has_reported: bool = False
+
+    def register(self) -> None:
+        settings, tables = self._settings, self._database.tables
+        self._database.write(lambda connection: register_worker(connection, tables, settings.name, settings.queues))
+
+    def deregister(self) -> None:
+        self._database.end_lost_sessions()  # first: without the row nobody else would end the sessions that its jobs have lost
+        self._database.write(lambda connection: deregister_worker(connection, self._database.tables, self._settings.name))
+
+    def beat(self) -> None:
+        """
+        If others took the worker for dead, it registers again.
+        """
+        self._database.shrink_pools()
+        settings, tables = self._settings, self._database.tables
+        started = sorted((held.started, held.label) for held in self._in_flight.running() if held.started is not None)
+        running = dict(label for _, label in started[:MAX_LISTED])
+
+        def write(connection: sa.Connection) -> None:
+            if not write_heartbeat(connection, tables, settings.name, running, self._in_flight.counts.total()):
+                register_worker(connection, tables, settings.name, settings.queues, asleep=self._listener.is_listening)
+
+        self._database.write(write, maybe_applied=lambda: None)  # it can be repeated
+        if (trouble := self._outages.lasting) is not None or self._has_reported:
+            self._has_reported = True
+            self._database.write(lambda connection: report_trouble(connection, tables, settings.name, trouble))
+            self._has_reported = trouble is not None

@@ -1,0 +1,86 @@
+"""
+Cleans up after workers whose heartbeat has stopped.
+
+A host that vanishes closes no connection, so the server keeps the transactions of its handlers, with their locks, for hours.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import partial
+
+import sqlalchemy as sa
+
+from .._admin.workers import DEAD_AFTER, delete_dead_worker
+from .._consumer.leases import has_leases
+from .._database import DATABASE_ERRORS, database_of, first_line, is_temporary
+from .._database.dialects.server_sessions import end_session, sessions_of
+from .._database.heartbeats import overdue_workers
+from .._database.queue_database import QueueDatabase
+from .._telemetry.logs import log
+
+__all__ = ["VanishedWorkers"]
+
+VANISHED_AFTER = 45.0  # seconds since its heartbeat. A live worker replaces a silent connection sooner
+WATCHED_FOR = 15.0  # after an outage of the database all heartbeats are old, and each worker gets time for its next one
+RECHECK = 2.0
+
+
+@dataclass(eq=False)
+class VanishedWorkers:
+    """
+    Ends a session when its worker's heartbeat has stopped, all leases of that worker have expired, and the session is silent too. An
+    expired lease alone proves nothing: a handler that has locked its job's row is not renewed.
+    """
+
+    _database: QueueDatabase
+    _clock: Callable[[], float]
+    session_silence: float = 20.0
+    """Seconds. A session that is being used does not belong to a host that has vanished."""
+    _seen: dict[tuple[str, datetime], float] = field(default_factory=dict)
+    """Since when each overdue heartbeat has been seen, without an error in between."""
+    _cleared: set[tuple[str, datetime]] = field(default_factory=set)
+
+    def run(self) -> float | None:
+        """
+        Returns the seconds until the next run, while a worker is under suspicion.
+        """
+        database, before, self._seen = self._database, self._seen, {}
+        began = self._clock()
+        overdue = database.read(partial(overdue_workers, tables=database.tables))
+        now = self._clock()
+        seen = {beat: before.get(beat, now) if now - began < WATCHED_FOR else now for beat in overdue}  # that wait was an outage too
+        self._cleared &= seen.keys()
+        for beat, age in overdue.items():
+            has_vanished = age >= DEAD_AFTER or (age >= VANISHED_AFTER and now - seen[beat] >= WATCHED_FOR)
+            if has_vanished and beat not in self._cleared and self._clear(beat[0], may_end=now - seen[beat] >= WATCHED_FOR):
+                self._cleared.add(beat)
+            if beat in self._cleared and age >= DEAD_AFTER:
+                database.write(partial(delete_dead_worker, tables=database.tables, name=beat[0]))
+        self._seen = seen
+        return RECHECK if seen.keys() - self._cleared else None
+
+    def _clear(self, worker: str, *, may_end: bool) -> bool:
+        """
+        Returns True if there is nothing more that can be done.
+        """
+        if not database_of(self._database.engine.dialect).locks_rows:
+            return True
+        try:
+            return self._database.read(partial(self._end_sessions, worker=worker, may_end=may_end))
+        except DATABASE_ERRORS as error:
+            if is_temporary(error):
+                raise
+            log.warning("the transactions of the vanished worker %s cannot be ended, see sqlqueue doctor: %s", worker, first_line(error))
+            return True
+
+    def _end_sessions(self, connection: sa.Connection, worker: str, *, may_end: bool) -> bool:
+        sessions = sessions_of(connection, worker, self.session_silence)
+        silent = [session for session, is_silent in sessions.items() if is_silent]
+        if silent and may_end and not has_leases(connection, self._database.tables, worker):
+            for session in silent:
+                end_session(connection, session)
+            log.warning("worker %s has vanished: %d of its sessions are ended, so that their locks are released", worker, len(silent))
+        return not sessions
