@@ -1,0 +1,204 @@
+"""
+One connection falls silent while new ones work, as after a failover.
+"""
+
+import asyncio
+import time
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
+from sqlalchemy.orm import Session
+
+from sqlqueue import Fixed, JobContext, Queue
+from tests.support.internals import own_database, watch_quickly
+from tests.support.network import COMMIT
+from tests.support.workers import PATIENCE, eventually, push, working
+
+pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
+
+PAY = sa.text("UPDATE silent_accounts SET balance = balance + 1")
+DRIVERS = {
+    "postgresql": ["url", "psycopg", "psycopg2", "pg8000", "async psycopg", "async asyncpg"],
+    "mysql": ["url", "async asyncmy"],
+    "mariadb": ["pymysql", "async aiomysql"],
+}
+CLOSED = "has been silent for"
+
+
+def queue_through(network, driver, **options):
+    """With only a URL, on the application's engine, or with an async session_factory that the queue meets at the first job."""
+    url = sa.make_url(network.url)
+    if driver == "url":
+        return watch_quickly(Queue(url))
+    if driver != "pymysql":
+        url = url.difference_update_query(["ssl_disabled"]).set(drivername=f"{url.get_backend_name()}+{driver.split()[-1]}")
+    if driver.startswith("async"):
+        sessions = async_sessionmaker(create_async_engine(url, **options))
+        return watch_quickly(Queue(network.url, session_factory=lambda: sessions()))
+    return watch_quickly(Queue(sa.create_engine(url, **options)))
+
+
+def register(queue, driver, work):
+    """The job `pay`, which calls `work(context, session)` with a synchronous session."""
+    if driver.startswith("async"):
+
+        async def pay(context: JobContext, session: AsyncSession):
+            await session.run_sync(lambda inner: work(context, inner))
+    else:
+
+        def pay(context: JobContext, session: Session):
+            work(context, session)
+
+    queue.job(name="pay", backoff=Fixed(0))(pay)
+
+
+def run_to_the_end(far, queue, name="pay"):
+    queue.job(name=name)(lambda: None)
+    push(queue, name)
+    with far, working(far):
+        assert queue.wait_empty(PATIENCE)
+    assert queue.failed.count() == 0
+
+
+@pytest.mark.drivers(DRIVERS)
+def test_a_handler_that_awaits_an_answer_in_vain_is_retried_and_its_locks_are_freed(queue, network, account, driver, caplog):
+    far, attempts = queue_through(network, driver), []
+
+    def work(context, session):
+        attempts.append(context.attempt)
+        session.execute(PAY)
+        if context.attempt == 1:
+            network.cut_at(b"4711", "swallow")
+            session.execute(sa.text("SELECT 4711"))
+
+    register(far, driver, work)
+    run_to_the_end(far, queue)
+    assert (attempts, account()) == ([1, 2], 1)
+    assert CLOSED in caplog.text
+
+
+@pytest.mark.parametrize("is_applied", [False, True], ids=["lost", "applied"])
+def test_a_handlers_commit_that_gets_no_answer_takes_effect_once(queue, network, account, is_applied):
+    far, attempts = queue_through(network, "url"), []
+
+    def work(context, session):
+        attempts.append(context.attempt)
+        session.execute(PAY)
+        if context.attempt == 1:
+            network.cut_at(COMMIT, "swallow", forward=is_applied, after=b"4711")
+            session.execute(sa.text("SELECT 4711"))
+
+    register(far, "url", work)
+    run_to_the_end(far, queue)
+    assert (attempts, account()) == ([1] if is_applied else [1, 2], 1)
+
+
+def test_a_plain_handler_on_the_queues_engine_is_protected_too(queue, network, account):
+    far = queue_through(network, "url")
+
+    @far.job(name="pay", backoff=Fixed(0))
+    def pay(context: JobContext):
+        with far.begin() as session:
+            session.execute(PAY)
+            if context.attempt == 1:
+                network.cut_at(b"4711", "swallow")
+                session.execute(sa.text("SELECT 4711"))
+
+    run_to_the_end(far, queue)
+    assert account() == 1
+
+
+@pytest.mark.drivers({"postgresql": ["psycopg"], "mysql": ["pymysql"], "mariadb": ["pymysql"]})
+def test_a_ping_of_a_pooled_connection_has_a_deadline_and_costs_no_attempt(queue, network, driver):
+    far, attempts = queue_through(network, driver, pool_pre_ping=True), []
+    register(far, driver, lambda context, session: attempts.append(context.attempt))
+    with far.begin() as session:
+        session.execute(sa.select(1))
+    far.paused()
+    network.cut("swallow", new_connections=False)
+    run_to_the_end(far, queue)
+    assert attempts == [1]
+
+
+@pytest.mark.drivers({"postgresql": ["url", "async asyncpg"], "mysql": ["url"], "mariadb": ["async aiomysql"]})
+def test_a_long_statement_and_an_idle_transaction_are_left_alone(queue, network, database, account, driver):
+    far, attempts = queue_through(network, driver), []
+
+    def work(context, session):
+        attempts.append(context.attempt)
+        session.execute(PAY)
+        session.execute(sa.text("SELECT pg_sleep(6)" if database.name == "postgresql" else "SELECT SLEEP(6)"))
+        time.sleep(5)
+
+    register(far, driver, work)
+    run_to_the_end(far, queue)
+    assert (attempts, account()) == ([1], 1)
+
+
+@pytest.mark.drivers({"postgresql": ["async asyncpg"], "mysql": [], "mariadb": []})
+def test_an_answer_that_waits_for_a_blocked_event_loop_is_no_silence(queue, network, driver):
+    far, attempts = queue_through(network, driver), []
+
+    def work(context, session):
+        attempts.append(context.attempt)
+        asyncio.get_running_loop().call_later(0.2, time.sleep, 6)
+        session.execute(sa.text("SELECT pg_sleep(0.5)"))
+
+    register(far, driver, work)
+    run_to_the_end(far, queue)
+    assert attempts == [1]
+
+
+def test_a_long_statement_of_the_queues_own_is_left_alone(network, database):
+    sleep = "SELECT pg_sleep(6)" if database.name == "postgresql" else "SELECT SLEEP(6)"
+    runs = []
+    with queue_through(network, "url") as far:
+        own_database(far).read(lambda connection: (runs.append(1), connection.exec_driver_sql(sleep)))
+    assert runs == [1]
+
+
+def test_a_swallowed_settlement_is_written_on_a_new_connection(queue, network, caplog):
+    far, runs = queue_through(network, "url"), []
+    far.job(name="note", max_attempts=1)(lambda: runs.append(network.cut_at(b"DELETE", "swallow")))
+    run_to_the_end(far, queue, "note")
+    assert [cut.is_set() for cut in runs] == [True]
+    assert CLOSED in caplog.text
+
+
+def test_a_worker_whose_connections_were_all_swallowed_goes_on(queue, network):
+    far, runs = queue_through(network, "url"), []
+    for one in (far, queue):
+        one.job(name="note")(lambda: runs.append(1))
+    with far, working(far):
+        eventually(queue.workers)
+        time.sleep(0.5)  # until it listens
+        network.cut("swallow", new_connections=False)
+        push(queue, "note")
+        eventually(lambda: runs)
+
+
+def test_a_wait_has_a_deadline_when_the_server_cannot_be_asked(network, caplog):
+    with watch_quickly(Queue(sa.make_url(network.url).update_query_dict({"connect_timeout": "2"}))) as far:
+        far.paused()
+        network.cut("swallow")
+        with pytest.raises(sa.exc.OperationalError):
+            far.paused()
+    assert "it has reached its deadline" in caplog.text
+
+
+@pytest.mark.drivers({"postgresql": ["psycopg2"], "mysql": [], "mariadb": ["pymysql"]})
+def test_a_jobs_connect_through_the_applications_engine_has_a_timeout(queue, network, driver):
+    far, errors = queue_through(network, driver, poolclass=sa.NullPool), []
+
+    @far.job(name="connect")
+    def connect():
+        network.cut("swallow")
+        try:
+            own_database(far).source.connect()
+        except sa.exc.OperationalError as error:
+            errors.append(error)
+        network.heal()
+
+    run_to_the_end(far, queue, "connect")
+    assert errors

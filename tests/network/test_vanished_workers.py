@@ -1,0 +1,175 @@
+"""
+A worker that stops without closing its connections, in the middle of a handler's transaction.
+"""
+
+import time
+from contextlib import contextmanager
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from sqlqueue import Fixed, JobContext, Queue
+from tests.cli.test_cli import done, run
+from tests.support.internals import after, tables_of
+from tests.support.servers import PASSWORD
+from tests.support.stepped import SERVICES, SteppedWorker
+from tests.support.workers import Gate, expire, held_at, jobs, push
+
+pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
+
+PAY = sa.text("UPDATE silent_accounts SET balance = balance + 1")
+
+
+@pytest.fixture
+def attempts(queue):
+    """Those of the second worker, whose handler gives up on a lock after a second."""
+    attempts = []
+
+    @queue.job(name="pay", backoff=Fixed(0), max_attempts=2)
+    def pay(context: JobContext, session: Session):
+        attempts.append(context.attempt)
+        is_postgresql = session.get_bind().name == "postgresql"
+        session.execute(sa.text("SET LOCAL lock_timeout = '100ms'" if is_postgresql else "SET innodb_lock_wait_timeout = 1"))
+        session.execute(PAY)
+
+    return attempts
+
+
+@contextmanager
+def frozen(database, queue, *, isolation_level=None, lease=600):
+    """A worker whose handler has updated the account. With REPEATABLE READ on PostgreSQL it has locked its job's row too."""
+    gate, far = Gate(), Queue(sa.create_engine(database.url, isolation_level=isolation_level))
+
+    @far.job(name="pay")
+    def pay(session: Session):
+        session.execute(PAY)
+        gate.pass_through()
+
+    push(queue, "pay", ordered_by="account")
+    with far, SteppedWorker(far, lease=lease) as worker, held_at(gate, worker):
+        worker.stalled |= set(SERVICES)
+        yield worker
+
+
+def miss_heartbeats(observer, queue, worker, seconds):
+    workers = tables_of(queue).workers
+    with observer.connect() as connection:
+        connection.execute(workers.update().where(workers.c.id == worker.worker.name).values(heartbeat=after(-seconds * 1_000_000)))
+
+
+def is_locked(observer):
+    with observer.connect() as connection:
+        return connection.exec_driver_sql("SELECT id FROM silent_accounts FOR UPDATE SKIP LOCKED").first() is None
+
+
+def watch(worker, seconds=(0, 16)):
+    """Look for vanished workers, with so much time in between. A session counts as silent at once."""
+    worker.services.vanished.session_silence = 0
+    for pause in seconds:
+        worker.now += pause
+        worker.services.vanished.run()
+    time.sleep(0.3)  # a server ends a session in the background
+
+
+def test_its_job_and_its_order_key_go_on_and_it_costs_one_attempt(database, queue, observer, account, attempts, caplog):
+    with SteppedWorker(queue) as healthy, frozen(database, queue) as lost:
+        healthy.services.vanished.session_silence = 600
+        push(queue, "pay", ordered_by="account")
+        expire(observer, queue)
+        healthy.run_until(lambda: attempts and healthy.services.settler.is_idle)  # it meets the lock before anybody misses a heartbeat
+        miss_heartbeats(observer, queue, lost, 14)
+        make_due_first(observer, queue)
+        healthy.run_until(lambda: len(attempts) == 2 and healthy.services.settler.is_idle)
+        miss_heartbeats(observer, queue, lost, 46)
+        watch(healthy)
+        make_due_first(observer, queue)
+        healthy.run_until(lambda: not jobs(observer, queue))
+        assert (attempts, account(), queue.failed.count()) == ([2, 2, 2, 1], 2, 0)
+    assert account() == 2
+    assert f"worker {lost.worker.name} has vanished" in caplog.text
+
+
+def make_due_first(observer, queue):
+    queue.run_now(jobs(observer, queue)[0]["id"])
+
+
+@pytest.mark.databases("postgresql")
+def test_a_job_whose_row_it_has_locked_runs_elsewhere(database, queue, observer, account, attempts):
+    with SteppedWorker(queue) as healthy, frozen(database, queue, isolation_level="REPEATABLE READ", lease=2) as lost:
+        time.sleep(2.1)
+        miss_heartbeats(observer, queue, lost, 46)
+        watch(healthy)
+        healthy.run_until(lambda: not jobs(observer, queue))
+    assert (attempts, account()) == ([2], 1)
+
+
+@pytest.mark.parametrize("sign", ["a heartbeat", "a lease", "a session in use", "an outage that has just ended"])
+def test_its_transaction_is_left_alone_while_there_is_a_sign_of_life(database, queue, observer, account, attempts, sign):
+    with SteppedWorker(queue) as healthy, frozen(database, queue) as lost:
+        miss_heartbeats(observer, queue, lost, 30 if sign == "a heartbeat" else 700)
+        if sign != "a lease":
+            expire(observer, queue)
+        if sign == "a session in use":
+            for _ in range(2):
+                healthy.services.vanished.run()
+                healthy.now += 16
+            time.sleep(0.3)
+        else:
+            watch(healthy, (0, 5) if sign.startswith("an outage") else (0, 16))
+        assert is_locked(observer)
+        assert len(queue.workers()) == 2  # without its row nobody would look for its sessions again
+        expire(observer, queue)
+        miss_heartbeats(observer, queue, lost, 700)
+        watch(healthy, (0, 16))
+        assert not is_locked(observer)
+        watch(healthy, (2,))
+        assert len(queue.workers()) == 1
+
+
+def test_the_sessions_of_others_are_never_ended(database, queue, engine, observer, account, attempts):
+    with SteppedWorker(queue) as healthy, engine.connect() as stranger:
+        with frozen(database, queue) as lost:
+            stranger.execute(sa.select(tables_of(queue).controls)).all()
+            expire(observer, queue)
+            miss_heartbeats(observer, queue, lost, 46)
+            watch(healthy)
+            assert not is_locked(observer)
+        assert stranger.scalar(sa.select(1)) == 1
+
+
+def test_a_lock_timeout_uses_an_attempt_when_no_worker_is_missed(queue, engine, observer, account, attempts):
+    push(queue, "pay")
+    with engine.connect() as stranger, SteppedWorker(queue) as worker:
+        stranger.execute(PAY)
+        worker.run_until(lambda: queue.failed.count())
+    assert attempts == [1, 2]
+
+
+def test_doctor_names_the_privileges_that_a_queue_with_another_user_needs(database, fresh_database, observer, tmp_path, monkeypatch):
+    done("migrate", "--url", fresh_database.url)
+    url, is_postgresql = sa.make_url(fresh_database.url), database.name == "postgresql"
+    names = [f"{url.database}_{role}"[-30:] for role in ("queue", "handlers")]
+    admin = sa.create_engine(url, isolation_level="AUTOCOMMIT", poolclass=sa.NullPool).connect()
+    users = names if is_postgresql else [f"'{name}'@'127.0.0.1'" for name in names]
+    for user in users:
+        admin.exec_driver_sql(f"CREATE USER {user} {'PASSWORD' if is_postgresql else 'IDENTIFIED BY'} '{PASSWORD}'")
+        admin.exec_driver_sql(f"GRANT ALL ON {'ALL TABLES IN SCHEMA public' if is_postgresql else f'{url.database}.*'} TO {user}")
+    own, handlers = (url.set(username=name).render_as_string(hide_password=False) for name in names)
+    module = f"two_users_{database.name}"
+    (tmp_path / f"{module}.py").write_text(
+        "import sqlalchemy as sa, sqlalchemy.orm, sqlqueue\n"
+        f"queue = sqlqueue.Queue({own!r}, session_factory=sa.orm.sessionmaker(sa.create_engine({handlers!r})))\n"
+    )
+    monkeypatch.syspath_prepend(tmp_path)
+    with admin:
+        assert "cannot end the sessions of handlers" in run("doctor", "--app", f"{module}:queue").output
+        admin.exec_driver_sql(f"GRANT {GRANTS[database.name]} TO {users[0]}")
+        assert "cannot end the sessions of handlers" not in run("doctor", "--app", f"{module}:queue").output
+
+
+GRANTS = {
+    "postgresql": "pg_read_all_stats, pg_signal_backend",
+    "mysql": "PROCESS, CONNECTION_ADMIN ON *.*",
+    "mariadb": "PROCESS, CONNECTION ADMIN ON *.*",
+}
