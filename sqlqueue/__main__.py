@@ -4,9 +4,11 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import sys
+from collections.abc import Callable
 from types import FrameType
 
 __all__ = ["main"]
@@ -21,7 +23,7 @@ def main() -> None:
     # Before anything is imported: that takes a while, and the kernel drops signals to the first process of a container as long as
     # it has no handlers. They stay until the worker sets its own, because the application is imported before that.
     defaults = [signal.signal(number, _stop) for number in SIGNALS]
-    from .cli import main as program
+    program = _load()
 
     if _is_worker():
         from ._worker.lingering import exiting_in_time
@@ -32,6 +34,21 @@ def main() -> None:
         for number, default in zip(SIGNALS, defaults, strict=True):
             signal.signal(number, default)
         program()
+
+
+def _load() -> Callable[[], object]:
+    """
+    Import the program. Collections during the imports and at the exit find nothing in it, and would take a third of a short command.
+    """
+    was_enabled = gc.isenabled()
+    gc.disable()
+    from .cli import main as program
+
+    if not _is_worker():  # a worker freezes later, with the application, unless something is frozen already
+        gc.freeze()
+    if was_enabled:
+        gc.enable()
+    return program
 
 
 def _is_worker() -> bool:
