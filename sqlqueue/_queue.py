@@ -201,7 +201,7 @@ class Queue(QueueNames):
             raise OptionError("imports must be a list of module names, got str")
         if not isinstance(queue_middleware, Mapping | None):
             raise OptionError('queue_middleware: lists by the names of queues, as in {"mail": […]}')
-        tables = build_tables(metadata if metadata is not None else sa.MetaData(), prefix=prefix, schema=schema)
+        tables = build_tables(metadata, prefix=prefix, schema=schema)
         defaults, code = read_options({"priority": 0, "max_attempts": max_attempts, "backoff": backoff, "timeout": timeout, "keep": keep})
         self._listeners = Listeners()
         self._registry = Registry(

@@ -5,8 +5,11 @@ A test that takes `server`, `database`, `engine`, `observer` or `queue` runs onc
 restricts them, SQLQUEUE_TEST_REQUIRE=postgresql,mysql turns a missing one into an error, `@pytest.mark.databases("mysql", "mariadb")`
 restricts one test. A test that stops a server or changes its settings is marked `own_server`: others may use the common one meanwhile.
 
-Tests that are `slow` or use a database server or the browser are marked `integration` here, and plain `nox` leaves them out. A test that
-needs any other program sets that mark itself.
+A test that is not about locks, transactions or SQL that differs is marked `any_database`. It runs on the first database, and its other
+runs are marked `nightly` here. `databases` and `every_database` win over that mark.
+
+Tests that are `slow`, or use a database server or one of `INTEGRATION_FIXTURES`, are marked `integration` here, and plain `nox` leaves them
+out. Any other test that starts a process or is expensive sets that mark itself.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ import os
 import shutil
 import sys
 from collections.abc import Generator, Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -24,17 +28,17 @@ from sqlalchemy import Connection, Engine, create_engine, event
 from sqlalchemy.pool import QueuePool
 
 from tests.support.servers import NAMES, Database, Server, Servers, never_wait_long
+from tests.support.startup import python_path
 
 if TYPE_CHECKING:
     from sqlqueue import Queue
+    from tests.support.reuse import Reuse
 
-DATABASE_INDEPENDENT = (
-    "aliases annotations cli events failure_log headers memory middleware middleware_async misbehaving_handlers options publish"
-    " like_a_worker testing_clock testing_fake testing_inline worker_garbage"
-)
-"""Modules about code that is the same on every database. They run on the first one; only `nox -s nightly` repeats them on the others."""
+INTEGRATION_FIXTURES = {"browser", "host", "site"}
+"""They start processes."""
 
 SERVERS = pytest.StashKey[Servers]()
+FIRST = pytest.StashKey[str | None]()
 WANTED = pytest.StashKey[list[str]]()
 
 
@@ -49,6 +53,7 @@ def pytest_configure(config: pytest.Config) -> None:
     # Many tests start Python processes: where nothing keeps what was compiled, each of them compiles everything again.
     sys.dont_write_bytecode = False
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    os.environ["PYTHONPATH"] = python_path(*filter(None, [os.environ.get("PYTHONPATH")]))
     # PyMySQL loads the machine's certificates for each connection, a tenth of a second; our own servers show it none.
     # For the processes that tests start, too.
     if not any(os.environ.get(f"SQLQUEUE_TEST_{name.upper()}_URL") for name in NAMES):
@@ -57,6 +62,7 @@ def pytest_configure(config: pytest.Config) -> None:
     told: dict[str, str] = getattr(config, "workerinput", {})
     servers = Servers(os.environ, told.get("servers"), root=os.environ.get("PYTEST_DEBUG_TEMPROOT"))
     config.stash[SERVERS] = servers
+    config.stash[FIRST] = next((name for name in selected if not servers.missing(name)), None)
     config.add_cleanup(servers.close)
     for name in names_in("SQLQUEUE_TEST_REQUIRE"):
         reason = servers.missing(name) if name in selected else "left out by SQLQUEUE_TEST_DATABASES"
@@ -78,6 +84,33 @@ def pytest_configure_node(node: Any) -> None:
     node.workerinput["servers"] = str(node.config.stash[SERVERS].folder)
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    gc.disable()  # nearly all that is made here stays
+    try:
+        return (yield)
+    finally:
+        gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    """Each process begins with another folder. In a fresh clone it then finds most modules compiled by the others."""
+    report = yield
+    told = getattr(collector.config, "workerinput", None)
+    if told and collector.path == Path(__file__).parent:
+        first = len(report.result) * int(told["workerid"].removeprefix("gw")) // told["workercount"]
+        report.result = report.result[first:] + report.result[:first]
+    return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None]:
+    if hasattr(config, "workerinput"):
+        items.sort(key=lambda item: item.nodeid.partition("::")[0])  # all processes must have the same order
+    yield
+
+
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "server" not in metafunc.fixturenames:
         return
@@ -86,12 +119,10 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     own = metafunc.definition.get_closest_marker("own_server") is not None
     servers = metafunc.config.stash[SERVERS]
     names = [name for name in names_in("SQLQUEUE_TEST_DATABASES", ",".join(NAMES)) if mark is None or name in mark.args]
-    module = metafunc.module.__name__.rpartition(".")[2].removeprefix("test_")
-    regular = names[:1] if module in DATABASE_INDEPENDENT.split() else names
     parameters = []
     for name in names:
         reason = servers.missing(name)
-        marks = [pytest.mark.skip(reason=f"{name}: {reason}")] if reason else [] if name in regular else [pytest.mark.nightly]
+        marks = [pytest.mark.skip(reason=f"{name}: {reason}")] if reason else []
         if drivers is None:
             parameters.append(pytest.param((name, own), id=name, marks=marks))
         else:
@@ -101,9 +132,14 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:
-    needs_server = "server" in item.fixturenames and item.callspec.params["server"] not in (("sqlite", False), ("sqlite", True))
-    if needs_server or "browser" in item.fixturenames or item.get_closest_marker("slow"):
+    marks = {mark.name for mark in item.iter_markers()}
+    server = item.callspec.params["server"] if "server" in item.fixturenames else None
+    name = server[0] if isinstance(server, tuple) else None  # else it runs on none
+    if (server is not None and name != "sqlite") or "slow" in marks or not INTEGRATION_FIXTURES.isdisjoint(item.fixturenames):
         item.add_marker(pytest.mark.integration)
+    # A test that is not restricted has a run on the first database, so none drops out of the gate.
+    if name and "any_database" in marks and not marks & {"databases", "every_database"} and name != item.config.stash[FIRST]:
+        item.add_marker(pytest.mark.nightly)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
@@ -116,7 +152,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     if session.config.option.collectonly:
         return
     gc.freeze()  # what pytest knows of thousands of tests would be looked through again and again
-    gc.set_threshold(*gc.get_threshold()[:2], 10**9)  # see pytest_runtest_setup
+    gc.set_threshold(5000, 10, 10**9)  # see pytest_runtest_setup
     servers = session.config.stash[SERVERS]
     starting = [servers.begin(name) for name in session.config.stash[WANTED] if not servers.missing(name)]
     for future in starting:
@@ -125,7 +161,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 def pytest_runtest_setup() -> None:
     """Run full garbage collections between tests: on a busy machine they stop all threads for longer than a short lease or timeout."""
-    if gc.get_count()[2] >= 100:
+    if gc.get_count()[2] >= 20:
         gc.collect()
 
 
@@ -147,10 +183,11 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
 
 
 @pytest.fixture(autouse=True)
-def import_path(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def import_path() -> Iterator[None]:
     """What a test adds to the import path is forgotten: Alembic adds ".", which Python remembers as the first directory it meant."""
-    monkeypatch.setattr(sys, "path", sys.path.copy())
+    before, sys.path = sys.path, sys.path.copy()
     yield
+    sys.path = before
     sys.path_importer_cache.pop(".", None)
 
 
@@ -168,6 +205,21 @@ def closed_engines() -> Iterator[set[Engine]]:
     for engine in engines:
         if not engine.dialect.is_async:
             engine.dispose()
+
+
+@pytest.fixture(scope="session")
+def reuse() -> Reuse:
+    from tests.support.reuse import Reuse
+
+    return Reuse()
+
+
+@pytest.fixture(autouse=True)
+def reused(request: pytest.FixtureRequest, reuse: Reuse) -> Iterator[None]:
+    """Not with `monkeypatch`: a statement built earlier would miss a patched constant, and one built now would keep it."""
+    is_off = os.environ.get("SQLQUEUE_TEST_REUSE") == "0" or request.node.get_closest_marker("no_reuse")
+    with nullcontext() if is_off or "monkeypatch" in request.fixturenames else reuse.in_test():
+        yield
 
 
 @pytest.fixture(scope="session")
@@ -245,7 +297,7 @@ def queue(engine: Engine, observer: Engine, server: Server, file_with_tables: Pa
     if server.url is not None:
         with observer.connect() as connection:
             never_wait_long(connection)
-            for table in reversed(queue.metadata.sorted_tables):
-                connection.execute(table.delete())
+            for name in queue.metadata.tables:
+                connection.exec_driver_sql(f"DELETE FROM {name}")
     yield queue
     queue.close()

@@ -265,9 +265,9 @@ def _statements_of(tables: Tables, table: sa.Table) -> dict[Hashable, Any]:
     return {}
 
 
-def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: str | None = None) -> Tables:
+def build_tables(metadata: sa.MetaData | None, *, prefix: str = "sqlqueue_", schema: str | None = None) -> Tables:
     """
-    Add the queue's tables to `metadata` and return them.
+    Add the queue's tables to `metadata`, or to a new one, and return them.
 
     Raises:
         OptionError: the prefix or the schema is not a name that every database can carry.
@@ -277,6 +277,8 @@ def build_tables(metadata: sa.MetaData, *, prefix: str = "sqlqueue_", schema: st
         _check_name("schema", schema, 63)
         if not schema:
             raise OptionError("schema must not be empty: leave it out for the database's default")
+    if metadata is None:
+        metadata = sa.MetaData()
     ready, ordered, fair = f"{prefix}jobs_ready", f"{prefix}jobs_ordered", f"{prefix}jobs_fair"
     jobs = _table(
         metadata,

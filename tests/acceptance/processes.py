@@ -21,6 +21,7 @@ from sqlqueue import Queue
 from tests.acceptance import app
 from tests.support.internals import tables_of
 from tests.support.servers import Database
+from tests.support.startup import python_path
 from tests.support.workers import eventually
 
 ROOT = Path(__file__).parent.parent.parent
@@ -38,7 +39,7 @@ class Process:
                 stdin=subprocess.DEVNULL,
                 stdout=file,
                 stderr=file,
-                env=os.environ | {"APP_URL": url, "PYTHONPATH": str(ROOT)},
+                env=os.environ | {"APP_URL": url, "PYTHONPATH": python_path(ROOT)},
             )
 
     @property

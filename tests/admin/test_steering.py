@@ -166,6 +166,7 @@ def test_arguments_are_shown_when_asked_and_sensitive_ones_never(queue: Queue, d
     assert '{"to": "ann", "password": "(sensitive)"}' in done("failed", "show", id, "--arguments", *options)
 
 
+@pytest.mark.integration
 def test_the_status_can_be_watched(queue: Queue, database: Database) -> None:
     gate = Gate()
     queue.job(name="wait")(gate.pass_through)

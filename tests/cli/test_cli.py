@@ -33,6 +33,8 @@ from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, held_at, push
 
+pytestmark = pytest.mark.any_database
+
 SHOP = """
     from sqlqueue import Queue
 
@@ -603,6 +605,7 @@ FLASK_APP = """
 """
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("extension", "start", "init"),
     [

@@ -23,6 +23,7 @@ from sqlalchemy import Engine, select
 from sqlqueue import Queue
 from tests.support.internals import tables_of
 from tests.support.servers import Database
+from tests.support.startup import python_path
 from tests.support.workers import PATIENCE
 
 ROOT = Path(__file__).parents[2]
@@ -112,7 +113,7 @@ def program() -> list[str]:
 
 def environment() -> dict[str, str]:
     kept = {name: value for name, value in os.environ.items() if not name.startswith("SQLQUEUE_")}
-    return kept | {"PYTHONPATH": str(ROOT)}
+    return kept | {"PYTHONPATH": python_path(ROOT)}
 
 
 def wait_for(condition: Callable[[], bool]) -> None:
@@ -162,6 +163,7 @@ def test_a_worker_drains_its_queue_and_stops(
     assert "s3cret" not in "".join(lines)
 
 
+@pytest.mark.integration
 def test_a_running_job_finishes_after_the_first_signal(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path
 ) -> None:
@@ -176,6 +178,7 @@ def test_a_running_job_finishes_after_the_first_signal(
     assert "stopped (SIGTERM)" in lines[-1]
 
 
+@pytest.mark.integration
 def test_a_second_signal_hands_the_running_job_back(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path
 ) -> None:
@@ -195,6 +198,7 @@ def test_a_second_signal_hands_the_running_job_back(
         assert connection.execute(select(jobs.c.attempts)).scalar_one() == 0
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_signal_during_a_slow_import_ends_the_process_at_once(
     start: Callable[..., Process], tmp_path: Path, number: signal.Signals
@@ -240,6 +244,7 @@ def first_process(directory: Path, *arguments: str) -> Iterator[tuple[subprocess
         outer.wait()
 
 
+@pytest.mark.integration
 @needs_container
 @pytest.mark.parametrize("delay", [0.0, 0.1, 0.3, 0.6])
 def test_the_first_process_of_a_container_hears_a_signal_while_it_still_loads(tmp_path: Path, delay: float) -> None:
@@ -250,6 +255,7 @@ def test_the_first_process_of_a_container_hears_a_signal_while_it_still_loads(tm
         assert outer.wait(timeout=PATIENCE) == 0
 
 
+@pytest.mark.integration
 @needs_container
 @pytest.mark.databases("sqlite")
 def test_the_first_process_of_a_container_finishes_its_job_when_it_is_told_to_stop(
@@ -272,6 +278,7 @@ def _handles(process: int, number: int) -> bool:
     return caught is not None and bool(int(caught[1], 16) >> (number - 1) & 1)
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 def test_a_job_that_never_ends_does_not_outlive_a_second_signal(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path
@@ -300,6 +307,7 @@ def test_a_job_that_never_ends_does_not_outlive_a_second_signal(
     assert worker.wait()[0] == 1
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 def test_an_application_that_sets_up_logging_keeps_its_own(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path

@@ -10,6 +10,8 @@ import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.startup import python_path
+
 RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf"}
 
 HERE = Path(__file__).parent
@@ -24,7 +26,7 @@ class Release:
     """The folder to import sqlqueue from."""
 
     def start(self, *arguments, url="", cwd=HERE):
-        environment = os.environ | {"PYTHONPATH": str(self.packages), "SQLQUEUE_URL": url, "RELEASE": self.name}
+        environment = os.environ | {"PYTHONPATH": python_path(self.packages), "SQLQUEUE_URL": url, "RELEASE": self.name}
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
         return subprocess.Popen([sys.executable, "-P", *map(str, arguments)], cwd=cwd, env=environment, **pipes)
 

@@ -26,12 +26,14 @@ def test_every_error_is_exported_and_drawn_in_the_tree() -> None:
         assert name in (errors.__doc__ or ""), f"{name} is missing in the drawing"
 
 
+@pytest.mark.integration
 def test_an_import_of_the_package_loads_neither_drivers_nor_asyncio_extensions() -> None:
     heavy = "{'psycopg', 'pymysql', 'pydantic', 'alembic', 'click', 'sqlalchemy.ext.asyncio'}"
     code = f"import sys; from sqlqueue import *; print(*{heavy} & set(sys.modules))"
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split() == []
 
 
+@pytest.mark.integration
 def test_names_are_loaded_when_they_are_used_so_that_the_program_can_set_its_signal_handlers_first() -> None:
     code = "import sys, sqlqueue; print('sqlalchemy' in sys.modules, sqlqueue.Queue.__module__, 'sqlalchemy' in sys.modules)"
     shown = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()

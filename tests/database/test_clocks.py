@@ -28,6 +28,7 @@ from sqlqueue import Queue
 from tests.support.internals import consumer_of, database_of, tables_of
 from tests.support.rows import failed_in, jobs_in, moment_of, put
 from tests.support.servers import Database, Server, find_faketime, needed
+from tests.support.startup import python_path
 from tests.support.workers import PATIENCE, eventually, push, working
 
 ROOT = Path(__file__).parents[2]
@@ -113,7 +114,7 @@ class Host:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env=os.environ | faked | {"PYTHONPATH": str(ROOT)},
+                env=os.environ | faked | {"PYTHONPATH": python_path(ROOT)},
             )
 
     def set_clock(self, off: timedelta) -> None:

@@ -108,6 +108,7 @@ def use(queue: Queue, rounds: int = 1) -> None:
             queue.complete(queue.renew(delivery))
 
 
+@pytest.mark.integration
 def test_a_queue_that_was_in_use_before_a_fork_works_on_both_sides_at_once(shop: Queue, observer: Engine, fork: Fork) -> None:
     """As a server that loads the application once, uses it, and then forks its workers."""
     use(shop)
@@ -122,6 +123,7 @@ def test_a_queue_that_was_in_use_before_a_fork_works_on_both_sides_at_once(shop:
     use(shop)
 
 
+@pytest.mark.integration
 def test_a_child_that_only_claims_and_settles_has_connections_of_its_own(shop: Queue, observer: Engine, fork: Fork) -> None:
     push(shop, "noop", 40)
     assert shop.pending() == 40
@@ -246,6 +248,7 @@ def refuse_work(queue: Queue) -> None:
             use_it()
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 def test_the_child_of_a_fork_inside_of_a_transaction_is_told(shop: Queue, observer: Engine, fork: Fork) -> None:
     """What the child committed might be lost. Its own children are no better off."""
@@ -323,6 +326,7 @@ def use_consumer_beside(queue: Queue) -> None:
     assert queue.claim() == []  # it is locked
 
 
+@pytest.mark.integration
 def test_a_worker_that_runs_in_the_parent_is_not_running_in_the_child(shop: Queue, fork: Fork) -> None:
     ran = threading.Event()
     shop.job(name="tell")(ran.set)
@@ -337,6 +341,7 @@ def test_a_worker_that_runs_in_the_parent_is_not_running_in_the_child(shop: Queu
         assert ran.wait(PATIENCE)
 
 
+@pytest.mark.integration
 def test_a_handler_may_fork(queue: Queue, fork: Fork) -> None:
     """And its child may end as it likes: it has none of the worker's threads, and settles nothing."""
     children: list[Child] = []
@@ -367,6 +372,7 @@ def tripled(number: int) -> None:
     sys.exit(3 * number)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
 def test_a_job_may_be_what_another_process_runs(method: str) -> None:
     process = multiprocessing.get_context(method).Process(  # type: ignore[attr-defined]

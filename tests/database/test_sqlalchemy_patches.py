@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.internals import own_database
 
+pytestmark = pytest.mark.integration
+
 WITHOUT_THE_OLD_NAME = """
 from sqlalchemy import util
 import sqlalchemy.ext.asyncio

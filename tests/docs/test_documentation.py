@@ -330,6 +330,7 @@ def test_the_page_about_events_names_them_all() -> None:
         assert f"`{name}`" in page, name
 
 
+@pytest.mark.integration
 def test_the_tests_of_the_page_about_testing_pass(directory: Path) -> None:
     conftest, tests = filter(is_file, blocks("docs/guides/testing.md", "python"))
     (directory / "conftest.py").write_text(conftest)

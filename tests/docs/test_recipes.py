@@ -21,6 +21,7 @@ from typing import Any
 import pytest
 
 from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, free_port
+from tests.support.startup import python_path
 from tests.support.workers import PATIENCE, eventually
 
 pytestmark = pytest.mark.slow
@@ -36,7 +37,7 @@ class Recipe:
         self.text = (ROOT / "docs/recipes" / page).read_text()
         self.processes = processes
         kept = {name: value for name, value in os.environ.items() if not name.startswith("SQLQUEUE_")}
-        self.environment = kept | {"DATABASE_URL": url, "PYTHONPATH": str(ROOT)}
+        self.environment = kept | {"DATABASE_URL": url, "PYTHONPATH": python_path(ROOT)}
         self.save(self.text)
 
     def save(self, text: str) -> None:

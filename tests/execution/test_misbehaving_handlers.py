@@ -35,6 +35,8 @@ from tests.support.rows import lock_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, ends, eventually, jobs, push, work_off, work_off_in_threads, working
 
+pytestmark = pytest.mark.any_database
+
 # --- what they raise
 
 
@@ -450,6 +452,7 @@ def leaving(tmp_path: Path) -> Iterator[Callable[[bool | None], Program]]:
             program.process.wait()
 
 
+@pytest.mark.integration
 def test_a_thread_that_is_left_behind_does_not_keep_the_process(leaving: Callable[[bool | None], Program]) -> None:
     """It is a daemon as the thread that started it, unless the handler says otherwise."""
     code, lines = leaving(None).wait()
@@ -457,6 +460,7 @@ def test_a_thread_that_is_left_behind_does_not_keep_the_process(leaving: Callabl
     assert "1 done" in lines[-1]
 
 
+@pytest.mark.integration
 def test_a_signal_ends_a_process_that_a_thread_keeps(leaving: Callable[[bool | None], Program]) -> None:
     program = leaving(False)
     assert program.process.stderr is not None

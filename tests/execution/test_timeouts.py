@@ -722,6 +722,7 @@ def site(queue: Queue, database: Database, observer: Engine, tmp_path: Path) -> 
         yield site
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 def test_the_program_ends_when_a_job_is_stuck(database: Database, queue: Queue, tmp_path: Path) -> None:
     (tmp_path / "deaf.py").write_text(

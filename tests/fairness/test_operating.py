@@ -114,6 +114,7 @@ def test_bad_weights_are_refused(database, tmp_path, directory, queues):  # noqa
     assert "queue" in refused(2, "work", "--app", "weighted:queue", "--queue", queues, env={"SQLQUEUE_URL": database.url})
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 @pytest.mark.skipif(sys.platform == "win32", reason="--processes needs POSIX")
 def test_weights_reach_supervised_workers_with_isolated_jobs(queue, database, tmp_path):

@@ -15,6 +15,8 @@ from tests.support.internals import registry_of
 from tests.support.producers import key_names
 from tests.support.workers import expire, failures, jobs, push, work_off
 
+pytestmark = pytest.mark.any_database
+
 
 @pytest.fixture
 def plain() -> Queue:

@@ -14,6 +14,8 @@ from typing_extensions import TypeAliasType
 
 from sqlqueue import ArgumentError, JobContext, OptionError, RegistrationError
 
+pytestmark = pytest.mark.any_database
+
 DAY = date(2030, 1, 2)
 
 # The backport of `type` statements, so that every supported Python tests aliases.

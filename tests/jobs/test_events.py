@@ -71,6 +71,8 @@ from tests.support.workers import (
     work_off_in_threads,
 )
 
+pytestmark = pytest.mark.any_database
+
 
 class Heard:
     """Notes all events that it hears of."""

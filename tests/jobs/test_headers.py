@@ -17,6 +17,8 @@ from sqlqueue.events import JobProcessing, JobPushing
 from tests.support.internals import from_json, registry_of
 from tests.support.workers import jobs, push, work_off
 
+pytestmark = pytest.mark.any_database
+
 tenant: ContextVar[str] = ContextVar("tenant", default="nobody")
 trace: ContextVar[str] = ContextVar("trace", default="none")
 

@@ -17,6 +17,8 @@ from tests.support.internals import backoff_of
 from tests.support.producers import only_job, statements
 from tests.support.rows import jobs_in
 
+pytestmark = pytest.mark.any_database
+
 
 class Urgency(enum.IntEnum):
     HIGH = 50

@@ -115,6 +115,7 @@ def test_equal_values_have_one_key_and_others_their_own() -> None:
     assert job.bind(()).key == job.bind().key
 
 
+@pytest.mark.integration
 def test_a_set_does_not_depend_on_the_hash_seed() -> None:
     code = (
         "from sqlqueue import Queue; job = Queue().job(name='a', unique=True)(lambda x: 0).bind(set('abcdef')); print(job.key, job.payload)"

@@ -19,6 +19,8 @@ from sqlqueue.middleware import CallNext, FailOn, Middleware, RateLimited, SkipI
 from tests.execution.test_executor import error_of, run, run_named
 from tests.support.internals import DONE, Status, registry_of
 
+pytestmark = pytest.mark.any_database
+
 variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", default="untouched")
 
 

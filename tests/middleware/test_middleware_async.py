@@ -39,6 +39,8 @@ from tests.support.rows import holding, lock_of
 from tests.support.servers import Database
 from tests.support.workers import ends, eventually, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
+pytestmark = pytest.mark.any_database
+
 variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", default="untouched")
 
 Handler = Callable[[JobContext], Any]

@@ -214,6 +214,7 @@ def test_an_application_may_name_keys_itself(fresh_database: Database, project: 
     assert describe(fresh_database.url) == made
 
 
+@pytest.mark.integration
 def test_ddl_needs_no_driver() -> None:
     code = """
 import sys

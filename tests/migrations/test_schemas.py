@@ -74,6 +74,7 @@ def alembic(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command_line, cwd=ROOT, env={"PATH": ""}, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.integration
 def test_the_url_may_be_given_on_the_command_line() -> None:
     done = alembic("-x", "url=postgresql+psycopg://", "upgrade", "head", "--sql")
     assert "CREATE TABLE sqlqueue_jobs" in done.stdout
@@ -83,6 +84,7 @@ def test_the_url_may_be_given_on_the_command_line() -> None:
     assert "no database: set SQLQUEUE_URL, or pass -x url=URL" in done.stdout + done.stderr
 
 
+@pytest.mark.integration
 def test_the_folder_alembic_does_not_hide_the_library() -> None:
     code = "from alembic import op, __version__; print(op.create_table.__name__)"
     done = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=False)

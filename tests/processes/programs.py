@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from sqlqueue import Queue
+from tests.support.startup import python_path
 from tests.support.workers import PATIENCE, eventually
 
 ROOT = Path(__file__).parents[2]
@@ -21,7 +22,7 @@ ROOT = Path(__file__).parents[2]
 class Program:
     def __init__(self, log: Path, url: str, *arguments: str) -> None:
         self._log = log
-        settings = {"PYTHONPATH": str(ROOT), "SQLQUEUE_APP": "tests.processes.app:queue", "SQLQUEUE_URL": url}
+        settings = {"PYTHONPATH": python_path(ROOT), "SQLQUEUE_APP": "tests.processes.app:queue", "SQLQUEUE_URL": url}
         with log.open("ab") as file:
             self.process = subprocess.Popen(
                 [sys.executable, *arguments], cwd=log.parent, env=os.environ | settings, stdin=subprocess.DEVNULL, stdout=file, stderr=file

@@ -29,6 +29,8 @@ from tests.support.producers import ORDERS, inserts_at_server, job_ids, make_ord
 from tests.support.servers import Database
 from tests.support.workers import failures, jobs, work_off
 
+pytestmark = pytest.mark.any_database
+
 ORDER = UUID("12345678-1234-5678-1234-567812345678")
 
 

@@ -127,6 +127,7 @@ async def test_an_asynchronous_push_names_the_line_that_awaits_it(
     assert place in message
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 def test_a_session_that_nobody_closes_is_noticed_as_well(
     engine: Engine, queue: Queue, send: Job[[int], None], caplog: pytest.LogCaptureFixture, tmp_path: Path

@@ -441,3 +441,8 @@ def shorten_lock_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(postgresql.SETTINGS, "lock_timeout", "200ms")
     monkeypatch.setattr(sqlite, "LOCK_WAIT", 0.2)
     monkeypatch.setattr(mysql, "LOCK_WAIT", 1)
+
+
+def replace_build_tables(monkeypatch: pytest.MonkeyPatch, build: Callable[..., Tables]) -> None:
+    """Let new queues get their tables from this function."""
+    monkeypatch.setattr("sqlqueue._queue.build_tables", build)

@@ -53,6 +53,7 @@ def samples(text: str) -> dict[tuple[str, ...], float]:
     return {(one.name, *one.labels.values()): one.value for family in families for one in family.samples}
 
 
+@pytest.mark.integration
 def test_a_worker_serves_metrics_and_writes_its_log_as_json(queue: Queue, database: Database, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(APP)
     for name in ("good", "bad"):
@@ -112,6 +113,7 @@ def test_metrics_are_an_application_and_survive_a_database_that_is_away(queue: Q
     assert read(Metrics(without_tables))["sqlqueue_database_up",] == 0
 
 
+@pytest.mark.integration
 def test_a_port_that_is_taken_is_told_in_one_line(queue: Queue, database: Database, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(APP)
     with socket.create_server(("", 0)) as server:

@@ -26,6 +26,8 @@ from tests.support.internals import tables_of
 from tests.support.producers import ORDERS, Order, make_orders, order_ids
 from tests.support.rows import put
 
+pytestmark = pytest.mark.any_database
+
 LATER = 3600
 COMPARED = {
     "jobs": "name payload attempts last_error reserved_by checkpoint",
@@ -461,9 +463,9 @@ async def lazy() -> None:
 
 
 @pytest.mark.parametrize(("prepare", "case", "but_not"), SITUATIONS)
-def test_a_drain_ends_like_a_worker(queue, database, engine, observer, *, caplog, monkeypatch, tmp_path, prepare, case, but_not):
+def test_a_drain_ends_like_a_worker(queue, database, engine, observer, *, caplog, tmp_path, prepare, case, but_not):
     (tmp_path / "lazy_jobs.py").write_text(LAZY_JOBS)
-    monkeypatch.syspath_prepend(tmp_path)
+    sys.path.insert(0, str(tmp_path))
     caplog.set_level(logging.INFO, "sqlqueue")
 
     def seen_under(run):

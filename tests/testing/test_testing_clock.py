@@ -24,6 +24,8 @@ from tests.support.rows import HOUR, change, failed_in, jobs_in, put, put_key, r
 from tests.support.servers import Database
 from tests.support.workers import eventually
 
+pytestmark = pytest.mark.any_database
+
 
 @pytest.fixture
 def seen() -> list[Any]:

@@ -20,6 +20,8 @@ from sqlalchemy.orm import Session
 from sqlqueue import ArgumentError, Job, Key, OptionError, Queue, Sensitive
 from tests.support.producers import job_ids, key_names, statements
 
+pytestmark = pytest.mark.any_database
+
 ORDER = UUID("12345678-1234-5678-1234-567812345678")
 
 

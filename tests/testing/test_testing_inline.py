@@ -25,6 +25,8 @@ from tests.producer.test_push_async import ASYNC_DRIVERS
 from tests.support.producers import Order, job_ids, make_orders, order_ids, use_begin_recipe
 from tests.support.servers import Database
 
+pytestmark = pytest.mark.any_database
+
 
 @pytest.fixture
 def seen() -> list[Any]:

@@ -22,6 +22,7 @@ from sqlqueue import Queue
 from tests.support.internals import registry_of, tables_of
 from tests.support.rows import keys_in
 from tests.support.servers import Database
+from tests.support.startup import python_path
 from tests.support.workers import eventually, jobs
 from tests.waiting import limits_app
 from tests.waiting.limits_app import BURST, LIMIT, RATE
@@ -49,7 +50,7 @@ class Fleet:
     def start(self, **options: Any) -> subprocess.Popen[bytes]:
         told = {"LIMITS_URL": self._url, "LIMITS_FOLDER": str(self.folder), "LIMITS_OPTIONS": json.dumps(options)}
         process = subprocess.Popen(
-            [sys.executable, ROOT / "tests/waiting/limits_app.py"], env=os.environ | told | {"PYTHONPATH": str(ROOT)}
+            [sys.executable, ROOT / "tests/waiting/limits_app.py"], env=os.environ | told | {"PYTHONPATH": python_path(ROOT)}
         )
         self._processes.append(process)
         return process

@@ -17,6 +17,8 @@ from sqlqueue.events import JobFailed
 from tests.support.rows import moment_of, put, put_each
 from tests.support.workers import push, work_off
 
+pytestmark = pytest.mark.any_database
+
 Records = Callable[[], list[Any]]
 
 

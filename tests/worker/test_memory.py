@@ -39,6 +39,8 @@ from tests.support.rows import put_each
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, eventually, working
 
+pytestmark = [pytest.mark.any_database, pytest.mark.no_reuse]
+
 ROUND, ROUNDS = 30, 12  # what is there however many jobs there were, must not look like much
 JOBS = 6 * ROUND * ROUNDS
 ENDINGS = ("done", "retrying", "failed", "released", "discarded", "lost")

@@ -21,6 +21,7 @@ from sqlqueue import Queue, Worker
 from tests.acceptance.processes import ROOT, Process, Site, site_on
 from tests.support.internals import now
 from tests.support.servers import Database
+from tests.support.startup import python_path
 from tests.support.workers import PATIENCE, eventually, failures, jobs, push, work_off_in_threads
 
 FIRST = [signal.SIGTERM, signal.SIGINT, signal.SIGQUIT]
@@ -76,6 +77,7 @@ def test_an_idle_worker_stops_at_once(site: Site) -> None:
     assert "stopped (SIGTERM)" in process.said
 
 
+@pytest.mark.integration
 def test_a_worker_that_still_waits_for_its_database_stops_at_once(tmp_path: Path) -> None:
     process = Process(f"sqlite:///{tmp_path}/not/there/queue.db", tmp_path / "log", {"wait_for_database": 3600})
     process.await_words("trying again")
@@ -83,6 +85,7 @@ def test_a_worker_that_still_waits_for_its_database_stops_at_once(tmp_path: Path
     assert process.wait() == 0
 
 
+@pytest.mark.integration
 def test_a_signal_ends_a_slow_import(tmp_path: Path) -> None:
     (tmp_path / "slow.py").write_text("import pathlib, time\npathlib.Path('importing').touch()\ntime.sleep(3600)\n")
     program = "from sqlqueue import Queue, Worker\nimport sys\nsys.exit(Worker(Queue('sqlite:///q.db', imports=['slow'])).run())"
@@ -104,10 +107,11 @@ sys.exit(Worker(queue, concurrency=2).run())
 """
 
 
+@pytest.mark.integration
 def test_a_worker_under_gevent_works_and_hears_signals(queue: Queue, database: Database) -> None:
     queue.job(name="nap")(lambda: None)
     push(queue, "nap", 5)
-    process = subprocess.Popen([sys.executable, "-c", GREEN, database.url], env=os.environ | {"PYTHONPATH": str(ROOT)})
+    process = subprocess.Popen([sys.executable, "-c", GREEN, database.url], env=os.environ | {"PYTHONPATH": python_path(ROOT)})
     try:
         assert queue.wait_empty(PATIENCE)
         process.send_signal(signal.SIGTERM)
@@ -155,6 +159,7 @@ def fork_and_send(number: signal.Signals) -> int:
     return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 
 
+@pytest.mark.integration
 @needs_fork
 @pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")
 def test_a_handler_can_end_the_children_that_it_forks(queue: Queue) -> None:
