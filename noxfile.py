@@ -1,7 +1,7 @@
 """
 What a contributor types, and the same in CI:
 
-    nox                                 the tests that need no server, browser or broker; arguments after -- go to pytest
+    nox                                 the fast tests, on SQLite; arguments after -- go to pytest
     nox -s integration                  the other tests, on every server that is found
     nox -s tests-postgresql             both kinds on one database, required (tests-sqlite, tests-mysql, tests-mariadb)
     nox -s matrix                       the oldest and the newest supported Python, PostgreSQL and MySQL; needs micromamba
@@ -9,7 +9,7 @@ What a contributor types, and the same in CI:
     nox -s lint types schemas lowest    the rest of the gate
     nox -s schemas -- --write           after a change of the tables
     nox -s docs                         the site, into site/; -- serve shows it at http://127.0.0.1:8000
-    nox -s nightly                      all tests, also those that take minutes, and chaos runs on every database
+    nox -s nightly                      all tests on every database, also those that take minutes, and chaos runs
     nox -s bench | chaos                measure; kill things
 """
 
@@ -48,12 +48,13 @@ if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 6 * 1
 
 
 def install(session: nox.Session, *groups: str) -> None:
-    session.install("-e", ".[all]", *nox.project.dependency_groups(PYPROJECT, *groups))
+    # pip would spend most of its time compiling modules that no test imports.
+    session.install("--no-compile", "-e", ".[all]", *nox.project.dependency_groups(PYPROJECT, *groups))
 
 
 @nox.session
 def tests(session: nox.Session) -> None:
-    """The tests that need only Python and SQLite. A few minutes."""
+    """The fast tests, which need only Python and SQLite. About two minutes on two cores."""
     install(session, "test")
     only = {"SQLQUEUE_TEST_DATABASES": "sqlite", "SQLQUEUE_TEST_REQUIRE": None}
     session.run("pytest", "-m", f"not integration and {REGULAR}", *IN_PARALLEL, *session.posargs, env=only)
@@ -61,7 +62,7 @@ def tests(session: nox.Session) -> None:
 
 @nox.session
 def integration(session: nox.Session) -> None:
-    """What `tests` leaves out: database servers, the browser, brokers and slow tests."""
+    """What `tests` leaves out: database servers, the browser, brokers, processes and slow tests."""
     install(session, "test")
     session.run("pytest", "-m", f"integration and {REGULAR}", *IN_PARALLEL, *session.posargs)
 
@@ -70,7 +71,7 @@ def integration(session: nox.Session) -> None:
 def compatibility(session: nox.Session) -> None:
     """Whether programs and databases of the releases in tests/compatibility/releases.py still work."""
     install(session, "test")
-    session.run("pytest", "tests/compatibility", "-m", "compatibility", *IN_PARALLEL, *session.posargs)
+    session.run("pytest", "tests/compatibility", "-m", "compatibility and not nightly", *IN_PARALLEL, *session.posargs)
 
 
 @nox.session(venv_backend="micromamba")
@@ -169,7 +170,7 @@ def lowest(session: nox.Session) -> None:
 def nightly(session: nox.Session) -> None:
     """Every test there is, and a chaos run of ten minutes on each database."""
     install(session, "test")
-    session.run("pytest", "-m", "", *IN_PARALLEL, *session.posargs)
+    session.run("pytest", "-m", "", *IN_PARALLEL, *session.posargs, env={"SQLQUEUE_TEST_REUSE": "0"})
     session.run("python", "-m", "tests.chaos.harness", "--database", ",".join(DATABASES), "--minutes", "10")
 
 

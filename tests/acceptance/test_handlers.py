@@ -7,6 +7,8 @@ from __future__ import annotations
 import os
 import signal
 
+import pytest
+
 from tests.acceptance.processes import Site
 from tests.support.workers import eventually, failures, jobs
 
@@ -39,6 +41,7 @@ def test_the_settlement_of_a_handler_that_kept_the_gil_longer_than_the_lease_is_
     assert failures(site.observer, site.queue) == []
 
 
+@pytest.mark.any_database
 def test_a_handler_that_stops_listening_to_signals_does_not_make_its_worker_deaf(site: Site) -> None:
     site.push("deaf", 4)
     process = site.start(concurrency=2)
@@ -48,6 +51,7 @@ def test_a_handler_that_stops_listening_to_signals_does_not_make_its_worker_deaf
     assert "4 done" in process.said
 
 
+@pytest.mark.any_database
 def test_a_handler_may_send_its_own_process_a_signal(site: Site) -> None:
     site.push("stop")
     process = site.start(concurrency=2)

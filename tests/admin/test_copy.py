@@ -22,6 +22,8 @@ from tests.support.internals import tables_of
 from tests.support.servers import Database
 from tests.support.workers import eventually
 
+pytestmark = pytest.mark.integration
+
 
 def rows(queue: Queue, url: str) -> dict[str, list[dict[str, Any]]]:
     """Everything but workers and controls."""

@@ -148,6 +148,7 @@ def test_health_tells_whether_a_worker_of_this_host_is_alive(queue: Queue, datab
         assert done("health", "--url", database.url) == "healthy\n"
 
 
+@pytest.mark.any_database
 def test_arguments_are_shown_when_asked_and_sensitive_ones_never(queue: Queue, database: Database, tmp_path: Any, monkeypatch: Any) -> None:
     (tmp_path / "mailer.py").write_text(
         "from typing import Annotated\nfrom sqlqueue import Queue, Sensitive\nqueue = Queue()\n"
@@ -166,6 +167,7 @@ def test_arguments_are_shown_when_asked_and_sensitive_ones_never(queue: Queue, d
     assert '{"to": "ann", "password": "(sensitive)"}' in done("failed", "show", id, "--arguments", *options)
 
 
+@pytest.mark.any_database
 @pytest.mark.integration
 def test_the_status_can_be_watched(queue: Queue, database: Database) -> None:
     gate = Gate()

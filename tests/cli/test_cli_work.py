@@ -163,6 +163,7 @@ def test_a_worker_drains_its_queue_and_stops(
     assert "s3cret" not in "".join(lines)
 
 
+@pytest.mark.any_database
 @pytest.mark.integration
 def test_a_running_job_finishes_after_the_first_signal(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path
@@ -178,6 +179,7 @@ def test_a_running_job_finishes_after_the_first_signal(
     assert "stopped (SIGTERM)" in lines[-1]
 
 
+@pytest.mark.any_database
 @pytest.mark.integration
 def test_a_second_signal_hands_the_running_job_back(
     start: Callable[..., Process], database: Database, engine: Engine, queue: Queue, tmp_path: Path

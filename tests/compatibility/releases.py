@@ -2,6 +2,7 @@
 The released commits, and how to run them. A new release needs only a line in `RELEASES`.
 """
 
+import fcntl
 import json
 import os
 import subprocess
@@ -13,7 +14,6 @@ from pathlib import Path
 from tests.support.startup import python_path
 
 RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf"}
-
 HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
 
@@ -45,6 +45,17 @@ class Release:
 
 
 TODAY = Release("today", ROOT, ROOT)
+
+
+def build_once(name, folder):
+    """The first process that needs a release builds it, and the others wait."""
+    folder.mkdir(exist_ok=True)
+    with (folder / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (folder / "built").exists():
+            build(name, folder)
+            (folder / "built").touch()
+    return Release(name, folder / "source", folder / "packages")
 
 
 def build(name, folder):

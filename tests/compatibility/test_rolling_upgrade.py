@@ -10,7 +10,8 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.compatibility.releases import RELEASES, TODAY
+from tests.compatibility.conftest import CASES
+from tests.compatibility.releases import TODAY
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.compatibility
@@ -27,7 +28,7 @@ def push_backlog(queue, numbers):
             queue.push_named(session, "broken", {}, max_attempts=3)
 
 
-@pytest.mark.parametrize("name", list(RELEASES)[1:])
+@pytest.mark.parametrize("name", CASES[1:])
 def test_limits_order_and_schedules_hold_through_a_rolling_upgrade(fresh_database, built, name):
     url, old = fresh_database.url, built(name)
     old.sqlqueue("migrate", url=url)

@@ -14,7 +14,8 @@ from alembic.config import Config
 from sqlqueue import Queue, UnusableDatabase, Worker, migrations
 from sqlqueue.install import migrate
 from sqlqueue.migrations import recorded_version
-from tests.compatibility.releases import RELEASES, ROOT, TODAY
+from tests.compatibility.conftest import CASES
+from tests.compatibility.releases import ROOT, TODAY
 from tests.migrations.test_install import Project, connect, difference, table_names, tables_of
 from tests.support.workers import eventually
 
@@ -55,7 +56,7 @@ for dialect in ("postgresql", "mysql", "mariadb", "sqlite"):
 """
 
 
-@pytest.mark.parametrize("name", list(RELEASES)[1:])
+@pytest.mark.parametrize("name", CASES[1:])
 def test_the_migration_steps_of_a_release_are_frozen(built, name):
     version = built(name).python("-c", "from sqlqueue import migrations; print(migrations.VERSION)")
     # Older releases of SQLAlchemy print a table's options in any order.
@@ -157,7 +158,7 @@ def test_tables_that_were_made_without_alembic_are_left_to_install_by_autogenera
     assert_whole(url, filled)
 
 
-@pytest.mark.parametrize("name", list(RELEASES)[1:])
+@pytest.mark.parametrize("name", CASES[1:])
 @pytest.mark.parametrize("tables", ["old tables", "new tables"])
 def test_order_limits_and_exactly_once_hold_with_old_and_new_workers_together(fresh_database, built, name, tables):
     url, fleet = fresh_database.url, (built(name), TODAY)

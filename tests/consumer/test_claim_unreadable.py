@@ -95,6 +95,7 @@ def test_a_worker_goes_on_past_a_text_that_is_none(queue: Queue, observer: Engin
 # --- moments ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("lease", [{}, {"lease_in": -1}], ids=["fresh", "reclaimed"])
 @pytest.mark.parametrize("column", MOMENTS)
 def test_a_moment_that_no_datetime_can_hold_stops_nobody(

@@ -107,6 +107,7 @@ def test_behind_expired_jobs_whose_unique_keys_are_locked(queue, engine, observe
         assert run() == 1
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("value", ["99999", "29990101", "9.5", "x'31'", "'3 days'", "datetime('now', '-1 minute') || '-08:00'"])
 def test_beside_a_row_whose_due_time_sorts_otherwise_than_it_reads(queue, observer, run, value):

@@ -274,6 +274,7 @@ def test_a_look_at_all_queues_reads_a_few_rows(queue: Queue, observer: Engine, s
     assert sum(reading.rows for reading in readings) <= BOUND
 
 
+@pytest.mark.integration
 def test_a_retry_reads_a_few_rows(crowd: Crowd) -> None:
     deliveries = crowd.queue.claim("default", limit=3)
     for delivery in deliveries:

@@ -46,6 +46,7 @@ def test_the_journal_stays_as_it_is_whatever_the_file_is_called(tmp_path: Path, 
     queue.close()
 
 
+@pytest.mark.integration
 def test_a_file_that_cannot_be_written_is_named_as_such(tmp_path: Path) -> None:
     """A folder without the right to write cannot be had everywhere (root may do anything), a connection without it can."""
     file = tmp_path / "queue.db"

@@ -110,6 +110,7 @@ def shipments(database: Database) -> list[int]:
     return [order_id for (order_id,) in database.committed("SELECT order_id FROM shipments")]
 
 
+@pytest.mark.any_database
 @pytest.mark.drivers(ASYNC_DRIVERS)
 def test_orders_are_worked_by_a_process_of_its_own(
     load: Callable[[str], Any], fresh_database: Database, monkeypatch: pytest.MonkeyPatch
@@ -126,6 +127,7 @@ def test_orders_are_worked_by_a_process_of_its_own(
         assert f'"order {paid} is ready to ship", "job_id": ' in said
 
 
+@pytest.mark.any_database
 @pytest.mark.drivers(SYNC_DRIVERS)
 def test_people_sign_up_and_a_process_does_the_rest(load: Callable[[str], Any], fresh_database: Database) -> None:
     app = load("flask_signups")
@@ -154,6 +156,7 @@ def test_people_sign_up_and_a_process_does_the_rest(load: Callable[[str], Any], 
     assert {row.queue: row.total for row in app.queue.stats()} == {"default": 1}
 
 
+@pytest.mark.any_database
 @pytest.mark.drivers(SYNC_DRIVERS)
 def test_an_import_and_webhooks_are_worked_by_a_process(fresh_database: Database, driver: str) -> None:
     settings: Any = {"cwd": EXAMPLES, "env": environment() | {"DATABASE_URL": fresh_database.url_with(driver)}, "text": True}
@@ -166,12 +169,14 @@ def test_an_import_and_webhooks_are_worked_by_a_process(fresh_database: Database
     assert fresh_database.committed("SELECT count(*) FROM items") == [(300,)]
 
 
+@pytest.mark.any_database
 @pytest.mark.drivers(SYNC_DRIVERS)
 @pytest.mark.parametrize("package", ["flask_signups", "workflows"])
 def test_the_tests_of_the_examples_pass(package, fresh_database, driver, copied, monkeypatch):
     run_tests_of(package, fresh_database.url_with(driver), copied, monkeypatch)
 
 
+@pytest.mark.any_database
 @pytest.mark.drivers(ASYNC_DRIVERS)
 def test_the_tests_of_the_async_example_pass(fresh_database, driver, copied, monkeypatch):
     run_tests_of("fastapi_orders", fresh_database.url_with(driver), copied, monkeypatch)

@@ -90,6 +90,7 @@ def follow(tmp_path: Path, fresh_database: Database) -> Iterator[Callable[..., R
 ORDER = "from shop import create_app; create_app().test_client().post('/orders', data={'email': 'ann@example.com'})"
 
 
+@pytest.mark.any_database
 @pytest.mark.drivers(SYNC_DRIVERS)
 def test_a_flask_application_adopts_the_queue(follow, fresh_database, driver):
     flask = follow("flask.md", driver)
@@ -116,6 +117,7 @@ def test_a_sqlmodel_session_pushes_and_handles_a_job(follow, fresh_database, dri
     assert fresh_database.committed("SELECT email, greeted FROM customer") == [("ann@example.com", True)]
 
 
+@pytest.mark.any_database
 @pytest.mark.drivers(ASYNC_DRIVERS)
 def test_an_application_with_fastapi_answers_and_runs_its_jobs(follow, fresh_database, driver):
     fastapi = follow("fastapi.md", driver)

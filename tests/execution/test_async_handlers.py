@@ -27,6 +27,8 @@ from tests.support.internals import Status, tables_of
 from tests.support.servers import Database
 from tests.support.workers import Gate, ends, eventually, expire, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
+pytestmark = pytest.mark.any_database
+
 variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", default="untouched")
 
 
@@ -112,6 +114,7 @@ def test_nothing_that_was_claimed_waits_for_the_loop(queue: Queue, observer: Eng
         eventually(lambda: not jobs(observer, queue))
 
 
+@pytest.mark.every_database
 def test_a_job_of_a_dead_worker_starts_at_once_or_is_not_taken(queue: Queue, observer: Engine) -> None:
     crowd = Crowd()
     queue.job(name="enter", max_attempts=2)(crowd.enter)
@@ -191,6 +194,7 @@ def test_generators_and_sessions_are_refused() -> None:
 # --- how they end
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("how", ["raised", "returned"])
 @pytest.mark.parametrize(("outcome", "status"), [(Release(3600), "released"), (Fail("no"), "failed"), (Discard(), "discarded")])
 def test_the_outcomes_that_they_choose(queue: Queue, how: str, outcome: Exception, status: str) -> None:
@@ -358,6 +362,7 @@ def test_each_has_its_own_context_variables(queue: Queue) -> None:
     assert sorted(seen, key=str) == sorted((("untouched", id) for id in ids), key=str)
 
 
+@pytest.mark.every_database
 def test_they_renew_without_blocking_the_loop_and_learn_that_they_have_lost(queue: Queue, observer: Engine) -> None:
     seen: list[Any] = []
     gate = threading.Event()

@@ -21,6 +21,8 @@ from sqlqueue.prometheus import Metrics
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.workers import PATIENCE, Gate, change, ends, eventually, jobs
 
+pytestmark = pytest.mark.integration
+
 DRIVERS = {
     "sqlite": ["sqlite+aiosqlite"],
     "postgresql": ["postgresql+asyncpg", "postgresql+psycopg"],

@@ -80,6 +80,7 @@ def backfill(queue: Queue, kind: str, before_checkpoint: Callable[[JobContext, i
     queue.job(name="backfill")({"plain": plain, "async": plain_async}.get(kind, run_async if "async" in kind else run))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", ["plain", "async", *TRANSACTIONAL])
 def test_a_job_resumes_after_a_shutdown_a_retry_and_a_retry_by_hand(shop: Queue, written: Written, kind: str) -> None:
     seen: list[tuple[int, int, bool]] = []

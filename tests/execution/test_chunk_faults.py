@@ -18,6 +18,8 @@ from sqlqueue.testing import Clock
 from tests.execution.test_chunks import push, recorder
 from tests.support.workers import failures, jobs, work_off
 
+pytestmark = pytest.mark.integration
+
 once = pytest.mark.databases("sqlite")
 
 
@@ -55,6 +57,7 @@ def test_a_timeout_is_final_only_for_an_item_that_has_it_alone(queue, observer):
     assert (record.done, len(failed_items(queue, observer))) == ([7], 29)
 
 
+@pytest.mark.any_database
 def test_an_outage_costs_a_few_calls_and_attempts_and_one_call_a_chunk_afterwards(queue, observer):
     is_down, calls = True, []
 
@@ -120,6 +123,7 @@ def test_the_deadline_of_one_item_does_not_shorten_the_backoff_of_the_others(que
     assert queue.drain().counts["failed"] == 4 + 1
 
 
+@pytest.mark.any_database
 @pytest.mark.parametrize("key", [None, "a"])
 @pytest.mark.parametrize(("count", "bad"), [(2, [1]), (20, [0, 13, 14])])
 def test_the_search_goes_on_where_a_rate_limit_has_stopped_it(engine, queue, observer, key, count, bad):
@@ -143,6 +147,7 @@ def test_an_item_that_is_known_to_be_bad_shares_no_more_calls(queue):
     assert sorted(record.calls) == [[3], list(range(10, 18))]
 
 
+@pytest.mark.any_database
 def test_what_was_learnt_is_hidden_and_a_retry_starts_without_it(queue, observer):
     seen = []
 
@@ -215,6 +220,7 @@ def test_callbacks_of_two_batches_get_their_own_calls_and_other_handlers_one_for
     assert (record.calls, seen) == ([[1, 2]], [(ids[0], [1]), (ids[1], [2])])
 
 
+@pytest.mark.any_database
 @pytest.mark.parametrize("count", [pytest.param(400, marks=pytest.mark.slow), pytest.param(20_000, marks=pytest.mark.nightly)])
 @pytest.mark.parametrize("share", [0.01, 0.5, 0.9])
 def test_exactly_the_bad_items_fail_despite_an_outage_and_keys_stay_in_order(queue, observer, caplog, share, count):

@@ -37,6 +37,8 @@ from tests.support.producers import ORDERS, make_orders
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, jobs, push, work_off_in_threads, working
 
+pytestmark = pytest.mark.any_database
+
 SHORT = 0.05
 SECRET = "hunter2"
 
@@ -480,6 +482,7 @@ def test_a_cancellation_of_its_own_is_no_timeout(plain: Queue) -> None:
 # --- in a worker
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("kind", ["sync", "async"])
 def test_the_failed_table_says_that_it_timed_out(queue: Queue, observer: Engine, kind: str) -> None:
     async def sleep_for_ever() -> None:
@@ -527,6 +530,7 @@ def test_drain_keeps_to_timeouts(queue: Queue) -> None:
 # --- what it leaves in a database
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("swallowed", [False, True])
 def test_a_transactional_handler_that_was_told_commits_nothing(queue: Queue, engine: Engine, observer: Engine, swallowed: bool) -> None:
     make_orders(observer)

@@ -126,6 +126,7 @@ def test_a_slow_newcomer_is_not_prefetched_like_quick_jobs(queue, job):
         assert sum(one.delivery.payload["who"] == "slow" for one in held()) == 2
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize(("keys", "count"), [(1, 30), (30, 1), (30, 10)])
 def test_jobs_that_are_not_prefetched_get_their_turns(queue, keys, count):

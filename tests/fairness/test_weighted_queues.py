@@ -10,6 +10,8 @@ from tests.support.clocks import ManualClock
 from tests.support.internals import consumer_of
 from tests.support.stepped import SteppedWorker
 
+pytestmark = pytest.mark.any_database
+
 WEIGHTS = {"high": 3, "low": 1}
 
 
@@ -76,6 +78,7 @@ def test_a_queue_whose_jobs_are_not_prefetched_gets_its_share(queue, ran, once):
     assert 73 <= ran[:100].count("high") <= 77
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("option", ["ordered_by", "fair_by"])
 def test_keys_do_not_change_the_ratio(queue, ran, push, option):
     push("low", 30, option)

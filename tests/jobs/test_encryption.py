@@ -495,6 +495,7 @@ def test_a_duplicate_is_found_in_an_open_transaction_with_another_first_key(app,
 # --- reencrypt
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("keys", [(), (OLD,)])
 def test_after_reencrypt_all_runs_with_the_new_key_alone(app, reencrypt, got, stored, keys):
     expected = app(*keys).push_everywhere()

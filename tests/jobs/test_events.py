@@ -349,6 +349,7 @@ def test_a_listener_that_raises_stops_neither_push_nor_commit(
     assert len(job_ids(observer, queue)) == 2
 
 
+@pytest.mark.integration
 def test_nothing_is_kept_of_sessions_whose_commit_is_told(queue: Queue, note: sqlqueue.Job[[], None], engine: Engine) -> None:
     def rounds() -> int:
         for end in ("commit", "rollback", "close") * 5:
@@ -498,6 +499,7 @@ def slow_job(queue: Queue, kind: str) -> sqlqueue.Job[..., None]:
     return queue.job(name="slow", timeout=0.1, backoff=Fixed(60))(handlers[kind])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("run", [work_off_in_threads, Queue.drain], ids=["worker", "drain"])
 @pytest.mark.parametrize("kind", ["sync", "async", "transactional"])
 def test_a_timeout_is_told_whatever_the_handler_makes_of_it(queue: Queue, kind: str, run: Callable[[Queue], object]) -> None:

@@ -72,6 +72,7 @@ def test_a_row_option_takes_what_it_can_keep(option: str, job: Job[[], None]) ->
         assert getattr(job.options(**given).bind().options, option) == value or isinstance(value, timedelta)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("option", ROW_OPTIONS)
 def test_a_row_option_refuses_anything_else_and_names_itself(option: str) -> None:
     for value in ROW_OPTIONS[option][1]:

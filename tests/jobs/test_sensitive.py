@@ -27,6 +27,8 @@ from tests.support.internals import Signature, registry_of
 from tests.support.servers import Database
 from tests.support.workers import failures, jobs, make_due, work_off
 
+pytestmark = pytest.mark.any_database
+
 SECRET = 'hunter2/ä "quoted" & more'
 KEY = "-----BEGIN KEY-----\nMIIBVgIBADANBgkqh\nkiG9w0BAQEFAASC\n-----END KEY-----"
 
@@ -349,6 +351,7 @@ def test_the_testing_kit(queue: Queue, login: Job[..., None]) -> None:
     assert "hunter2" not in f"{drained!r} {drained[0]} {drained[0]!r}"
 
 
+@pytest.mark.every_database
 def test_a_push_whose_statement_fails(queue: Queue, engine: Engine, login: Job[..., None]) -> None:
     queue.metadata.tables  # noqa: B018
     other = Queue(engine, prefix="no_such_")

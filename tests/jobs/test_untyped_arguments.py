@@ -21,6 +21,8 @@ from sqlalchemy.orm import Session
 from sqlqueue import ArgumentError, Fixed, JobContext, Queue, RegistrationError, Sensitive, batch, chain, supplies
 from tests.support.workers import change
 
+pytestmark = pytest.mark.any_database
+
 ID = UUID(int=7)
 NOON = datetime(2031, 1, 1, 12, tzinfo=UTC)
 Secret = Annotated[Any, Sensitive]
@@ -43,6 +45,7 @@ def job_of(function: Any, annotation: Any = None) -> Any:
     return Queue().job(name="job", unique=True)(function)
 
 
+@pytest.mark.every_database
 def test_values_arrive_as_they_were_pushed_by_every_way(queue: Queue) -> None:
     got: list[Any] = []
     job = queue.job(name="job", keep=60)(lambda value: got.append(value) or value)

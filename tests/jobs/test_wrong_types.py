@@ -26,6 +26,7 @@ def spoiled(queue, observer, column, value, **row):
     return id
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("column", COLUMNS)
 def test_a_worker_runs_the_other_jobs(queue, observer, caplog, column):
     ran = []
@@ -47,6 +48,7 @@ def test_a_worker_runs_the_other_jobs(queue, observer, caplog, column):
     assert "TypeError" not in caplog.text
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("column", COLUMNS)
 def test_an_operator_can_see_and_remove_the_row(queue, observer, caplog, column):
     ids = [spoiled(queue, observer, column, value) for value in VALUES]
@@ -62,6 +64,7 @@ def test_an_operator_can_see_and_remove_the_row(queue, observer, caplog, column)
     assert caplog.text == ""
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("column", "value"),
     [

@@ -105,6 +105,7 @@ def test_async_middleware_runs_around_an_async_handler_in_order(plain: Queue) ->
 KINDS = ["".join(kinds) for kinds in itertools.product("sa", repeat=3)]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kinds", KINDS)
 @pytest.mark.parametrize(("error", "status"), [(None, "done"), (SystemExit(), "retrying"), (Release(60), "released")])
 def test_middleware_and_handlers_of_any_kinds_go_together(queue, kinds, error, status):

@@ -13,6 +13,8 @@ from sqlqueue.testing import Clock
 from tests.support.rows import jobs_in
 from tests.support.stepped import SteppedWorker
 
+pytestmark = pytest.mark.any_database
+
 
 @pytest.fixture(params=["plain", "async", "transactional"])
 def scene(request, queue):
@@ -62,6 +64,7 @@ def test_a_cancelled_job_does_not_start(queue, scene):
     assert [one.reason for one in queue.failed.list()] == ["cancelled"]
 
 
+@pytest.mark.every_database
 def test_a_job_whose_lease_has_ended_does_not_start_and_keeps_its_attempt(queue, observer, scene):
     def freeze(worker, id):
         worker.now += 61
@@ -70,6 +73,7 @@ def test_a_job_whose_lease_has_ended_does_not_start_and_keeps_its_attempt(queue,
     assert [(row["attempts"], row["reserved_until"]) for row in jobs_in(observer, queue).values()] == [(0, None)]
 
 
+@pytest.mark.every_database
 def test_a_job_whose_deadline_has_passed_does_not_start(queue, scene):
     def linger(worker, id):
         worker.now += 11
@@ -95,6 +99,7 @@ def test_a_job_whose_batch_was_cancelled_does_not_start(queue, scene):
     assert [one.skipped for one in queue.batches.list()] == [1]
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_job_that_does_not_start_keeps_the_key_that_it_holds_until_then(queue, is_async):
     def pause(context):

@@ -16,6 +16,7 @@ from tests.migrations.test_version_2 import create_version_1
 from tests.support.workers import PATIENCE, Gate, eventually
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("before", [0, 1])
 @pytest.mark.parametrize("level", [None, "SERIALIZABLE", "AUTOCOMMIT"])
 def test_one_replica_migrates_and_the_others_wait(fresh_database, before, level, caplog):

@@ -20,6 +20,8 @@ from tests.migrations.test_install import Project, autogenerate, connect, run_sc
 from tests.support.internals import has_v2, migration_locking
 from tests.support.workers import eventually
 
+pytestmark = pytest.mark.integration
+
 
 def create_version_1(url):
     with connect(url).begin() as connection:

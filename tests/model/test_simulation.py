@@ -58,6 +58,7 @@ def simulate(fresh_database: Database, tmp_path: Path, pytestconfig: pytest.Conf
         yield simulate
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("seed", [1000, 1001])
 def test_a_short_simulation_keeps_the_guarantees(simulate, seed):

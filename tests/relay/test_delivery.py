@@ -42,6 +42,7 @@ def test_only_committed_messages_are_sent_and_they_stay_until_they_are_confirmed
     assert ([one.json() for one in broker.arrived], jobs(observer, queue)) == (["committed"], [])
 
 
+@pytest.mark.any_database
 @pytest.mark.slow
 def test_connections_that_break_half_way_keep_ids_and_order(queue, observer, broker):
     chance = random.Random(1)

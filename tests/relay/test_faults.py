@@ -14,6 +14,8 @@ from tests.execution.test_chunk_faults import drain_all
 from tests.relay.support import Scripted, first_arrivals, message, push_steps
 from tests.support.workers import failures, jobs, work_off
 
+pytestmark = [pytest.mark.any_database, pytest.mark.integration]
+
 any_database = pytest.mark.databases("sqlite")
 
 

@@ -57,6 +57,7 @@ def test_the_new_rule_stays_while_another_worker_has_it(queue, engine):
     assert queue.schedules.get("s").rule == "0 4 * * * UTC"
 
 
+@pytest.mark.integration
 def test_a_worker_that_stops_when_empty_runs_what_is_due_and_hands_its_rule_over(queue):
     ran = []
     queue.schedule("s", "@yearly", queue.job(name="a")(lambda: ran.append(1)).bind(), catch_up=True)

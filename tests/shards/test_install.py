@@ -18,6 +18,8 @@ from tests.shards import shop
 from tests.shards.conftest import NAMES
 from tests.shards.shop import cli
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 def empty(server, tmp_path, monkeypatch):

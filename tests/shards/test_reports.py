@@ -22,7 +22,7 @@ from tests.shards.shop import cli
 from tests.support.internals import wait_for_shards
 from tests.support.workers import eventually
 
-pytestmark = pytest.mark.databases("sqlite")
+pytestmark = [pytest.mark.databases("sqlite"), pytest.mark.integration]
 
 
 @pytest.fixture

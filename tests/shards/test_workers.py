@@ -22,7 +22,7 @@ from tests.shards import shop
 from tests.shards.shop import notes, sharded_sessions
 from tests.support.workers import PATIENCE, eventually, run_beside, working
 
-pytestmark = pytest.mark.databases("sqlite")
+pytestmark = [pytest.mark.databases("sqlite"), pytest.mark.integration]
 BOTH = {"eu": ["eu written"], "us": ["us written"]}
 
 

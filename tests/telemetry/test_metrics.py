@@ -53,6 +53,7 @@ def samples(text: str) -> dict[tuple[str, ...], float]:
     return {(one.name, *one.labels.values()): one.value for family in families for one in family.samples}
 
 
+@pytest.mark.any_database
 @pytest.mark.integration
 def test_a_worker_serves_metrics_and_writes_its_log_as_json(queue: Queue, database: Database, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(APP)
@@ -113,6 +114,7 @@ def test_metrics_are_an_application_and_survive_a_database_that_is_away(queue: Q
     assert read(Metrics(without_tables))["sqlqueue_database_up",] == 0
 
 
+@pytest.mark.any_database
 @pytest.mark.integration
 def test_a_port_that_is_taken_is_told_in_one_line(queue: Queue, database: Database, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(APP)
@@ -124,6 +126,7 @@ def test_a_port_that_is_taken_is_told_in_one_line(queue: Queue, database: Databa
     assert ran.stderr.splitlines()[-1] == f"Error: --metrics-port {port}: Address already in use"
 
 
+@pytest.mark.any_database
 def test_pushes_and_runs_are_spans_of_one_trace(engine: Engine, queue: Queue) -> None:
     exported = InMemorySpanExporter()
     provider = TracerProvider()

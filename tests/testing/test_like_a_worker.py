@@ -26,7 +26,7 @@ from tests.support.internals import tables_of
 from tests.support.producers import ORDERS, Order, make_orders, order_ids
 from tests.support.rows import put
 
-pytestmark = pytest.mark.any_database
+pytestmark = [pytest.mark.any_database, pytest.mark.integration]
 
 LATER = 3600
 COMPARED = {

@@ -253,6 +253,7 @@ def schedule(request, queue, tick):
     return add
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", ["cron", "time zone", "interval"])
 @pytest.mark.parametrize("earlier", [0, 5.5], ids=["", "set after an advance"])
 def test_a_daily_schedule_fires_once_a_day(queue, clock, schedule, seen, *, kind, earlier):
@@ -319,6 +320,7 @@ def test_setting_a_schedule_again_keeps_its_time_of_day_and_a_new_rule_starts_fr
     assert [one.time() for one in seen] == [time(hour), time(hour, 30)]
 
 
+@pytest.mark.integration
 def test_a_rollback_takes_back_the_time_of_schedules(queue, engine, tick, seen):
     store(queue, f"0 {far_hour()} * * *", tick.bind())
     first = queue.schedules.get("s").next_at

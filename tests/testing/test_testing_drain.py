@@ -74,6 +74,7 @@ def push(queue: Queue, *jobs: Any) -> None:
         queue.push_many(session, jobs)
 
 
+@pytest.mark.any_database
 def test_all_that_is_due_is_worked_in_order(queue: Queue, engine: Engine, note: Job[..., None], seen: list[Any]) -> None:
     with Session(engine) as session, session.begin():
         note.push(session, "first")
@@ -218,6 +219,7 @@ def test_a_handler_that_ends_the_test_s_transaction_is_named(queue: Queue, engin
             queue.drain(connection)
 
 
+@pytest.mark.any_database
 def test_jobs_that_push_jobs_are_worked_until_nothing_is_due(queue: Queue, engine: Engine, seen: list[Any]) -> None:
     @queue.job(name="count")
     def count(number: int) -> None:
@@ -245,6 +247,7 @@ def test_what_a_job_does_applies_to_the_very_next_claim(queue, note, seen):
     assert seen == ["urgent", "first"]
 
 
+@pytest.mark.any_database
 def test_it_is_no_worker_to_listeners_operators_and_declared_schedules(queue, note, seen):
     queue.on(WorkerEvent)(seen.append)
     queue.schedule("declared", note.bind("scheduled"), every=1)
@@ -253,12 +256,14 @@ def test_it_is_no_worker_to_listeners_operators_and_declared_schedules(queue, no
     assert (seen, queue.schedules.list()) == ([[]], [])
 
 
+@pytest.mark.any_database
 def test_the_error_of_a_run_keeps_its_variables_for_the_debugger(queue, end):
     push(queue, end.bind("raise"))
     [run] = queue.drain()
     assert [frame.f_locals["how"] for frame, _ in traceback.walk_tb(run.error.__traceback__) if frame.f_code.co_name == "end"] == ["raise"]
 
 
+@pytest.mark.any_database
 def test_a_limit_ends_it(queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     push(queue, *(note.bind(number) for number in range(3)))
     assert queue.drain(limit=2).counts == {"done": 2}
@@ -268,6 +273,7 @@ def test_a_limit_ends_it(queue: Queue, note: Job[..., None], seen: list[Any]) ->
             queue.drain(limit=limit)  # type: ignore[arg-type]
 
 
+@pytest.mark.any_database
 def test_without_a_limit_it_does_not_go_on_for_ever(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sqlqueue.testing._stepped_worker.ENDLESS", 5)
 
@@ -304,6 +310,7 @@ def test_jobs_that_must_not_run_are_failed_by_their_claim(queue: Queue, engine: 
     assert len(failed_in(observer, queue)) == 2
 
 
+@pytest.mark.any_database
 def test_what_a_listener_pushes_for_a_job_that_could_not_run_is_worked_as_well(queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     @queue.on(JobFailed)
     def tell_somebody(event: JobFailed) -> None:

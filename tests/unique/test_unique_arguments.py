@@ -12,6 +12,8 @@ from pydantic import BaseModel
 
 from sqlqueue import Queue
 
+pytestmark = pytest.mark.any_database
+
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 ELSEWHERE = NOON.astimezone(timezone(timedelta(hours=2)))
 

@@ -289,6 +289,7 @@ def test_only_a_job_that_holds_its_key_until_then_writes_down_its_start(queue: Q
 # --- all at once ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("conflict", ["keep", "replace"])
 def test_the_last_change_is_seen_by_a_run_that_starts_after_it(

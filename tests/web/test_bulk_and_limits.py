@@ -23,6 +23,8 @@ from tests.support.large_tables import fill
 from tests.support.rows import put
 from tests.support.workers import push
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 def client(queue: Queue) -> TestClient:

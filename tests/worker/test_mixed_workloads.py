@@ -23,6 +23,8 @@ from tests.support.rows import Trap, at_commit, claims_commit, moment_of, put
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, held_at, jobs, push, working
 
+pytestmark = [pytest.mark.any_database, pytest.mark.integration]
+
 SLOW = 0.2
 SLOTS = {"concurrency": 2, "async_concurrency": 2}
 STARTS_IN_TWO_SECONDS = 2 * (2 / SLOW + 1)
@@ -178,6 +180,7 @@ def test_an_urgent_job_overtakes_prefetched_jobs(queue, workload, max_attempts):
     assert workload.started.index(urgent) - before <= STARTS_IN_TWO_SECONDS
 
 
+@pytest.mark.every_database
 def test_a_second_worker_gets_its_share(queue):
     starts, ids = [], []
 
@@ -217,6 +220,7 @@ def test_a_second_worker_gets_its_share_of_async_jobs(queue):
     assert len(workload.started) == len(set(workload.started)) == BACKLOG
 
 
+@pytest.mark.every_database
 def test_no_job_starts_after_its_deadline(queue, observer):
     """It passes between the claim and the start."""
 
@@ -234,6 +238,7 @@ def test_no_job_starts_after_its_deadline(queue, observer):
     assert [(job.reason, job.attempts) for job in queue.failed.list()] == [("deadline_exceeded", 0)] * 5
 
 
+@pytest.mark.every_database
 def test_no_async_job_starts_after_its_deadline(queue, observer):
     """The first job blocks the loop until just after the deadline of those that wait there."""
     ran = []
@@ -256,6 +261,7 @@ def test_no_async_job_starts_after_its_deadline(queue, observer):
     assert [(job.reason, job.attempts) for job in queue.failed.list()] == [("deadline_exceeded", 0)] * 5
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("change", ["pause", "cancel the batch"])
 @pytest.mark.parametrize("waits_for", ["a connection", "the lifespan"])
 def test_a_job_that_has_a_slot_and_still_waits_is_withdrawn(queue, engine, observer, change, waits_for):

@@ -15,6 +15,8 @@ from tests.support.rows import jobs_in
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, push, run_beside
 
+pytestmark = [pytest.mark.any_database, pytest.mark.integration]
+
 
 class Bug(BaseException):
     pass
@@ -35,6 +37,7 @@ def sound(queue):
     return runs
 
 
+@pytest.mark.every_database
 def test_an_outcome_that_cannot_be_written_takes_no_other_with_it(queue, observer, sound):
     queue.job(name="failing")(lambda: Fail())
     push(queue, "failing")

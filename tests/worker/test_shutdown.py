@@ -20,6 +20,8 @@ from tests.acceptance.processes import ROOT, Site, site_on
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, jobs, make_due, push, working
 
+pytestmark = pytest.mark.any_database
+
 
 @pytest.fixture
 def site(queue: Queue, database: Database, observer: Engine, tmp_path: Path) -> Iterator[Site]:
@@ -27,6 +29,7 @@ def site(queue: Queue, database: Database, observer: Engine, tmp_path: Path) -> 
         yield site
 
 
+@pytest.mark.every_database
 def test_jobs_that_take_longer_than_the_shutdown_may_are_handed_back(site: Site) -> None:
     site.push("wait", 3, {"folder": str(site.folder)}, max_attempts=1)
     process = site.start(concurrency=2, shutdown_timeout=0.3)
@@ -39,6 +42,7 @@ def test_jobs_that_take_longer_than_the_shutdown_may_are_handed_back(site: Site)
     assert failures(site.observer, site.queue) == []
 
 
+@pytest.mark.every_database
 def test_a_job_that_must_not_be_repeated_is_not_handed_back(queue: Queue, observer: Engine) -> None:
     """It is cut off in the middle, as by the death of its worker: nobody knows what it has done."""
     gate = Gate()

@@ -416,6 +416,7 @@ def test_a_wake_that_fails_is_not_the_pushers_trouble(runs: Runs, observer: Engi
     assert len(job_ids(observer, runs.queue)) == 1
 
 
+@pytest.mark.integration
 def test_nothing_is_kept_of_sessions_that_have_pushed(runs: Runs, engine: Engine) -> None:
     def rounds() -> int:
         for end in ("commit", "rollback", "close") * 5:

@@ -47,9 +47,12 @@ from tests.support.workers import (
     working,
 )
 
+pytestmark = pytest.mark.any_database
+
 # --- it runs jobs
 
 
+@pytest.mark.every_database
 def test_every_job_runs_once_and_is_gone(queue: Queue, observer: Engine) -> None:
     runs: Counter[int] = Counter()
 
@@ -64,6 +67,7 @@ def test_every_job_runs_once_and_is_gone(queue: Queue, observer: Engine) -> None
     assert (jobs(observer, queue), failures(observer, queue)) == ([], [])
 
 
+@pytest.mark.every_database
 def test_jobs_run_side_by_side_up_to_the_concurrency(queue: Queue) -> None:
     gate = Gate()
     running: list[int] = []
@@ -82,6 +86,7 @@ def test_jobs_run_side_by_side_up_to_the_concurrency(queue: Queue) -> None:
         assert queue.wait_empty(PATIENCE)
 
 
+@pytest.mark.every_database
 def test_queues_are_served_in_the_order_in_which_they_are_named(queue: Queue) -> None:
     order: list[str] = []
 
@@ -97,6 +102,7 @@ def test_queues_are_served_in_the_order_in_which_they_are_named(queue: Queue) ->
     assert queue.size("other") == 2
 
 
+@pytest.mark.every_database
 def test_a_job_that_is_due_later_runs_when_it_is_due(queue: Queue) -> None:
     ran = threading.Event()
     queue.job(name="later")(ran.set)
@@ -126,6 +132,7 @@ def test_the_registry_of_what_is_held_is_empty_when_idle(queue: Queue, observer:
         assert worker.counts == {"done": 10, "failed": 20, "released": 20, "lost": 10}
 
 
+@pytest.mark.every_database
 def test_no_transaction_is_open_while_a_handler_runs(queue: Queue) -> None:
     gate = Gate()
     queue.job(name="wait")(gate.pass_through)
@@ -136,6 +143,7 @@ def test_no_transaction_is_open_while_a_handler_runs(queue: Queue) -> None:
         gate.open()
 
 
+@pytest.mark.every_database
 def test_pushes_and_commits_of_others_go_on_while_handlers_run(queue: Queue, database: Database) -> None:
     gate = Gate()
     wait = queue.job(name="wait")(gate.pass_through)
@@ -155,6 +163,7 @@ def test_pushes_and_commits_of_others_go_on_while_handlers_run(queue: Queue, dat
     hasty.dispose()
 
 
+@pytest.mark.every_database
 def test_handlers_that_hold_every_connection_of_the_application(queue: Queue, database: Database) -> None:
     """The queue has a pool of its own: leases are renewed, and outcomes written, all the same."""
     theirs = create_engine(database.url, pool_size=2, max_overflow=0, pool_timeout=PATIENCE, poolclass=QueuePool)
@@ -183,6 +192,7 @@ def lease_end(connection: sa.Connection, queue: Queue, id: int) -> Any:
     return connection.scalar(sa.select(jobs.reserved_until).where(jobs.id == id))
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("kind", [StaticPool, AssertionPool, SingletonThreadPool])
 def test_each_thread_has_a_connection_of_its_own_also_where_the_application_has_one_for_all(
     queue: Queue, database: Database, kind: type[Pool]
@@ -205,6 +215,7 @@ def test_each_thread_has_a_connection_of_its_own_also_where_the_application_has_
 # --- limits
 
 
+@pytest.mark.every_database
 def test_jobs_that_are_delayed_or_held_by_others_do_not_keep_it(queue: Queue, observer: Engine) -> None:
     queue.job(name="noop")(lambda: None)
     push(queue, "noop", 2)
@@ -307,6 +318,7 @@ def test_options_are_checked(options: dict[str, Any]) -> None:
 # --- what it says
 
 
+@pytest.mark.every_database
 def test_the_first_line_says_what_is_watched_and_what_is_not(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "sqlqueue")
     queue.job(name="mail", queue="mail")(lambda: None)
@@ -393,6 +405,7 @@ def test_stop_lets_the_running_job_finish_and_settles_it(queue: Queue, observer:
     ]
 
 
+@pytest.mark.every_database
 def test_what_a_claim_under_way_brings_after_the_stop_is_handed_back(queue: Queue, observer: Engine) -> None:
     queue.job(name="never")(lambda: None)
     push(queue, "never", 3)
@@ -405,6 +418,7 @@ def test_what_a_claim_under_way_brings_after_the_stop_is_handed_back(queue: Queu
     assert queue.pending() == 3
 
 
+@pytest.mark.every_database
 def test_what_a_claim_brings_when_nobody_waits_for_it_any_more_is_handed_back(queue: Queue, observer: Engine) -> None:
     """A lock or a slow disk may hold it up for longer than a worker takes to stop. The program around it goes on."""
     queue.job(name="never", max_attempts=1)(lambda: None)
@@ -432,6 +446,7 @@ def test_a_claim_that_hangs_does_not_keep_a_worker_from_ending(queue: Queue) -> 
     eventually(lambda: worker.summary.counts == {"returned": 2})
 
 
+@pytest.mark.every_database
 def test_what_comes_from_a_dead_worker_is_handed_back_as_such(queue: Queue, observer: Engine) -> None:
     queue.job(name="never", max_attempts=3)(lambda: None)
     (id,) = push(queue, "never")
@@ -475,6 +490,7 @@ def test_a_handler_may_stop_its_worker(queue: Queue) -> None:
     assert queue.pending() == 1
 
 
+@pytest.mark.every_database
 def test_one_worker_runs_again_and_again_but_once_at_a_time(queue: Queue) -> None:
     queue.job(name="noop")(lambda: None)
     worker = Worker(queue, stop_when_empty=True)
@@ -504,6 +520,7 @@ def test_it_runs_in_a_thread_that_is_not_the_main_one(queue: Queue) -> None:
     assert queue.pending() == 0
 
 
+@pytest.mark.every_database
 def test_no_thread_is_left_when_it_has_stopped(queue: Queue) -> None:
     queue.job(name="noop")(lambda: None)
     push(queue, "noop", 20)

@@ -31,6 +31,8 @@ from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, held_at, jobs, push, work_off
 
+pytestmark = [pytest.mark.any_database, pytest.mark.integration]
+
 
 @pytest.fixture
 def site(queue: Queue, database: Database, observer: Engine, tmp_path: Path) -> Iterator[Site]:
@@ -51,6 +53,7 @@ def test_nothing_is_taken_ahead_before_it_is_known_how_long_jobs_take(queue: Que
         assert leased(observer, queue) == ids[:3]
 
 
+@pytest.mark.every_database
 def test_short_jobs_come_in_large_claims(queue: Queue) -> None:
     queue.job(name="noop")(lambda: None)
     push(queue, "noop", 2000)
@@ -92,6 +95,7 @@ def test_what_waits_behind_a_long_job_is_handed_to_others(queue: Queue, observer
     assert worker.counts == {"done": 10 + concurrency, "returned": 10}
 
 
+@pytest.mark.every_database
 def test_what_waits_is_handed_back_when_the_worker_stops(site: Site) -> None:
     site.push("effect", 3000)
     process = site.start(concurrency=2)
@@ -104,6 +108,7 @@ def test_what_waits_is_handed_back_when_the_worker_stops(site: Site) -> None:
     assert len(site.effects()) == 3000 - len(left)
 
 
+@pytest.mark.every_database
 def test_who_waits_in_the_memory_of_a_worker_that_dies_loses_an_attempt_at_most(site: Site) -> None:
     ids = site.push("effect", 400, max_attempts=3)
     singles = site.push("see", 50, {"row": 1}, max_attempts=1)
@@ -119,6 +124,7 @@ def test_who_waits_in_the_memory_of_a_worker_that_dies_loses_an_attempt_at_most(
     assert len(set(singles) - ran) <= 2, "more than ran when it died"
 
 
+@pytest.mark.every_database
 def test_a_prefetched_job_has_the_whole_lease_while_it_waits_runs_and_has_ended(queue: Queue, observer: Engine) -> None:
     """Otherwise an outage that is shorter than the lease would repeat finished work."""
     gate = Gate()
@@ -133,6 +139,7 @@ def test_a_prefetched_job_has_the_whole_lease_while_it_waits_runs_and_has_ended(
             assert [row["id"] for row in jobs(observer, queue) if row["reserved_until"] > later] == ids
 
 
+@pytest.mark.every_database
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
 def test_a_prefetched_job_has_the_whole_lease_while_its_outcome_waits_for_a_lock(queue, engine, observer):
     queue.job(name="quick")(lambda: None)
@@ -169,6 +176,7 @@ def test_no_more_jobs_than_asked_for_start(queue: Queue, observer: Engine) -> No
     assert {(row["attempts"], row["reserved_until"]) for row in jobs(observer, queue)} == {(0, None)}
 
 
+@pytest.mark.every_database
 def test_rows_of_a_thousand_single_attempts_are_not_put_back_and_forth(queue: Queue, observer: Engine) -> None:
     queue.job(name="job", max_attempts=1)(lambda n: None)
     put(observer, queue, 300, max_attempts=1)
@@ -177,6 +185,7 @@ def test_rows_of_a_thousand_single_attempts_are_not_put_back_and_forth(queue: Qu
     assert len(seen) < 300
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize(
     ("row", "options", "others"),
     [
@@ -208,6 +217,7 @@ def test_what_may_not_wait_for_a_slot_gets_one_while_others_come(
     assert ran[-5:] == ["first"] * 5, "once their turn has come, nothing overtakes them"
 
 
+@pytest.mark.every_database
 def test_large_payloads_do_not_fill_the_memory_however_short_the_jobs(
     queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:

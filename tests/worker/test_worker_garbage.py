@@ -18,7 +18,7 @@ from sqlqueue import Delivery, JobContext, Queue, UnusableDatabase, Worker, curr
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import eventually, push, work_off_in_threads, working
 
-pytestmark = pytest.mark.any_database
+pytestmark = [pytest.mark.any_database, pytest.mark.integration]
 
 
 @pytest.fixture(autouse=True)

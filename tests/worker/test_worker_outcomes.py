@@ -102,6 +102,7 @@ def transactional(handler: Callable[[], None]) -> Callable[..., Any]:
     return run
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", [plain, on_the_loop, transactional])
 def test_whatever_handlers_do_their_jobs_are_recorded_and_the_worker_lives(
     queue: Queue, observer: Engine, kind: Callable[[Callable[[], None]], Callable[..., Any]]
@@ -216,6 +217,7 @@ def test_the_next_attempt_is_due_when_the_policy_says(queue: Queue, observer: En
     assert before + timedelta(seconds=least) - slack <= row["available_at"] <= datetime.now(UTC) + timedelta(seconds=most) + slack
 
 
+@pytest.mark.any_database
 def test_whatever_a_policy_does_the_last_attempt_fails(queue: Queue, observer: Engine) -> None:
     asked: list[int] = []
 
@@ -231,6 +233,7 @@ def test_whatever_a_policy_does_the_last_attempt_fails(queue: Queue, observer: E
     assert asked == [1]
 
 
+@pytest.mark.any_database
 def test_a_job_that_this_worker_does_not_know_is_named_and_retried(queue: Queue, observer: Engine) -> None:
     with queue.begin() as session:
         queue.push_named(session, "not.deployed.yet", {"number": 1}, max_attempts=2)
@@ -251,6 +254,7 @@ def test_the_attempts_of_a_job_that_nobody_knows_last_for_75_seconds() -> None:
     assert 0.75 * 75 <= sum(delays) <= 1.25 * 75
 
 
+@pytest.mark.any_database
 def test_arguments_that_do_not_fit_any_more_are_the_jobs_failure(queue: Queue, observer: Engine) -> None:
     @queue.job(name="takes.number")
     def takes(number: int) -> None: ...
@@ -263,6 +267,7 @@ def test_arguments_that_do_not_fit_any_more_are_the_jobs_failure(queue: Queue, o
     assert "seven" not in row["last_error"]
 
 
+@pytest.mark.any_database
 def test_a_handler_never_gets_an_argument_of_another_type_than_it_says(queue: Queue, observer: Engine) -> None:
     """As a producer without the code may send, or an older release of the code."""
 

@@ -24,6 +24,8 @@ from tests.support.servers import Database
 from tests.support.startup import python_path
 from tests.support.workers import PATIENCE, eventually, failures, jobs, push, work_off_in_threads
 
+pytestmark = pytest.mark.any_database
+
 FIRST = [signal.SIGTERM, signal.SIGINT, signal.SIGQUIT]
 
 
@@ -54,6 +56,7 @@ def test_a_signal_lets_the_running_job_finish(site: Site, number: signal.Signals
     assert (left["id"], left["attempts"], left["reserved_until"]) == (ids[2], 0, None)
 
 
+@pytest.mark.every_database
 def test_a_second_signal_hands_the_running_jobs_back(site: Site) -> None:
     process, _ = begin_a_long_job(site, count=2)
     process.send(signal.SIGTERM)
@@ -69,6 +72,7 @@ def test_a_second_signal_hands_the_running_jobs_back(site: Site) -> None:
     assert failures(site.observer, site.queue) == []
 
 
+@pytest.mark.every_database
 def test_an_idle_worker_stops_at_once(site: Site) -> None:
     process = site.start()
     process.await_words("worker ")
@@ -107,6 +111,7 @@ sys.exit(Worker(queue, concurrency=2).run())
 """
 
 
+@pytest.mark.every_database
 @pytest.mark.integration
 def test_a_worker_under_gevent_works_and_hears_signals(queue: Queue, database: Database) -> None:
     queue.job(name="nap")(lambda: None)
@@ -121,6 +126,7 @@ def test_a_worker_under_gevent_works_and_hears_signals(queue: Queue, database: D
         process.wait()
 
 
+@pytest.mark.every_database
 def test_four_workers_that_are_stopped_together_leave_nothing_leased(site: Site) -> None:
     ids = site.push("effect", 3000)
     processes = [site.start(concurrency=5) for _ in range(4)]
@@ -159,6 +165,7 @@ def fork_and_send(number: signal.Signals) -> int:
     return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 
 
+@pytest.mark.every_database
 @pytest.mark.integration
 @needs_fork
 @pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")

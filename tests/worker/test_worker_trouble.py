@@ -45,6 +45,8 @@ from tests.support.workers import (
     working,
 )
 
+pytestmark = pytest.mark.integration
+
 SERVERS = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
 

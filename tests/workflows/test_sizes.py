@@ -11,6 +11,8 @@ from tests.support.internals import nesting, own_database
 from tests.support.rows import statements_of
 from tests.support.workers import change, work_off
 
+pytestmark = pytest.mark.integration
+
 
 def nested(job, depth, make=batch):
     for _ in range(depth):
