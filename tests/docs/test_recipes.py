@@ -21,6 +21,7 @@ from typing import Any
 import pytest
 
 from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, free_port
+from tests.support.startup import python_path
 from tests.support.workers import PATIENCE, eventually
 
 pytestmark = pytest.mark.slow
@@ -36,7 +37,7 @@ class Recipe:
         self.text = (ROOT / "docs/recipes" / page).read_text()
         self.processes = processes
         kept = {name: value for name, value in os.environ.items() if not name.startswith("SQLQUEUE_")}
-        self.environment = kept | {"DATABASE_URL": url, "PYTHONPATH": str(ROOT)}
+        self.environment = kept | {"DATABASE_URL": url, "PYTHONPATH": python_path(ROOT)}
         self.save(self.text)
 
     def save(self, text: str) -> None:
@@ -89,6 +90,7 @@ def follow(tmp_path: Path, fresh_database: Database) -> Iterator[Callable[..., R
 ORDER = "from shop import create_app; create_app().test_client().post('/orders', data={'email': 'ann@example.com'})"
 
 
+@pytest.mark.any_database
 @pytest.mark.drivers(SYNC_DRIVERS)
 def test_a_flask_application_adopts_the_queue(follow, fresh_database, driver):
     flask = follow("flask.md", driver)
@@ -115,6 +117,7 @@ def test_a_sqlmodel_session_pushes_and_handles_a_job(follow, fresh_database, dri
     assert fresh_database.committed("SELECT email, greeted FROM customer") == [("ann@example.com", True)]
 
 
+@pytest.mark.any_database
 @pytest.mark.drivers(ASYNC_DRIVERS)
 def test_an_application_with_fastapi_answers_and_runs_its_jobs(follow, fresh_database, driver):
     fastapi = follow("fastapi.md", driver)

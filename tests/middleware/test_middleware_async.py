@@ -39,6 +39,8 @@ from tests.support.rows import holding, lock_of
 from tests.support.servers import Database
 from tests.support.workers import ends, eventually, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
+pytestmark = pytest.mark.any_database
+
 variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", default="untouched")
 
 Handler = Callable[[JobContext], Any]
@@ -103,6 +105,7 @@ def test_async_middleware_runs_around_an_async_handler_in_order(plain: Queue) ->
 KINDS = ["".join(kinds) for kinds in itertools.product("sa", repeat=3)]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kinds", KINDS)
 @pytest.mark.parametrize(("error", "status"), [(None, "done"), (SystemExit(), "retrying"), (Release(60), "released")])
 def test_middleware_and_handlers_of_any_kinds_go_together(queue, kinds, error, status):

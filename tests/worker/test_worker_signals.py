@@ -21,7 +21,10 @@ from sqlqueue import Queue, Worker
 from tests.acceptance.processes import ROOT, Process, Site, site_on
 from tests.support.internals import now
 from tests.support.servers import Database
+from tests.support.startup import python_path
 from tests.support.workers import PATIENCE, eventually, failures, jobs, push, work_off_in_threads
+
+pytestmark = pytest.mark.any_database
 
 FIRST = [signal.SIGTERM, signal.SIGINT, signal.SIGQUIT]
 
@@ -53,6 +56,7 @@ def test_a_signal_lets_the_running_job_finish(site: Site, number: signal.Signals
     assert (left["id"], left["attempts"], left["reserved_until"]) == (ids[2], 0, None)
 
 
+@pytest.mark.every_database
 def test_a_second_signal_hands_the_running_jobs_back(site: Site) -> None:
     process, _ = begin_a_long_job(site, count=2)
     process.send(signal.SIGTERM)
@@ -68,6 +72,7 @@ def test_a_second_signal_hands_the_running_jobs_back(site: Site) -> None:
     assert failures(site.observer, site.queue) == []
 
 
+@pytest.mark.every_database
 def test_an_idle_worker_stops_at_once(site: Site) -> None:
     process = site.start()
     process.await_words("worker ")
@@ -76,6 +81,7 @@ def test_an_idle_worker_stops_at_once(site: Site) -> None:
     assert "stopped (SIGTERM)" in process.said
 
 
+@pytest.mark.integration
 def test_a_worker_that_still_waits_for_its_database_stops_at_once(tmp_path: Path) -> None:
     process = Process(f"sqlite:///{tmp_path}/not/there/queue.db", tmp_path / "log", {"wait_for_database": 3600})
     process.await_words("trying again")
@@ -83,6 +89,7 @@ def test_a_worker_that_still_waits_for_its_database_stops_at_once(tmp_path: Path
     assert process.wait() == 0
 
 
+@pytest.mark.integration
 def test_a_signal_ends_a_slow_import(tmp_path: Path) -> None:
     (tmp_path / "slow.py").write_text("import pathlib, time\npathlib.Path('importing').touch()\ntime.sleep(3600)\n")
     program = "from sqlqueue import Queue, Worker\nimport sys\nsys.exit(Worker(Queue('sqlite:///q.db', imports=['slow'])).run())"
@@ -104,10 +111,12 @@ sys.exit(Worker(queue, concurrency=2).run())
 """
 
 
+@pytest.mark.every_database
+@pytest.mark.integration
 def test_a_worker_under_gevent_works_and_hears_signals(queue: Queue, database: Database) -> None:
     queue.job(name="nap")(lambda: None)
     push(queue, "nap", 5)
-    process = subprocess.Popen([sys.executable, "-c", GREEN, database.url], env=os.environ | {"PYTHONPATH": str(ROOT)})
+    process = subprocess.Popen([sys.executable, "-c", GREEN, database.url], env=os.environ | {"PYTHONPATH": python_path(ROOT)})
     try:
         assert queue.wait_empty(PATIENCE)
         process.send_signal(signal.SIGTERM)
@@ -117,6 +126,7 @@ def test_a_worker_under_gevent_works_and_hears_signals(queue: Queue, database: D
         process.wait()
 
 
+@pytest.mark.every_database
 def test_four_workers_that_are_stopped_together_leave_nothing_leased(site: Site) -> None:
     ids = site.push("effect", 3000)
     processes = [site.start(concurrency=5) for _ in range(4)]
@@ -155,6 +165,8 @@ def fork_and_send(number: signal.Signals) -> int:
     return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 
 
+@pytest.mark.every_database
+@pytest.mark.integration
 @needs_fork
 @pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")
 def test_a_handler_can_end_the_children_that_it_forks(queue: Queue) -> None:
