@@ -99,6 +99,18 @@ def test_only_the_first_of_many_locked_keys_is_waited_for(queue, runs, cut_claim
     assert (set(runs), caplog.text.count("its jobs wait, and the others go on")) == ({"plain"}, 1)
 
 
+def test_running_jobs_are_renewed_and_settled_beside_it(queue, runs, cut_claim):
+    """MariaDB would keep the lock on the first index entry after the due jobs."""
+    push(queue, "ordered", 3)
+    running = queue.claim(limit=3, lease=30)
+    push(queue, "ordered")
+    cut_claim()
+    for delivery in running:
+        queue.renew(delivery, 60)
+        queue.complete(delivery)
+    assert queue.size("default") == 1
+
+
 def test_a_job_is_settled_although_its_limit_is_locked(queue, engine, observer, runs):
     gate = Gate()
     queue.job(name="slow", limit=1)(gate.pass_through)

@@ -351,6 +351,9 @@ def _set_up(connection: Any, record: Any) -> None:
     # none that has rested for nearly as long.
     idle = "idle_transaction_timeout" if "MariaDB" in connection.get_server_info() else "wait_timeout"
     silence = f"SESSION {idle} = {SILENCE}, SESSION net_write_timeout = {SILENCE}"
+    if "MariaDB" in connection.get_server_info():
+        # With it, a claim keeps the lock on the index entry after its range. That is a running job's, whose renewal would have to wait.
+        silence += ", SESSION optimizer_switch = 'index_condition_pushdown=off'"
     with connection.cursor() as cursor:
         cursor.execute(f"SET {waits}, {silence}, SESSION sql_mode = {mode}")
         # Even at READ COMMITTED it makes an UPDATE wait for locked rows that do not match.
