@@ -80,6 +80,7 @@ nav:
   - Operations:
       - operations/workers.md
       - operations/connections.md
+      - operations/network.md
       - operations/scaling.md
       - operations/migrations.md
       - operations/upgrading.md
