@@ -172,6 +172,7 @@ def nightly(session: nox.Session) -> None:
     install(session, "test")
     session.run("pytest", "-m", "", *IN_PARALLEL, *session.posargs, env={"SQLQUEUE_TEST_REUSE": "0"})
     session.run("python", "-m", "tests.chaos.harness", "--database", ",".join(DATABASES), "--minutes", "10")
+    session.run("python", "-m", "tests.chaos.harness", "--network", "--database", "postgresql,mysql,mariadb", "--minutes", "10")
 
 
 @nox.session
