@@ -15,6 +15,7 @@ out. Any other test that starts a process or is expensive sets that mark itself.
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import shutil
 import sys
@@ -189,6 +190,15 @@ def import_path() -> Iterator[None]:
     yield
     sys.path = before
     sys.path_importer_cache.pop(".", None)
+
+
+@pytest.fixture(autouse=True)
+def job_log_level() -> Iterator[None]:
+    """`sqlqueue work` sets it for its process, which here goes on to other tests."""
+    logger = logging.getLogger("sqlqueue.jobs")
+    before = logger.level
+    yield
+    logger.setLevel(before)
 
 
 @pytest.fixture(autouse=True)

@@ -74,7 +74,7 @@ def test_a_lane_in_which_that_takes_long_is_left_alone_for_a_while(queue: Queue,
     with slow_statements(queue, clock, 1.0, "max_attempts - "):
         assert claim(queue, 0, 5) == []
     waits = put(observer, queue)
-    clock.now += 9
+    clock.now += 4  # ten times as long, but five seconds at most
     assert claim(queue, 0, 5) == []
     clock.now += 2
     assert claim(queue, 0, 5) == waits

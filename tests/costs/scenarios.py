@@ -76,7 +76,7 @@ def working(url, handler=nothing, *, has_engine=False, push_options=lambda numbe
         job = queue.job(name="job", **options)(handler)
         with SteppedWorker(queue, lease=3600) as worker:  # no lease ends by the database's clock
             # Their cost is by the second, not by the job. Maintenance would also turn the journal on.
-            worker.stalled = {"renewer", "steering", "scheduling", "maintenance"}
+            worker.stalled = {"renewer", "steering", "scheduling", "heartbeat", "maintenance"}
             prepare(worker)
             yield fill
     engine.dispose()
