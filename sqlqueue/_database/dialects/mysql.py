@@ -11,6 +11,8 @@ import ssl
 import weakref
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
+from dataclasses import replace
+from operator import itemgetter
 from typing import Any
 
 import sqlalchemy as sa
@@ -39,6 +41,7 @@ __all__ = ["MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_r
 UNDOING = (1213, 1020, 1206, 3101)
 LOCK_TIMEOUT = 1205
 HOPS = 50
+ROUNDS_BY_ID = 2
 GUARDED, NOWAIT = "sqlqueue_guarded", "sqlqueue_nowait"
 
 
@@ -155,27 +158,15 @@ class MySQL(Database):
         Lock the rows with a SELECT, then change exactly those.
         """
         jobs = table_name(connection, tables.jobs)
-        conditions = [wanted.is_due("UTC_TIMESTAMP(6)"), *wanted.conditions("length")]
-        if wanted.after is not None:
-            # Spelled out: InnoDB finds no range in a comparison of tuples. The id matters because bulk pushes share one due time.
-            conditions.append("(available_at > :after OR (available_at = :after AND id >= :after_id))")
         # PyMySQL parses each column of each row in Python, which is much slower than reading them from JSON.
-        found = connection.execute(
-            text(
-                f"""
-                SELECT payload, JSON_ARRAY(
-                    id, name, NULL, attempts, max_attempts, headers, CAST(deadline AS CHAR), unique_key, last_error, batch_id, ordered_by,
-                    chain IS NOT NULL, CAST({wanted.due_column} AS CHAR), CAST(reserved_until AS CHAR), reserved_by, reserved_token,
-                    CAST(UTC_TIMESTAMP(6) AS CHAR), CASE WHEN created_at <> {wanted.due_column} THEN CAST(created_at AS CHAR) END, NULL,
-                    {wanted.fair_key("fair_key", f"{jobs} AS keyed FORCE INDEX (`{tables.fair_index}`)")}
-                ) AS others
-                FROM {jobs} FORCE INDEX (`{"PRIMARY" if wanted.ids else tables.ready_index}`)
-                WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit FOR UPDATE SKIP LOCKED""",
-                "payload",
-                "others",
-            ),
-            wanted.values,
-        ).all()
+        columns = f"""payload, JSON_ARRAY(
+            id, name, NULL, attempts, max_attempts, headers, CAST(deadline AS CHAR), unique_key, last_error, batch_id, ordered_by,
+            chain IS NOT NULL, CAST({wanted.due_column} AS CHAR), CAST(reserved_until AS CHAR), reserved_by, reserved_token,
+            CAST(UTC_TIMESTAMP(6) AS CHAR), CASE WHEN created_at <> {wanted.due_column} THEN CAST(created_at AS CHAR) END, NULL,
+            {wanted.fair_key("fair_key", f"{jobs} AS keyed FORCE INDEX (`{tables.fair_index}`)")}
+        ) AS others"""
+        by_id = getattr(connection.dialect, "is_mariadb", False) and not wanted.ids
+        found = (_lock_due_by_id if by_id else _lock_due)(connection, tables, columns, wanted)
         rows: list[list[Any]] = json.loads(f"[{','.join(others for _, others in found)}]", strict=False)
         for row, (payload, _) in zip(rows, found, strict=True):
             row[CLAIMED.index("payload")] = payload
@@ -291,6 +282,48 @@ class MySQL(Database):
         return False
 
 
+def _due_rows(connection: sa.Connection, tables: Tables, wanted: ClaimFilter) -> str:
+    """
+    A claim's query from its FROM on.
+    """
+    conditions = [wanted.is_due("UTC_TIMESTAMP(6)"), *wanted.conditions("length")]
+    if wanted.after is not None:
+        # Spelled out: InnoDB finds no range in a comparison of tuples. The id matters because bulk pushes share one due time.
+        conditions.append("(available_at > :after OR (available_at = :after AND id >= :after_id))")
+    return f"""
+        FROM {table_name(connection, tables.jobs)} FORCE INDEX (`{"PRIMARY" if wanted.ids else tables.ready_index}`)
+        WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit"""
+
+
+def _lock_due(connection: sa.Connection, tables: Tables, columns: str, wanted: ClaimFilter) -> list[Any]:
+    statement = f"SELECT {columns} {_due_rows(connection, tables, wanted)} FOR UPDATE SKIP LOCKED"
+    return list(connection.execute(text(statement, "payload", "others"), wanted.values))
+
+
+def _lock_due_by_id(connection: sa.Connection, tables: Tables, columns: str, wanted: ClaimFilter) -> list[Any]:
+    """
+    Find due rows without a lock, and lock them through the primary key in the same statement. Those that others hold come back empty.
+
+    MariaDB keeps the lock on every entry that it reads in another index, also on the one after the range. That is a running job's, which
+    could be neither renewed nor settled for as long as a worker that was cut off keeps its claim open.
+    """
+    found: list[Any] = []
+    for _ in range(ROUNDS_BY_ID):
+        statement = f"""
+            SELECT {columns}, CAST(due_time AS CHAR) AS due_time, due_id
+            FROM (SELECT id AS due_id, available_at AS due_time {_due_rows(connection, tables, wanted)}) AS due
+            LEFT JOIN {table_name(connection, tables.jobs)} FORCE INDEX (PRIMARY)
+                ON id = due_id AND available_at = due_time AND {" AND ".join(wanted.conditions("length"))}
+            FOR UPDATE SKIP LOCKED"""
+        rows = connection.execute(text(statement, "payload", "others", "due_time", "due_id"), wanted.values)
+        due = sorted(rows, key=itemgetter(2, 3))
+        found += (locked := [row[:2] for row in due if row[0] is not None])
+        if len(due) < wanted.limit or len(locked) == len(due):
+            return found
+        wanted = replace(wanted, limit=wanted.limit - len(locked), after=(due[-1].due_time, due[-1].due_id + 1))
+    return found + _lock_due(connection, tables, columns, wanted)  # only this gets past a long run of locked rows in one statement
+
+
 def _try_lock(connection: sa.Connection, table: sa.Table, values: Mapping[str, Any], *, shared: bool) -> None:
     if NOWAIT in connection.info:
         (key,) = table.primary_key.columns
@@ -351,9 +384,6 @@ def _set_up(connection: Any, record: Any) -> None:
     # none that has rested for nearly as long.
     idle = "idle_transaction_timeout" if "MariaDB" in connection.get_server_info() else "wait_timeout"
     silence = f"SESSION {idle} = {SILENCE}, SESSION net_write_timeout = {SILENCE}"
-    if "MariaDB" in connection.get_server_info():
-        # With it, a claim keeps the lock on the index entry after its range. That is a running job's, whose renewal would have to wait.
-        silence += ", SESSION optimizer_switch = 'index_condition_pushdown=off'"
     with connection.cursor() as cursor:
         cursor.execute(f"SET {waits}, {silence}, SESSION sql_mode = {mode}")
         # Even at READ COMMITTED it makes an UPDATE wait for locked rows that do not match.
