@@ -132,6 +132,14 @@ class QueueDatabase:
         self.watch_jobs(bind.engine)
         self._likeness.setdefault(bind.engine.pool, {})[schema_of(bind, self.tables.jobs)] = Likeness.CHECKED
 
+    def start_watching(self) -> None:
+        """
+        Call it before this process runs jobs.
+        """
+        if self._transactions is not None:
+            self._transactions.silence.has_worker = True
+        self.watch_jobs(self.source)
+
     def watch_jobs(self, engine: URL | Engine | None) -> None:
         """
         Protect the jobs that use an engine of the application's against a silent network.
@@ -334,6 +342,7 @@ class QueueDatabase:
             return self._writing_engine().connect()
         with made as session, self.pin(session):
             engine = self._engine_of(session)
+        self.watch_jobs(engine)  # `recognize` would be too late for a Connection, which is not checked out again
         return engine.connect()
 
     async def new_async_session(self, kind: type[AsyncSession]) -> AsyncSession:
@@ -354,6 +363,7 @@ class QueueDatabase:
             return await (await self._async_engine()).connect()
         with await self.pin_async(session):
             engine = self._engine_of(session.sync_session)
+        self.watch_jobs(engine)
         return await AsyncEngine(engine).connect()
 
     def check_async_sessions(self) -> None:

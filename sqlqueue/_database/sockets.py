@@ -63,10 +63,8 @@ def _duplicate(connection: Any) -> Iterator[socket.socket]:
         OSError: the connection is closed, or its driver is unknown.
     """
     descriptor = _descriptor(connection)
-    is_blocking = os.get_blocking(descriptor)
-    # Under socket.setdefaulttimeout() a new socket object would become non-blocking, and a duplicate shares that flag with the original.
+    # With this type, Python leaves the blocking flag alone under socket.setdefaulttimeout(). A duplicate shares it with the original.
     with socket.socket(type=socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0), fileno=os.dup(descriptor)) as own:
-        os.set_blocking(own.fileno(), is_blocking)
         if _descriptor(connection) != descriptor:  # it was closed meanwhile, and the number may be another file's
             raise OSError("the connection is closed")
         yield own

@@ -7,8 +7,8 @@ Claims and settlements leave such a key alone, so that only its own jobs wait. T
 from __future__ import annotations
 
 import math
-import random
 import threading
+from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, nullcontext
 from typing import Any, Literal, TypeAlias, TypeVar
@@ -31,7 +31,7 @@ Kind: TypeAlias = Literal["turn", "limit", "batch"]
 Key: TypeAlias = tuple[Kind, Any]
 
 RECHECK = 2.0  # seconds
-MAX_SEARCH = 0.25  # seconds for telling locked keys from free ones. The rest counts as locked until the next search
+MAX_SEARCH = 0.25  # seconds for telling locked keys from free ones. The next search goes on with the rest
 ROUNDS = 3
 
 
@@ -54,6 +54,8 @@ class LockedKeys:
         self._tables = database.tables
         self._clock = clock
         self.keys: frozenset[Key] = frozenset()
+        self._groups: deque[list[Key]] = deque()
+        """Each had a locked key when it was last tried, or is a half of one that had."""
         self._searching = threading.Lock()
         self._recheck_at = self._wary_until = -math.inf
         self._thread = threading.local()
@@ -77,11 +79,11 @@ class LockedKeys:
                     self._wary_until = self._clock() + SILENCE
                     log.warning("another transaction has locked an order key, a limit or a batch: its jobs wait, and the others go on")
                 with self._searching:
-                    found = self._find_locked(blocked.keys)
-                    self.keys |= found
+                    self._groups += self._narrow(deque([sorted(blocked.keys - self.keys)]))
+                    self.keys = frozenset().union(*self._groups)
                 if not left:
                     raise blocked.error from None
-                self._thread.may_wait = not found or left == 1  # it was only ordinary contention
+                self._thread.may_wait = self.keys.isdisjoint(blocked.keys) or left == 1  # it was only ordinary contention
         raise AssertionError("unreachable")
 
     @contextmanager
@@ -103,24 +105,21 @@ class LockedKeys:
         """
         if self.keys and self._clock() >= self._recheck_at and self._searching.acquire(blocking=False):
             try:
-                self.keys = self._find_locked(self.keys)
+                self._groups = self._narrow(self._groups.copy())
+                self.keys = frozenset().union(*self._groups)
             finally:
                 self._searching.release()
 
-    def _find_locked(self, keys: Collection[Key]) -> frozenset[Key]:
+    def _narrow(self, groups: deque[list[Key]]) -> deque[list[Key]]:
         """
-        Bisect. A row that another transaction has inserted is invisible, so only a try to lock it can tell.
+        Bisect, and return what may be locked. A row that another transaction has inserted is invisible, so only a try to lock it can tell.
         """
-        until, locked = self._clock() + MAX_SEARCH, set[Key]()
-        parts = [random.sample(sorted(keys), len(keys))]
-        while parts and (part := parts.pop(0)):
-            if self._clock() > until:
-                locked.update(part)
-            elif not self._are_free(part):
-                locked.update(part if len(part) == 1 else ())
-                parts += [part[::2], part[1::2]] if len(part) > 1 else []
+        until, locked = self._clock() + MAX_SEARCH, deque[list[Key]]()
+        while groups and self._clock() <= until:
+            if (group := groups.popleft()) and not self._are_free(group):
+                (locked if len(group) == 1 else groups).extend(filter(None, (group[::2], group[1::2])))
         self._recheck_at = self._clock() + RECHECK
-        return frozenset(locked)
+        return groups + locked
 
     def _are_free(self, part: list[Key]) -> bool:
         def try_to_lock(connection: sa.Connection) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import sqlalchemy as sa
 
 from .._admin.workers import deregister_worker, register_worker, report_trouble, write_heartbeat
+from .._database.connections.watching import abandoned_marks
 from .._database.queue_database import QueueDatabase
 from .change_listener import ChangeListener
 from .in_flight import InFlight
@@ -36,11 +37,14 @@ class Heartbeat:
 
     def register(self) -> None:
         settings, tables = self._settings, self._database.tables
+        abandoned_marks.discard(settings.name)
         self._database.write(lambda connection: register_worker(connection, tables, settings.name, settings.queues))
 
     def deregister(self) -> None:
         self._database.end_lost_sessions()  # first: without the row nobody else would end the sessions that its jobs have lost
-        self._database.write(lambda connection: deregister_worker(connection, self._database.tables, self._settings.name))
+        abandoned_marks.add(name := self._settings.name)
+        self._database.write(lambda connection: deregister_worker(connection, self._database.tables, name))
+        abandoned_marks.discard(name)
 
     def beat(self) -> None:
         """

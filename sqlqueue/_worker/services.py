@@ -112,7 +112,7 @@ class Services:
             UnusableDatabase: it cannot be reached in time, or cannot be used.
         """
         parts = self._parts
-        parts.database.watch_jobs(parts.database.source)
+        parts.database.start_watching()
         self.has_started = start_up(
             self._settings, parts.database, parts.registry, emit=self.emit, outages=self.outages, stop=self.stopping
         )

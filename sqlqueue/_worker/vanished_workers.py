@@ -11,8 +11,6 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 
-import sqlalchemy as sa
-
 from .._admin.workers import DEAD_AFTER, delete_dead_worker
 from .._consumer.leases import has_leases
 from .._database import DATABASE_ERRORS, database_of, first_line, is_temporary
@@ -69,18 +67,19 @@ class VanishedWorkers:
         if not database_of(self._database.engine.dialect).locks_rows:
             return True
         try:
-            return self._database.read(partial(self._end_sessions, worker=worker, may_end=may_end))
+            return self._end_sessions(worker, may_end=may_end)
         except DATABASE_ERRORS as error:
             if is_temporary(error):
                 raise
             log.warning("the transactions of the vanished worker %s cannot be ended, see sqlqueue doctor: %s", worker, first_line(error))
             return True
 
-    def _end_sessions(self, connection: sa.Connection, worker: str, *, may_end: bool) -> bool:
-        sessions = sessions_of(connection, worker, self.session_silence)
+    def _end_sessions(self, worker: str, *, may_end: bool) -> bool:
+        read, tables = self._database.read, self._database.tables
+        sessions = read(partial(sessions_of, owner=worker, seconds=self.session_silence))
         silent = [session for session, is_silent in sessions.items() if is_silent]
-        if silent and may_end and not has_leases(connection, self._database.tables, worker):
+        if silent and may_end and not read(partial(has_leases, tables=tables, worker=worker)):
             for session in silent:
-                end_session(connection, session)
+                read(partial(end_session, session=session))
             log.warning("worker %s has vanished: %d of its sessions are ended, so that their locks are released", worker, len(silent))
         return not sessions

@@ -26,6 +26,7 @@ from sqlalchemy.pool import NullPool
 
 from sqlqueue import JobContext, Queue
 from sqlqueue.cli import main
+from tests.cli.test_cli import run
 from tests.support.internals import own_database, tables_of
 from tests.support.producers import Order, job_ids, make_orders, order_ids
 from tests.support.rows import moment_of
@@ -425,3 +426,11 @@ def test_a_worker_does_not_listen_where_it_would_hear_nothing(
     assert state_left(one)["channels"] == 0
     with own_database(queue).engine.connect() as connection:
         assert connection.scalar(sa.select(sa.func.count()).select_from(tables_of(queue).workers)) == 0
+
+
+def test_doctor_names_the_settings_that_end_the_transactions_of_a_vanished_host(two: Database) -> None:
+    output = run("doctor", "--url", two.url).output
+    assert output.startswith("note: connections go through a pooler")
+    for setting in re.findall(r"tcp_\w+ = \d+", output) or ["none"]:
+        assert setting in block_of_manual("ini", "[pgbouncer]")
+    assert "cannot end the sessions" not in output

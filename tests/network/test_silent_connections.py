@@ -4,11 +4,12 @@ One connection falls silent while new ones work, as after a failover.
 
 import asyncio
 import time
+import uuid
 
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
-from sqlalchemy.orm import Session
+from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import Fixed, JobContext, Queue
 from tests.support.internals import own_database, watch_quickly
@@ -202,3 +203,47 @@ def test_a_jobs_connect_through_the_applications_engine_has_a_timeout(queue, net
 
     run_to_the_end(far, queue, "connect")
     assert errors
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("own", ["url", "engine"])
+def test_set_role_changes_neither_verdict(queue, network, account, own):
+    """After it, a session cannot see the activity of its own user."""
+    engine, attempts, role = sa.create_engine(network.url), [], f"tenant_{uuid.uuid4().hex[:8]}"
+
+    @sa.event.listens_for(engine, "connect")
+    def set_role(connection, record):
+        connection.execute(f"SET ROLE {role}")
+        connection.commit()
+
+    with own_database(queue).engine.begin() as connection:
+        connection.exec_driver_sql(f"CREATE ROLE {role}")
+        connection.exec_driver_sql(f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {role}")
+
+    def work(context, session):
+        attempts.append(context.attempt)
+        session.execute(PAY)
+        if context.attempt == 1:
+            network.cut_at(b"4711", "swallow")
+        session.execute(sa.text("SELECT 4711" if context.attempt == 1 else "SELECT pg_sleep(6)"))
+
+    far = watch_quickly(Queue(engine) if own == "engine" else Queue(network.url, session_factory=sessionmaker(engine)))
+    register(far, own, work)
+    run_to_the_end(far, queue)
+    assert (attempts, account()) == ([1, 2], 1)
+
+
+@pytest.mark.databases("postgresql", "mariadb")
+def test_the_first_connection_of_a_session_factory_is_marked(queue, network, account):
+    engine = sa.create_engine(network.url)
+    far = watch_quickly(Queue(network.url, session_factory=lambda: Session(engine)))
+
+    @far.job(name="pay", backoff=Fixed(0))
+    def pay(context: JobContext, connection: sa.Connection):
+        connection.execute(PAY)
+        if context.attempt == 1:
+            network.cut_at(b"4711", "swallow")
+            connection.execute(sa.text("SELECT 4711"))
+
+    run_to_the_end(far, queue)
+    assert account() == 1

@@ -11,10 +11,10 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue
 from tests.cli.test_cli import done, run
-from tests.support.internals import after, tables_of
+from tests.support.internals import after, own_database, tables_of
 from tests.support.servers import PASSWORD
 from tests.support.stepped import SERVICES, SteppedWorker
-from tests.support.workers import Gate, expire, held_at, jobs, push
+from tests.support.workers import Gate, expire, held_at, jobs, push, work_off
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
@@ -136,6 +136,25 @@ def test_the_sessions_of_others_are_never_ended(database, queue, engine, observe
             watch(healthy)
             assert not is_locked(observer)
         assert stranger.scalar(sa.select(1)) == 1
+
+
+@pytest.mark.parametrize("deregisters", [True, False])
+def test_the_application_gets_no_connection_with_the_mark_of_a_worker_that_could_not_deregister(queue, engine, deregisters):
+    used = []
+
+    @queue.job(name="pay")
+    def pay(connection: sa.Connection):
+        used.append(connection.connection.dbapi_connection)
+
+    def refuse(connection, cursor, statement, *_):
+        if statement.startswith("DELETE FROM sqlqueue_workers") and not deregisters:
+            raise sa.exc.TimeoutError
+
+    push(queue, "pay")
+    sa.event.listen(own_database(queue).engine, "before_cursor_execute", refuse)
+    work_off(queue)
+    with engine.connect() as connection:
+        assert (connection.connection.dbapi_connection is used[0]) == deregisters
 
 
 def test_a_lock_timeout_uses_an_attempt_when_no_worker_is_missed(queue, engine, observer, account, attempts):

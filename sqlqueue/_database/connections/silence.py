@@ -23,7 +23,7 @@ import sqlalchemy as sa
 from ..._telemetry.logs import log
 from ..._telemetry.tracing import untraced
 from ..dialects.server_sessions import Activity, ServerSession, activity_of, end_session
-from ..errors import first_line
+from ..errors import first_line, is_temporary
 from ..sockets import bytes_moved, shut_down
 from .pools import outside_the_pool
 
@@ -77,13 +77,13 @@ class Wait:
 
     @property
     def session(self) -> ServerSession | None:
-        with suppress(sa.exc.SQLAlchemyError):  # it was returned to its pool just now
+        with suppress(sa.exc.SQLAlchemyError, AttributeError):  # it was returned to its pool just now
             return None if self.connection is None else self.connection.info.get(SESSION)
         return None
 
     @property
     def dbapi_connection(self) -> Any:
-        return None if self.connection is None else self.connection.dbapi_connection
+        return getattr(self.connection, "dbapi_connection", None)
 
     def count(self) -> None:
         """
@@ -118,6 +118,7 @@ class SilenceWatch:
     def __init__(self, engine: Callable[[], sa.Engine]) -> None:
         self._engine = engine
         self.tick = TICK
+        self.has_worker = False
         self._start_over()
         _all.add(self)
 
@@ -182,7 +183,11 @@ class SilenceWatch:
     def _watch(self, stop: threading.Event) -> None:
         while not stop.wait(self.tick):
             was_used, self._is_used = self._is_used, False
-            self._look()
+            try:
+                self._look()
+            except Exception as error:  # such as a limit on threads. If this thread ended, no wait would have a deadline
+                self._inquiry = None
+                log.warning("silent connections cannot be checked at present: %s", first_line(error))
             if not was_used:
                 self._stop()
 
@@ -208,21 +213,31 @@ class SilenceWatch:
                 for wait in silent:
                     self._judge(connection, wait)
                 for session in list(self._discarded):
-                    end_session(connection, session)
-                    self._discarded.pop(session, None)
+                    self._end(connection, session)
         except Exception as error:
             log.debug("the server cannot be asked about silent connections: %s", first_line(error))
             for session, tries in list(self._discarded.items()):
                 self._discarded[session] = tries - 1
                 if tries <= 1:
-                    del self._discarded[session]
+                    self._discarded.pop(session, None)
         finally:
             self._inquiry = None
+
+    def _end(self, connection: sa.Connection, session: ServerSession) -> None:
+        try:
+            end_session(connection, session)
+        except sa.exc.DBAPIError as error:
+            if is_temporary(error):
+                raise
+            log.warning("the session of a lost connection cannot be ended, see sqlqueue doctor: %s", first_line(error))
+        self._discarded.pop(session, None)
+        connection.rollback()
 
     def _judge(self, connection: sa.Connection, wait: Wait) -> None:
         if (session := wait.session) is None:
             return
         activity = activity_of(connection, session, IN_TRANSIT * self.tick)
+        connection.rollback()  # PostgreSQL shows a transaction the same activity throughout
         if activity is Activity.ABSENT and wait.ticks >= ASK_AFTER and not wait.has_moved():
             self._break(wait, "the server is not working for it")
         elif activity is not Activity.UNKNOWN or wait.deadline == math.inf:

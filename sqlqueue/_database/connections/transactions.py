@@ -130,9 +130,9 @@ class Transactions:
     """
 
     def __init__(self, source: URL | Engine) -> None:
-        self._own = OwnEngine(lambda: watch_own(consumer_engine(source)))
+        self._own: OwnEngine = OwnEngine(lambda: watch_own(consumer_engine(source), self.silence))
         self.shrink = self._own.shrink
-        self.silence = SilenceWatch(self._own.get)
+        self.silence: SilenceWatch = SilenceWatch(self._own.get)
         self._has_server = (source if isinstance(source, URL) else source.url).get_backend_name() != "sqlite"
         if isinstance(source, Engine):
             follow_failovers(source)

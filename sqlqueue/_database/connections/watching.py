@@ -26,17 +26,20 @@ from ..sockets import SILENCE, enable_keepalive
 from .awaiting import await_only
 from .engines import database_of
 from .pools import ShrinkingPool, copies_of
-from .silence import DEADLINE, SESSION, SilenceWatch, Wait, own_wait
+from .silence import DEADLINE, REPORT_DEADLINE, SESSION, SilenceWatch, Wait, own_wait
 
-__all__ = ["watch_jobs", "watch_own"]
+__all__ = ["abandoned_marks", "watch_jobs", "watch_own"]
 
 EXECUTING, ENDING = ("do_execute", "do_executemany", "do_execute_no_params"), ("do_commit", "do_rollback")
 QUICK = ("do_ping", "set_isolation_level")
 
+abandoned_marks: set[str] = set()
+"""Workers of this process that have stopped and could not deregister. Other workers are going to end the sessions with their marks."""
+
 _installing = threading.Lock()
 
 
-def watch_own(engine: sa.Engine) -> sa.Engine:
+def watch_own(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
     Set up the engine of the queue's own transactions, so that each `Wait` around one learns its connection before that is first used.
     """
@@ -47,6 +50,9 @@ def watch_own(engine: sa.Engine) -> sa.Engine:
     def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
         if SESSION not in record.info:
             marker.mark(record, owner)
+        # Behind a pooler nobody can tell a long statement from a lost connection, and only those of workers are sure to be short.
+        if marker.is_pooled and not watch.has_worker and (wait := own_wait.get()) is not None:
+            wait.deadline = REPORT_DEADLINE
 
     def returned(connection: Any, record: ConnectionPoolEntry) -> None:
         if (wait := own_wait.get()) is not None and wait.connection is record:
@@ -69,14 +75,19 @@ def watch_jobs(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
     Watch what jobs send through an engine, and mark their sessions as their worker's. Outside a job nothing changes.
     """
-    dialect = engine.dialect
     with _installing:
-        if dialect.name == "sqlite" or "sqlqueue_watched" in vars(dialect):
-            return engine
-        vars(dialect)["sqlqueue_watched"] = True
-    marker = _Marker(dialect)
+        if engine.dialect.name != "sqlite" and "sqlqueue_watched" not in vars(engine.dialect):
+            _install(engine, watch)
+            vars(engine.dialect)["sqlqueue_watched"] = True
+    return engine
+
+
+def _install(engine: sa.Engine, watch: SilenceWatch) -> None:
+    dialect, marker = engine.dialect, _Marker(engine.dialect)
 
     def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
+        if abandoned_marks and record.info.get("sqlqueue_worker") in abandoned_marks:
+            raise sa.exc.DisconnectionError("its worker has stopped")  # the pool opens another connection
         if (run := current_run()) is None or (worker := run.host.worker) is None or record.info.get("sqlqueue_worker") == worker:
             return
         enable_keepalive(connection)
@@ -95,7 +106,6 @@ def watch_jobs(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     for name in (*EXECUTING, *ENDING, *QUICK):
         setattr(dialect, name, _watched(getattr(dialect, name), name, watch, is_async=dialect.is_async))
     dialect.connect = partial(_connect_in_time, dialect, dialect.connect)  # type: ignore[method-assign]
-    return engine
 
 
 def _connect_in_time(dialect: sa.Dialect, connect: Callable[..., Any], /, *args: Any, **arguments: Any) -> Any:
@@ -138,16 +148,16 @@ class _Marker:
 
     def __init__(self, dialect: sa.Dialect) -> None:
         self._dialect = dialect
-        self._is_pooled = False
+        self.is_pooled = False
 
     def mark(self, record: ConnectionPoolEntry, owner: str) -> None:
         connection, before = record.dbapi_connection, record.info.get(SESSION)
         record.info[SESSION] = None
-        if self._is_pooled or connection is None:
+        if self.is_pooled or connection is None:
             return
         try:
             record.info[SESSION] = session = mark_session(connection, self._dialect, owner, before)
-            self._is_pooled = session is None
+            self.is_pooled = session is None
         except Exception as error:
             try:
                 connection.rollback()

@@ -28,7 +28,7 @@ class ServerSession(NamedTuple):
     owner: str
     """Whose mark it has."""
     origin: str
-    """On PostgreSQL when it started. On MySQL its server and user."""
+    """On PostgreSQL when it started, or empty if its role could not see that. On MySQL its server and user."""
 
 
 class Activity(Enum):
@@ -64,7 +64,7 @@ def mark_session(connection: Any, dialect: sa.Dialect, owner: str, before: Serve
             cursor.execute(f"SELECT {VIEWPOINT} FROM DUAL WHERE {is_direct}")
         rows = cursor.fetchall()
     connection.commit()
-    return ServerSession(id, owner, rows[0][0]) if rows else None
+    return ServerSession(id, owner, rows[0][0] or "") if rows else None
 
 
 def activity_of(connection: sa.Connection, session: ServerSession, seconds: float) -> Activity:
@@ -74,9 +74,10 @@ def activity_of(connection: sa.Connection, session: ServerSession, seconds: floa
     """
     if connection.dialect.name == "postgresql":
         is_waiting = f"COALESCE(wait_event IN ('ClientRead', 'ClientWrite'), false) AND state_change < {_ago(seconds)}"
-        query = f"SELECT {STARTED} <> '{session.origin}' OR {is_waiting}, state_change FROM pg_stat_activity WHERE pid = {session.id:d}"
+        is_another = f"{STARTED} <> '{session.origin}'" if session.origin else "false"
+        query = f"SELECT {is_another} OR {is_waiting}, state_change FROM pg_stat_activity WHERE pid = {session.id:d}"
         # The sessions of other roles show neither their start nor their state.
-        is_absent, changed = connection.exec_driver_sql(query).first() or (True, None)
+        is_absent, changed = _as_login_role(connection).exec_driver_sql(query).first() or (True, None)
         return Activity.ABSENT if is_absent else Activity.UNKNOWN if changed is None else Activity.WORKING
     is_waiting = f"command = 'Sleep' AND time >= {seconds:f}"
     query = f"SELECT {VIEWPOINT}, (SELECT {is_waiting} FROM information_schema.processlist WHERE id = {session.id:d})"
@@ -92,10 +93,10 @@ def sessions_of(connection: sa.Connection, owner: str, seconds: float) -> dict[S
     The sessions with an owner's mark that may hold locks, each with whether it has not begun or ended a statement for so long.
     """
     if connection.dialect.name == "postgresql":
+        _as_login_role(connection)
         query = f"""
-            SELECT pid, {STARTED}, state_change < {_ago(seconds)} FROM pg_locks JOIN pg_stat_activity USING (pid)
-            WHERE locktype = 'advisory' AND objsubid = 1 AND CAST(classid AS bigint) << 32 | CAST(objid AS bigint) = {_key(owner)}
-                AND xact_start IS NOT NULL"""
+            SELECT pid, {STARTED}, state_change < {_ago(seconds)} FROM pg_stat_activity
+            WHERE {_is_marked(owner)} AND xact_start IS NOT NULL"""
     else:  # only a privileged user can see which of them are in a transaction
         query = f"""
             SELECT id, '', time >= {seconds:f} FROM information_schema.processlist
@@ -108,8 +109,8 @@ def end_session(connection: sa.Connection, session: ServerSession) -> None:
     End a session, which rolls back its transaction. Does nothing if another session has its id by now.
     """
     if connection.dialect.name == "postgresql":
-        same = f"pid = {session.id:d} AND {STARTED} = '{session.origin}'"
-        connection.exec_driver_sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {same}")
+        same = f"pid = {session.id:d} AND " + (f"{STARTED} = '{session.origin}'" if session.origin else _is_marked(session.owner))
+        _as_login_role(connection).exec_driver_sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {same}")
     elif connection.exec_driver_sql(f"SELECT IS_USED_LOCK('{_prefix(session.owner)}{session.id}')").scalar() == session.id:
         kill(connection, session.id)
 
@@ -126,6 +127,19 @@ def _login_id(connection: Any) -> int:
     if key := getattr(driver, "_backend_key_data", None):  # pg8000
         return int.from_bytes(key[:4])
     return int(getattr(getattr(driver, "info", None), "backend_pid", 0))  # psycopg
+
+
+def _as_login_role(connection: sa.Connection) -> sa.Connection:
+    """
+    For the rest of the transaction. After an application's SET ROLE, a user can neither see nor end its own sessions.
+    """
+    connection.exec_driver_sql("SET LOCAL ROLE NONE")
+    return connection
+
+
+def _is_marked(owner: str) -> str:
+    key = "CAST(classid AS bigint) << 32 | CAST(objid AS bigint)"
+    return f"pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 1 AND {key} = {_key(owner)})"
 
 
 def _ago(seconds: float) -> str:

@@ -46,7 +46,7 @@ def serve(worker: str, loader: QueueLoader, log_levels: Mapping[str, int], max_m
     app = parts_of(queue)
     link = WorkerLink(channel, app.database.store)
     link.shard, link.worker = app.database.shard, worker
-    app.database.watch_jobs(app.database.source)
+    app.database.start_watching()
     timeouts = ReportedTimeouts(link)
     forward_unhandled(log_levels, link.send)
     use_separate_pools()  # a plain handler may call asyncio.run()
