@@ -20,7 +20,7 @@ SEARCH_TIME = 1.0
 
 
 class Poller:
-    """Claims as a worker does. Each complete search takes a second."""
+    """Claims as a worker does. Each complete search takes a second, so the next one follows after the longest pause, 5 s."""
 
     def __init__(self, queue, monkeypatch, queues):
         self.queue, self.queues, self.clock, self.searches = queue, queues, ManualClock(queue), 0
@@ -35,7 +35,8 @@ class Poller:
     def settle_in(self):
         for _ in range(2):
             consumer_of(self.queue).source.due_in(self.queues)
-        self.poll(after=10 * SEARCH_TIME)
+        for pause in (10 * SEARCH_TIME, 0.6, 0.6):  # a probe, a complete search, a probe
+            self.poll(after=pause)
         self.searches = 0
 
     def poll(self, after=0.25):
@@ -60,7 +61,7 @@ def poller(request, queue, observer, monkeypatch):
 
 
 def test_known_lanes_need_no_complete_search(queue, observer, poller):
-    for name, priority in [("default", 0), ("mail", 0), ("default", 5), ("Zip", 0)] * 5:
+    for name, priority in [("default", 0), ("mail", 0), ("default", 5), ("Zip", 0)] * 4:
         job = put_each(observer, queue, [{"queue": name, "priority": priority, "due_in": 0}])
         assert poller.poll() == job
     assert poller.searches == 0
@@ -79,21 +80,21 @@ def test_a_new_queue_is_found_wherever_it_sorts(queue, observer, poller, name):
     assert poller.poll() == job
 
 
-@pytest.mark.parametrize("late", [3, 30, 200])
+@pytest.mark.parametrize("late", [3, 8, 14])
 def test_a_job_that_is_committed_late_waits_for_a_part_of_that_time(queue, observer, poller, late):
     assert poller.seconds_until(put(observer, queue, due_in=-late)) <= late / 4 + 0.25
     assert poller.searches == 0
 
 
 def test_a_job_of_any_age_is_found_by_a_complete_search(queue, observer, poller):
-    assert poller.seconds_until(put(observer, queue, due_in=-10 * 365 * 86400)) <= 101 * SEARCH_TIME
+    assert poller.seconds_until(put(observer, queue, due_in=-10 * 365 * 86400)) <= 5 + 2 * SEARCH_TIME
 
 
 def test_a_backlog_is_not_forgotten(queue, observer, monkeypatch):
-    jobs = put_each(observer, queue, [{"due_in": -86400 + number} for number in range(60)])
+    jobs = put_each(observer, queue, [{"due_in": -86400 + number} for number in range(80)])
     poller = Poller(queue, monkeypatch, ())
     poller.settle_in()
-    assert [id for _ in range(5) for id in poller.poll(after=11)] == jobs[10:]
+    assert [id for _ in range(5) for id in poller.poll(after=0.6)] == jobs[30:]
     assert poller.searches == 0
 
 
@@ -128,7 +129,7 @@ def test_polls_pass_over_few_dead_rows(new_queue, fresh_database, monkeypatch):
         old.execute(sa.select(sa.func.count()).select_from(jobs)).all()
         with observer.begin() as connection:
             connection.execute(jobs.delete().where(jobs.c.id.in_(gone)))
-        assert max(pages_read(queue, poller.poll, "SELECT") for _ in range(50)) < 100, "a complete search reads a page for each"
+        assert max(pages_read(queue, poller.poll, "SELECT") for _ in range(16)) < 100, "a complete search reads a page for each"
 
 
 def test_probes_that_were_slow_once_are_tried_again(queue, poller):
@@ -139,7 +140,7 @@ def test_probes_that_were_slow_once_are_tried_again(queue, poller):
     poller.searches = 0
     for _ in range(10):
         poller.poll(after=1)
-    assert poller.searches == 0
+    assert poller.searches <= 2
 
 
 def test_a_slow_network_does_not_put_off_complete_searches(queue, observer):

@@ -106,7 +106,7 @@ def test_running_jobs_are_renewed_and_settled_beside_it(queue, runs, cut_claim):
     push(queue, "ordered")
     cut_claim()
     for delivery in running:
-        queue.renew(delivery, 60)
+        queue.renew(delivery, lease=60)
         queue.complete(delivery)
     assert queue.size("default") == 1
 
