@@ -137,7 +137,9 @@ def measure(url):
     metadata = Queue(url).metadata
     metadata.create_all(engine)
     ORDERS.create(engine)
-    threading.settrace(trace := call_tracer(counts))  # for the event loop
+    trace = call_tracer(counts)
+    # For the event loop. The watch for silent connections works by the second.
+    threading.settrace(lambda *event: None if threading.current_thread().name == "sqlqueue-silence" else trace(*event))
     with database_meter(url, counts) as metered:
         for name, (jobs, scenario) in SCENARIOS.items():
             random.seed(0)
