@@ -3,6 +3,7 @@ One connection falls silent while new ones work, as after a failover.
 """
 
 import asyncio
+import re
 import time
 import uuid
 
@@ -93,6 +94,20 @@ def test_a_handlers_commit_that_gets_no_answer_takes_effect_once(queue, network,
     register(far, "url", work)
     run_to_the_end(far, queue)
     assert (attempts, account()) == ([1] if is_applied else [1, 2], 1)
+
+
+def test_a_cut_between_the_handlers_end_and_its_completion_is_noticed(queue, network, account):
+    """On a new connection to MariaDB, the next statement is the queue's question about a setting."""
+    far = queue_through(network, "url")
+
+    def work(context, session):
+        if context.attempt == 1:
+            network.cut_at(re.compile(rb"SHOW|DELETE"), "swallow", after=b"silent_accounts")
+        session.execute(PAY)
+
+    register(far, "url", work)
+    run_to_the_end(far, queue)
+    assert account() == 1
 
 
 def test_a_plain_handler_on_the_queues_engine_is_protected_too(queue, network, account):

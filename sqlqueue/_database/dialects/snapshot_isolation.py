@@ -41,12 +41,19 @@ def _exempting(connection: sa.Connection) -> Iterator[None]:
         _exempt.reset(token)
 
 
-def has_snapshot_isolation(cursor: Any) -> bool:
+def has_snapshot_isolation(cursor: Any, context: Any = None) -> bool:
     """
     Whether the setting is on for the session of a driver's cursor. Older servers do not have it.
     """
-    cursor.execute("SHOW VARIABLES LIKE 'innodb_snapshot_isolation'")
+    _send(cursor, "SHOW VARIABLES LIKE 'innodb_snapshot_isolation'", context)
     return any(row[1] == "ON" for row in cursor.fetchall())
+
+
+def _send(cursor: Any, statement: str, context: Any) -> None:
+    if context is None:
+        cursor.execute(statement)
+    else:  # through the dialect, where a job's wait for the answer is watched
+        context.dialect.do_execute_no_params(cursor, statement, context)
 
 
 def _needs_exemption(cursor: Any, statement: str, context: Any) -> bool:
@@ -59,7 +66,7 @@ def _needs_exemption(cursor: Any, statement: str, context: Any) -> bool:
         return False  # it reads the clock
     info = connection.info
     if IS_ON not in info:
-        info[IS_ON] = has_snapshot_isolation(cursor)
+        info[IS_ON] = has_snapshot_isolation(cursor, context)
     return bool(info[IS_ON])
 
 
@@ -76,13 +83,13 @@ def _execute_many(cursor: Any, statement: str, parameters: Any, context: Any) ->
     # With a prefix the driver would not recognize an INSERT, and would send it row by row.
     driver = context.root_connection.connection
     with closing(driver.cursor()) as settings:
-        settings.execute("SET @sqlqueue_isolation = @@innodb_snapshot_isolation, innodb_snapshot_isolation = OFF")
+        _send(settings, "SET @sqlqueue_isolation = @@innodb_snapshot_isolation, innodb_snapshot_isolation = OFF", context)
         restore = "SET innodb_snapshot_isolation = @sqlqueue_isolation"
         try:
             context.dialect.do_executemany(cursor, statement, parameters, context)
         except Exception:  # after any other exception SQLAlchemy discards the connection
             with suppress(Exception):  # it is lost
-                settings.execute(restore)
+                _send(settings, restore, context)
             raise
-        settings.execute(restore)
+        _send(settings, restore, context)
     return True
