@@ -187,6 +187,8 @@ def check_attempts(evidence):
         if any(note.worker in cut_workers for note in job.notes):
             # At least one: a pooled connection may have been dark for a while.
             allowed += ATTEMPTS_PER_CUT * max(1, len(evidence.cuts_of(job, job.pushed, end)))
+        elif any(cut.seconds for cut in evidence.cuts_of(job, job.pushed - 1, min(job.times("start"), default=end))):
+            allowed += 1  # a claim whose COMMIT arrives late leaves a lease that has ended already, so the watcher never sees it
         elif cut_workers and job.lock and job.lock.startswith("row") and len(evidence.sharing[job.lock]) > 1:
             allowed += 1  # InnoDB's lock timeout is shorter than the bound, and is the handler's own error
         if job.is_long and (used > 1 or len(job.times("start")) > 1):
