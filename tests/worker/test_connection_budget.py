@@ -397,4 +397,4 @@ def test_doctor_leaves_the_limit_to_a_pooler(queue, observer, database):
     needed(find_pgbouncer(), "pgbouncer", database.name)
     register(observer, queue, 200)
     with pooler_before(database, {"auth_type": "scram-sha-256", "pool_mode": "transaction"}) as pooler:
-        assert run("doctor", "--url", pooler.pool_of(2).url).output == "no problems found\n"
+        assert run("doctor", "--url", pooler.pool_of(2).url).output.endswith("\nno problems found\n")  # after a note on keepalives
