@@ -11,6 +11,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, nullcontext
+from contextvars import ContextVar
 from typing import Any, Literal, TypeAlias, TypeVar
 
 import sqlalchemy as sa
@@ -33,6 +34,8 @@ Key: TypeAlias = tuple[Kind, Any]
 RECHECK = 2.0  # seconds
 MAX_SEARCH = 0.25  # seconds for telling locked keys from free ones. The next search goes on with the rest
 ROUNDS = 3
+
+_may_wait = ContextVar("sqlqueue_may_wait", default=True)  # not of the thread: `drain_async` runs the transaction in another one
 
 
 class _Blocked(Exception):
@@ -58,7 +61,6 @@ class LockedKeys:
         """Each had a locked key when it was last tried, or is a half of one that had."""
         self._searching = threading.Lock()
         self._recheck_at = self._wary_until = -math.inf
-        self._thread = threading.local()
 
     def blocks(self, delivery: Delivery) -> bool:
         return ("turn", delivery.ordered_by) in self.keys or any(("limit", limit.key) in self.keys for limit in delivery.limits)
@@ -70,12 +72,12 @@ class LockedKeys:
         if self.keys:
             self.recheck()
         # One transaction may hold many keys. To wait for each of them in turn would hold up all other jobs again.
-        self._thread.may_wait = not self.keys or self._clock() > self._wary_until
+        _may_wait.set(not self.keys or self._clock() > self._wary_until)
         for left in reversed(range(ROUNDS)):
             try:
                 return self._database.write(operation, **options)
             except _Blocked as blocked:
-                if self._thread.may_wait:
+                if _may_wait.get():
                     self._wary_until = self._clock() + SILENCE
                     log.warning("another transaction has locked an order key, a limit or a batch: its jobs wait, and the others go on")
                 with self._searching:
@@ -83,7 +85,7 @@ class LockedKeys:
                     self.keys = frozenset().union(*self._groups)
                 if not left:
                     raise blocked.error from None
-                self._thread.may_wait = self.keys.isdisjoint(blocked.keys) or left == 1  # it was only ordinary contention
+                _may_wait.set(self.keys.isdisjoint(blocked.keys) or left == 1)  # it was only ordinary contention
         raise AssertionError("unreachable")
 
     @contextmanager
@@ -92,7 +94,7 @@ class LockedKeys:
         The block locks these keys, in a transaction of `write`.
         """
         try:
-            with nullcontext() if self._thread.may_wait else self._at_once(connection, kind, keys):
+            with nullcontext() if _may_wait.get() else self._at_once(connection, kind, keys):
                 yield
         except DBAPIError as error:
             if is_lock_timeout(error):
