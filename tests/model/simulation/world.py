@@ -104,6 +104,9 @@ class World:
         patch.setattr(transactions, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now, sleep=self.scheduler.sleep))
         for module in (relay_sender, relay_throttle):
             patch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.scheduler.now))
+        # A virtual stall inside a transaction can last for many real seconds, which must not count as a silent network.
+        patch.setattr("sqlqueue._database.connections.silence.TICK", 3600)
+        patch.setattr("sqlqueue._database.dialects.mysql.SILENCE", 600)
         patch.setattr(relay_throttle, "MAX_WAIT", 0)
         patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
         patch.setattr(faults, "KEY_BACKOFF", Fixed(BACKOFF))
