@@ -22,7 +22,8 @@ from .job_options import takes_json
 from .output import add_to_total, cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
 
 MOST_BATCHES, MOST_RUNNING = 10, 20
-WATCH_PAUSE, MAX_WATCH_PAUSE = 2.0, 60.0
+WATCH_PAUSE = 2.0
+MAX_WATCH_PAUSE = 60.0
 
 
 @main.command()
