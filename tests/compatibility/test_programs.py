@@ -44,9 +44,20 @@ def api_breaks(old, new):
 def matters(breakage, before):
     if breakage.kind.name == "ATTRIBUTE_CHANGED_VALUE":  # the source text of an assignment
         return False
+    if breakage.kind.name == "CLASS_REMOVED_BASE" and not lost_bases(breakage, before):
+        return False
     # Of the modules inside these packages only what the package exports is public.
     inner = re.match(r"sqlqueue\.(cli|middleware|web|testing)\.(?!plugin)(.+)", breakage.obj.path)
     return inner is None or not set(before[inner[1]].exports).isdisjoint(inner[2].split("."))
+
+
+def lost_bases(breakage, before):
+    """The classes that users could name in `isinstance` or `except`. Griffe compares paths, which change when a class is moved."""
+    modules = [before, *(module for name, module in before.modules.items() if not name.startswith("_"))]
+    public = {str(name) for module in modules for name in module.exports or ()}
+    kept = {base.canonical_name for one in (breakage.obj, *breakage.obj.mro()) for base in one.bases}
+    named = {one.canonical_name for one in breakage.old_value if one.canonical_name in public or "sqlqueue." not in one.canonical_path}
+    return named - kept
 
 
 def describe(breakage):
@@ -84,9 +95,10 @@ def test_a_removal_is_noticed(built, tmp_path):
         code = path.read_text()
         for name in ('"--exit-on-stuck', '"/workers', '"sqlqueue_database_up', "def restart_workers", "def forget"):
             code = re.sub(rf'{name}(?="|\(\s*self)', f"{name}2", code)
-        path.write_text(code)
+        path.write_text(code.replace("OptionError(SqlQueueError, ", "OptionError(").replace(", LookupError):", "):"))
     broken = Release("broken", tmp_path, tmp_path)
     assert {"sqlqueue work --exit-on-stuck", "route GET /workers", "metric sqlqueue_database_up []"} <= set(
         missing_surface(built("0.2"), broken)
     )
-    assert {"Queue.restart_workers removed", "FailedJobs.forget removed"} <= set(api_breaks(built("0.2"), broken))
+    removed = {"Queue.restart_workers removed", "FailedJobs.forget removed", "UnknownJob removed base", "OptionError removed base"}
+    assert removed <= set(api_breaks(built("0.2"), broken))
