@@ -17,7 +17,7 @@ import pytest
 
 from tests.model.simulation.tables import Tables
 from tests.model.simulation.workloads import WORKLOADS
-from tests.model.simulation.world import OLD_SNAPSHOT_SEEDS, World
+from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, World
 from tests.support.internals import FairLane, consumer_claims
 from tests.support.servers import Database
 
@@ -84,6 +84,17 @@ def test_workers_keep_the_guarantees_in_all_situations_that_the_simulation_is_fo
         if seed in seeds or not all(reached[situation] for situation in expected):
             reached += simulate(seed).history.reached
     assert [situation for situation in expected if not reached[situation]] == []
+
+
+@pytest.mark.slow
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_workers_keep_the_guarantees_beside_locked_keys(simulate):
+    reached = Counter()
+    for seed in LOCKED_KEY_SEEDS[:MORE_SEEDS]:
+        reached += simulate(seed).history.reached
+        if reached["locked order key"] and reached["locked limit"]:
+            return
+    pytest.fail("no seed has locked both an order key and a limit")
 
 
 @pytest.mark.nightly

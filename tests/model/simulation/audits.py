@@ -88,7 +88,7 @@ def _check_free_slots(world: World, worker: Worker) -> None:
             continue
         if (is_quarantined and (job.is_abandoned or lease is not None)) or any(run.job is job for run in worker.runs()):
             continue
-        waited = now - max(since, idle_since, open_since := history.open_since(job.queue))
+        waited = now - max(since, idle_since, history.unlocked_since(job.gates), open_since := history.open_since(job.queue))
         assert waited < worker.patience(job), f"W7 {job} has waited for {waited:.3f} s, while {worker} had a free slot"
         if job.changed_at == job.pushed_at >= max(idle_since, open_since + TWO_SECONDS) and worker.is_woken_by(job):
             assert waited < AT_ONCE, f"W7 the push of {job} has not woken {worker} in {waited:.3f} s"
@@ -103,6 +103,7 @@ def _check_parked(world: World) -> None:
     for _ in range(2 * len(LIMITS)):  # a job that waits for a limit may have the turn of its key
         on_way |= {gate for job in gated if on_way & job.gates.keys() for gate in job.gates}
     stalled = {gate for job in gated for gate in job.gates} - on_way if world.has_been_served(now - TWO_SECONDS) else set()
+    stalled = {gate for gate in stalled if history.unlocked_since([gate]) <= now}
     history.stalled_since = {gate: history.stalled_since.get(gate, now) for gate in sorted(stalled)}
     for gate, since in history.stalled_since.items():
         assert since > now - WITHIN_SECONDS, f"I4 the jobs of {gate} have been parked since {since:.3f}, and wait for no job"

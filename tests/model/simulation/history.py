@@ -7,7 +7,7 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -271,6 +271,8 @@ class History:
         """The jobs of the schedule, by due time."""
         self.outside: list[Trouble] = []
         """What goes wrong at the broker, and at the service that chunked handlers call."""
+        self.locked: list[Trouble] = []
+        """The order keys and limits that an outside transaction has held, each with the time for which its jobs may wait."""
         self.fair_keys: Callable[[], str | None] | None = None
         """Draws the key of each job, in runs that have some."""
         self.reached: Counter[str] = Counter()
@@ -283,6 +285,9 @@ class History:
 
     def is_in(self, kind: str, now: float) -> bool:
         return any(one.kind == kind and one.began <= now < one.ends for one in self.outside)
+
+    def unlocked_since(self, gates: Collection[str]) -> float:
+        return max((one.ends for one in self.locked if one.kind in gates), default=0.0)
 
     def job_of(self, row: Row) -> Job:
         if due := re.search(r'"scheduled_at": ?"(.*?)"', row.headers or ""):

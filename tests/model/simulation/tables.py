@@ -5,6 +5,8 @@ The database as an outsider sees it, at no cost in virtual time.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import lru_cache, reduce
 from typing import Any, NamedTuple
@@ -95,6 +97,17 @@ class Tables:
 
     def contest(self, label: str) -> None:
         self._connection.execute(contested.insert().values(label=label))
+
+    @contextmanager
+    def outside_transaction(self) -> Iterator[Callable[[str, str], bool]]:
+        """Gives a function that locks the row of a key in a table, and returns whether there is one."""
+
+        def lock(name: str, key: str) -> bool:
+            table = self._tables[name]
+            return connection.execute(table.select().where(table.c.key == key).with_for_update(skip_locked=True)).first() is not None
+
+        with self._engine.connect().execution_options(isolation_level="READ COMMITTED") as connection:
+            yield lock
 
     def reset(self) -> None:
         """Empty the tables. Ids start over, as the order of a set of them depends on their values."""

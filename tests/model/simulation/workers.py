@@ -21,7 +21,7 @@ from tests.support.internals import shutdown_policy as shutdown
 if TYPE_CHECKING:
     from tests.model.simulation.world import World
 
-THREADS = ("claim", "settle", "renew", "steer", "maintain", "schedule", "slot1")
+THREADS = ("claim", "settle", "renew", "steer", "heartbeat", "maintain", "schedule", "slot1")
 LAST_TRY = 1.0
 NOTIFIED_POLL = 3.0
 """The manual's longest interval between the polls of a worker that pushes wake."""

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from sqlqueue import Fixed
-from tests.model.simulation import audits, commits, keys
+from tests.model.simulation import audits, commits, keys, locks
 from tests.model.simulation.application import Application
 from tests.model.simulation.faults import FAULTS
 from tests.model.simulation.history import BACKOFF, FAIR_KEYS, QUEUES, History
@@ -28,7 +28,7 @@ from tests.model.simulation.tables import Tables
 from tests.model.simulation.wakeups import Notifications
 from tests.model.simulation.workers import Worker
 from tests.model.simulation.workloads import WORKLOADS
-from tests.support.internals import database_of, faults, relay_sender, relay_throttle, snapshots, transactions
+from tests.support.internals import database_of, faults, relay_sender, relay_throttle, shorten_lock_waits, snapshots, transactions
 
 SECONDS = 6.0
 """For which work is pushed, and faults strike."""
@@ -38,6 +38,8 @@ MAX_QUEUED = 150
 PATIENCE = 300.0
 OLD_SNAPSHOT_SEEDS = range(2000, 3000)
 """And every other one of the new seeds. It matters on PostgreSQL only."""
+LOCKED_KEY_SEEDS = range(3000, 4000)
+"""And every eighth of the new seeds. SQLite has no row locks."""
 
 
 class World:
@@ -58,6 +60,10 @@ class World:
         if "tenants" in self.workloads:
             self.history.fair_keys = partial(Random(seed).choice, FAIR_KEYS)
         self.operators, self.faults = some(OPERATORS, 0, 0, 1, 2), some(FAULTS, 0, 0, 1, 2)
+        self._locks_keys = tables.dialect.name != "sqlite" and (seed in LOCKED_KEY_SEEDS or (seed >= 2**16 and seed % 8 == 0))
+        if self._locks_keys:  # without operators, who would get lock timeouts
+            self.workloads = [("ordered", "limited")[seed // 8 % 2], "ordered", "limited", *self.workloads]
+            self.operators, self.faults = [], [name for name in self.faults if name != "slow_claim"]
         self.keys = keys.Keys() if keys.USERS & {*self.workloads, *self.operators, *self.faults} else None
         self.applications: list[Application] = []
         # A long lease is for outages that it has to survive. After a death it would only make the run long.
@@ -107,6 +113,8 @@ class World:
         # A virtual stall inside a transaction can last for many real seconds, which must not count as a silent network.
         patch.setattr("sqlqueue._database.connections.silence.TICK", 3600)
         patch.setattr("sqlqueue._database.dialects.mysql.SILENCE", 600)
+        if self._locks_keys:
+            shorten_lock_waits(patch)
         patch.setattr(relay_throttle, "MAX_WAIT", 0)
         patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
         patch.setattr(faults, "KEY_BACKOFF", Fixed(BACKOFF))
@@ -175,6 +183,8 @@ class World:
             self.start("operator", partial(self._repeat, 1.2, lambda: self._act(OPERATORS, self.operators)))
         if self.faults:
             self.start("chaos", partial(self._repeat, 1.2, self._strike))
+        if self._locks_keys:
+            self.start("locker", partial(self._repeat, 0.3, partial(locks.lock_keys, self)))
         scheduler.sleep(SECONDS)
         scheduler.wait(lambda: all(thread.dead for thread in self._threads))
         self.network.traps.clear()
