@@ -109,3 +109,10 @@ def test_only_a_worker_that_has_been_wholly_cut_off_for_five_minutes_may_exit():
     assert found(cuts=[cut(100)], exits=[("victim", 200, 1)]) == {"exit"}
     assert found(cuts=[cut(100, scope="all connections")], exits=[("victim", 400, 1)]) == {"exit"}
     assert found(cuts=[cut(100)], exits=[("healthy", 400, 1)]) == {"exit"}
+
+
+def test_a_claim_that_commits_late_may_use_an_attempt_unseen():
+    second = job(run(112, attempt=2))
+    assert not found(second, cuts=[cut(100.5, seconds=10)], ended=115)
+    assert found(second, cuts=[cut(100.5)], ended=115) == {"attempts"}
+    assert found(second, cuts=[cut(90, seconds=5)], ended=115) == {"attempts"}
