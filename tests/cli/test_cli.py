@@ -307,6 +307,14 @@ def test_a_driver_that_cannot_be_imported_is_told_in_one_line(directory: Path, d
         assert error("-c", code)[-1] == f"sqlqueue.errors.NotConfigured: {message}"
 
 
+@pytest.mark.integration
+def test_the_garbage_collector_is_on_again_when_the_application_is_loaded(directory: Path) -> None:
+    write(directory, "collecting.py", "import gc\nraise SystemExit(f'collects: {gc.isenabled()}')")
+    for name in ("work", "status"):
+        arguments = [sys.executable, "-m", "sqlqueue", name, "--app", "collecting:queue"]
+        assert "collects: True" in subprocess.run(arguments, cwd=directory, capture_output=True, text=True, check=False).stderr
+
+
 # Databases that fail
 
 
