@@ -270,7 +270,8 @@ def has_leases(connection: sa.Connection, tables: Tables, worker: str) -> bool:
     Whether a lease of this worker has time left. Reads the scheduled jobs too, but not the backlog.
     """
     jobs = tables.jobs.c
-    leased = sa.select(jobs.id).where(jobs.available_at.between(now(), FAR), jobs.reserved_by == worker, jobs.reserved_until.is_not(None))
+    # A claim may postpone a job whose lease has expired.
+    leased = sa.select(jobs.id).where(jobs.available_at.between(now(), FAR), jobs.reserved_by == worker, jobs.reserved_until > now())
     queries = (by_ready_index(leased.where(*in_lane(tables, lane)).limit(1), tables) for lane in find_lanes(connection, tables, ()))
     return any(connection.scalar(query) is not None for query in queries)
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from copy import copy
 from datetime import datetime
 from functools import partial
@@ -139,6 +139,9 @@ class QueueDatabase:
         if self._transactions is not None:
             self._transactions.silence.has_worker = True
         self.watch_jobs(self.source)
+        for is_async in (False, True):
+            with suppress(NotTransactional):  # only a worker with transactional jobs is refused for that
+                self.watch_jobs(self.factory_engine(is_async=is_async))
 
     def watch_jobs(self, engine: URL | Engine | None) -> None:
         """
@@ -392,7 +395,11 @@ class QueueDatabase:
         made = factory.session_factory() if is_async_instance(factory, "async_scoped_session") else factory()
         if made is None:
             raise TypeError("session_factory: it has to make a Session, got NoneType")
-        return made if is_async_instance(made) == is_async else None
+        if is_async_instance(made) != is_async:
+            return None
+        if self._transactions is not None and self._transactions.silence.has_worker:  # a function shows its engine only now
+            self.watch_jobs(vars(made.sync_session if is_async else made).get("bind"))
+        return made
 
     async def _async_engine(self) -> AsyncEngine:
         source = self._checked_async_source()

@@ -11,26 +11,31 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-__all__ = ["SILENCE", "bytes_moved", "enable_keepalive", "shut_down"]
+__all__ = ["SILENCE", "bytes_moved", "enable_keepalive", "retransmissions", "shut_down"]
 
 SILENCE = 30
 """
 Seconds after which the other end of a connection is taken for dead. A host that loses its power closes none, and servers keep the locks of
 its transaction for hours.
 """
-BYTE_COUNTERS = slice(120, 136)  # tcpi_bytes_acked and tcpi_bytes_received in Linux's struct tcp_info
+SEND_TIMEOUT = SILENCE * 1000 - 1  # milliseconds. The odd value tells our setting from the application's
+RETRANSMISSIONS, BYTE_COUNTERS = 2, slice(120, 136)  # tcpi_retransmits, and tcpi_bytes_acked and tcpi_bytes_received, in Linux's tcp_info
 
 
-def enable_keepalive(connection: Any) -> None:
+def enable_keepalive(connection: Any, *, limits_sending: bool = True) -> None:
     """
-    Let the system close a connection whose other end has not answered for half a minute, also to its probes. A server that works on a
-    statement answers those. Settings of the application stay.
+    Let the system close a connection whose other end has not answered its probes for half a minute. A server that works on a statement
+    answers those. Settings of the application stay.
+
+    Args:
+        limits_sending: also if data cannot be sent for so long. That happens to a healthy `executemany` too, while it waits for a lock.
     """
     if sys.platform != "linux":
         return
-    options = {socket.TCP_USER_TIMEOUT: SILENCE * 1000, socket.TCP_KEEPIDLE: SILENCE // 3, socket.TCP_KEEPINTVL: 5, socket.TCP_KEEPCNT: 4}
+    options = {socket.TCP_KEEPIDLE: SILENCE // 3, socket.TCP_KEEPINTVL: 5, socket.TCP_KEEPCNT: 4}
+    options[socket.TCP_USER_TIMEOUT] = SEND_TIMEOUT if limits_sending else 0
     with suppress(OSError), _duplicate(connection) as own:
-        if own.family != socket.AF_UNIX and not own.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT):
+        if own.family != socket.AF_UNIX and own.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) in (0, SEND_TIMEOUT):
             own.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             for option, value in options.items():
                 own.setsockopt(socket.IPPROTO_TCP, option, value)
@@ -40,10 +45,21 @@ def bytes_moved(connection: Any) -> bytes | None:
     """
     A value that changes whenever the connection sends or receives data. None where the system does not tell.
     """
+    return _tcp_info(connection)[BYTE_COUNTERS] or None
+
+
+def retransmissions(connection: Any) -> int:
+    """
+    How often in a row the system has sent data again that the other end has not confirmed. A server that merely does not read causes none.
+    """
+    return info[RETRANSMISSIONS] if (info := _tcp_info(connection)) else 0
+
+
+def _tcp_info(connection: Any) -> bytes:
     if sys.platform == "linux":
         with suppress(OSError), _duplicate(connection) as own:
-            return own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, BYTE_COUNTERS.stop)[BYTE_COUNTERS] or None
-    return None
+            return own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, BYTE_COUNTERS.stop)
+    return b""
 
 
 def shut_down(connection: Any) -> bool:

@@ -48,6 +48,8 @@ class Host(Protocol):
     shard: str | None = None
     worker: str | None = None
     """The name of a real worker. The sessions of its jobs are marked with it."""
+    pid: int | None = None
+    """Of the process in which it runs handlers."""
     is_stopping: bool = False
     is_child: bool = False
     """Its process may be killed in the middle of a run."""

@@ -37,14 +37,14 @@ class Heartbeat:
 
     def register(self) -> None:
         settings, tables = self._settings, self._database.tables
-        abandoned_marks.discard(settings.name)
+        abandoned_marks.discard((settings.name, self._database.shard))
         self._database.write(lambda connection: register_worker(connection, tables, settings.name, settings.queues))
 
     def deregister(self) -> None:
         self._database.end_lost_sessions()  # first: without the row nobody else would end the sessions that its jobs have lost
-        abandoned_marks.add(name := self._settings.name)
-        self._database.write(lambda connection: deregister_worker(connection, self._database.tables, name))
-        abandoned_marks.discard(name)
+        abandoned_marks.add(mark := (self._settings.name, self._database.shard))
+        self._database.write(lambda connection: deregister_worker(connection, self._database.tables, self._settings.name))
+        abandoned_marks.discard(mark)
 
     def beat(self) -> None:
         """

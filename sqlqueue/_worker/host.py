@@ -5,6 +5,7 @@ The worker as the host of its handlers.
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable
 
 from .._execution.checkpoints import save_checkpoint
@@ -57,6 +58,7 @@ class WorkerHost(Host):
     ) -> None:
         self.store, self.shard = parts.database.store, parts.database.shard
         self.worker = self._name = settings.name
+        self.pid = os.getpid()
         self._parts = parts
         self._registry, self._listeners = parts.registry, parts.listeners
         self._renew = renew

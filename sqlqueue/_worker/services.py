@@ -96,7 +96,7 @@ class Services:
         self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
         self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
         self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT, self._row.beat)])
-        self.vanished = VanishedWorkers(database, clock)
+        self.vanished = VanishedWorkers(settings.name, database, clock)
         repairer = Repairer(consumer.repairs, clock, wakeup.set)
         self.maintenance = Periodic(environment, self.chores.tasks(repairer, self.vanished, parts.keep_failed))
 

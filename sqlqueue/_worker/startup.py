@@ -123,7 +123,6 @@ def _check_factory(settings: Settings, database: QueueDatabase, registry: Regist
     """
     kinds = {is_async_type(kind) for job in registry.jobs(settings.queues) if (kind := job.signature.session_type) is not None}
     for engine in (database.factory_engine(is_async=is_async) for is_async in kinds):
-        database.watch_jobs(engine)
         if engine is None or database.likeness(engine) >= Likeness.LOGIN:  # the first job finds other connect_args
             continue
         # After an error each job checks for itself.

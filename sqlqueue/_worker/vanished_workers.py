@@ -33,6 +33,7 @@ class VanishedWorkers:
     expired lease alone proves nothing: a handler that has locked its job's row is not renewed.
     """
 
+    _name: str
     _database: QueueDatabase
     _clock: Callable[[], float]
     session_silence: float = 20.0
@@ -48,6 +49,8 @@ class VanishedWorkers:
         database, before, self._seen = self._database, self._seen, {}
         began = self._clock()
         overdue = database.read(partial(overdue_workers, tables=database.tables))
+        if any(name == self._name for name, _ in overdue):  # nobody can write a heartbeat while a backup blocks writes
+            return RECHECK
         now = self._clock()
         seen = {beat: before.get(beat, now) if now - began < WATCHED_FOR else now for beat in overdue}  # that wait was an outage too
         self._cleared &= seen.keys()
@@ -76,7 +79,8 @@ class VanishedWorkers:
 
     def _end_sessions(self, worker: str, *, may_end: bool) -> bool:
         read, tables = self._database.read, self._database.tables
-        sessions = read(partial(sessions_of, owner=worker, seconds=self.session_silence))
+        # A worker has one name on all shards, and may be well on another shard of this server.
+        sessions = read(partial(sessions_of, owner=worker, seconds=self.session_silence, in_this_database=self._database.shard is not None))
         silent = [session for session, is_silent in sessions.items() if is_silent]
         if silent and may_end and not read(partial(has_leases, tables=tables, worker=worker)):
             for session in silent:

@@ -10,6 +10,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue
 from tests.cli.test_cli import done, run
+from tests.database.test_failover import WRITE, demote, work_off_without_delays
 from tests.support.internals import own_database
 from tests.support.network import Network
 from tests.support.stepped import SteppedWorker
@@ -119,3 +120,17 @@ def test_a_job_that_gets_no_connection_uses_no_attempt_although_a_listener_repla
         with SteppedWorker(far) as worker:
             worker.run_until(worker.counts.total)
     assert (queue.get(id).attempts, queue.failed.count(), bool(errors_replaced)) == (0, 0, True)
+
+
+@SERVERS
+def test_a_failover_uses_no_attempt_although_a_listener_replaces_errors(queue, engine, observer, errors_replaced):
+    demote(engine)
+
+    @queue.job(name="note", max_attempts=1)
+    def note(session: Session):
+        session.execute(WRITE)
+
+    with observer.execution_options(isolation_level="READ COMMITTED").begin() as connection:
+        note.push(connection)
+    work_off_without_delays(queue, observer)
+    assert (queue.failed.count(), bool(errors_replaced)) == (0, True)

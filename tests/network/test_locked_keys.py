@@ -144,3 +144,20 @@ def test_a_locked_batch_holds_up_only_its_callback(queue, engine, runs):
         assert (runs, sum(waits)) == (["member"], 1)
         stranger.rollback()
         worker.run_until(lambda: "callback" in runs, within=10)
+
+
+def test_a_slow_search_among_many_locked_keys_is_spread_over_several_claims(queue, runs, cut_claim):
+    for number in range(8):
+        push(queue, "ordered", ordered_by=f"key{number}")
+    cut_claim()
+    for number in range(8):
+        push(queue, "ordered", ordered_by=f"key{number}")
+    with SteppedWorker(queue) as worker:
+
+        @sa.event.listens_for(own_database(queue).engine, "handle_error")
+        def take_a_second(context):
+            worker.now += 1
+
+        began = worker.now
+        worker.step("claimer")
+        assert worker.now - began < 8  # to single out all keys takes 15 tries

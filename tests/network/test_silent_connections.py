@@ -3,7 +3,10 @@ One connection falls silent while new ones work, as after a failover.
 """
 
 import asyncio
+import os
 import re
+import socket
+import threading
 import time
 import uuid
 
@@ -12,10 +15,13 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, sessionmaker
 
-from sqlqueue import Fixed, JobContext, Queue
-from tests.support.internals import own_database, watch_quickly
+from sqlqueue import Discard, Fixed, JobContext, Queue, current_job
+from tests.network.test_vanished_workers import is_locked
+from tests.support.internals import own_database, server_sessions, silence, sockets, watch_quickly
 from tests.support.network import COMMIT
-from tests.support.workers import PATIENCE, eventually, push, working
+from tests.support.servers import find_pgbouncer, needed, pooler_before
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import PATIENCE, eventually, push, work_off, working
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
@@ -25,7 +31,7 @@ DRIVERS = {
     "mysql": ["url", "async asyncmy"],
     "mariadb": ["pymysql", "async aiomysql"],
 }
-CLOSED = "has been silent for"
+CLOSED = "has fallen silent"
 
 
 def queue_through(network, driver, **options):
@@ -262,3 +268,131 @@ def test_the_first_connection_of_a_session_factory_is_marked(queue, network, acc
 
     run_to_the_end(far, queue)
     assert account() == 1
+
+
+@pytest.mark.parametrize("event", ["connect", "checkout"])
+@pytest.mark.drivers({"postgresql": ["psycopg", "async asyncpg"], "mysql": [], "mariadb": ["pymysql"]})
+def test_a_listener_of_the_pool_that_gets_no_answer_costs_no_attempt(queue, network, driver, event):
+    far, attempts, cuts = queue_through(network, driver), [], []
+    engine = own_database(far).session_factory().bind.sync_engine if driver.startswith("async") else own_database(far).source
+
+    @sa.event.listens_for(engine, event)
+    def choose_tenant(connection, *_):
+        if current_job() is not None and not cuts:
+            cuts.append(network.cut_at(b"4711", "swallow"))
+            connection.cursor().execute("SELECT 4711")
+
+    register(far, driver, lambda context, session: attempts.append(context.attempt))
+    run_to_the_end(far, queue)
+    assert (attempts, cuts[0].is_set()) == ([1], True)
+
+
+@pytest.mark.drivers({"postgresql": ["url"], "mysql": [], "mariadb": []})
+def test_a_new_connection_of_the_queues_may_fall_silent_before_its_first_job(queue, network, driver):
+    far, attempts, cuts = queue_through(network, driver), [], []
+
+    @sa.event.listens_for(own_database(far).new_session().bind, "connect", insert=True, once=True)
+    def cut_it(connection, record):
+        with socket.socket(fileno=os.dup(connection.fileno())) as own:
+            cuts.extend(one.cut("swallow") for one in network.connections if one.client.getpeername() == own.getsockname())
+
+    register(far, driver, lambda context, session: attempts.append(context.attempt))
+    run_to_the_end(far, queue)
+    assert (attempts, len(cuts)) == ([1], 1)
+
+
+def test_a_plain_handler_on_the_session_factory_is_protected_too(queue, network, account):
+    far = watch_quickly(Queue(network.url, session_factory=sessionmaker(sa.create_engine(network.url))))
+
+    @far.job(name="pay", backoff=Fixed(0))
+    def pay(context: JobContext):
+        with far.begin() as session:
+            session.execute(PAY)
+            if context.attempt == 1:
+                network.cut_at(b"4711", "swallow")
+                session.execute(sa.text("SELECT 4711"))
+
+    run_to_the_end(far, queue)
+    assert account() == 1
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("source", [str, sa.create_engine], ids=["url", "engine"])
+def test_a_handler_may_send_for_as_long_as_the_server_does_not_read(queue, database, engine, account, source, monkeypatch):
+    """While the server waits for a lock, its buffer fills up with the rest of an `executemany`."""
+    monkeypatch.setattr(sockets, "SEND_TIMEOUT", 500)
+    far = watch_quickly(Queue(source(database.url)))
+
+    @far.job(name="pay", max_attempts=1)
+    def pay(connection: sa.Connection):
+        with engine.connect() as stranger:
+            stranger.execute(PAY)
+            (timer := threading.Timer(4, stranger.rollback)).start()
+            try:
+                connection.execute(sa.text("UPDATE silent_accounts SET balance = 1 WHERE :note <> ''"), [{"note": "x" * 50_000}] * 200)
+            finally:
+                timer.join()
+
+    queue.job(name="pay", max_attempts=1)(lambda: None)
+    push(queue, "pay")
+    work_off(far)
+    assert (account(), queue.failed.count()) == (1, 0)
+
+
+@pytest.mark.databases("postgresql")
+def test_a_request_that_is_never_confirmed_ends_although_the_server_cannot_be_asked(queue, database, network, monkeypatch, caplog):
+    monkeypatch.setattr(silence, "MAX_RETRANSMISSIONS", 2)
+    engine, attempts = sa.create_engine(network.url), []
+    far = watch_quickly(Queue(database.url, session_factory=sessionmaker(engine)))
+
+    def work(context, session):
+        attempts.append(context.attempt)
+        if context.attempt == 1:
+            network.cut("both", new_connections=False)
+            session.execute(sa.select(1))
+
+    register(far, "url", work)
+    run_to_the_end(far, queue)
+    assert attempts == [1, 2]
+    assert "its packets are not confirmed" in caplog.text
+
+
+def test_a_worker_that_stops_ends_the_sessions_that_its_jobs_have_lost(queue, network, observer, account):
+    far = watch_quickly(Queue(network.url), tick=600)
+
+    @far.job(name="pay")
+    def pay(connection: sa.Connection):
+        connection.execute(PAY)
+        network.cut_at(b"", "swallow")  # the server does not hear that it is closed
+        connection.invalidate()
+        raise Discard
+
+    queue.job(name="pay")(lambda: None)
+    push(queue, "pay")
+    with far, SteppedWorker(far) as worker:
+        worker.run_until(worker.counts.total)
+        assert is_locked(observer)
+    eventually(lambda: not is_locked(observer))
+
+
+@pytest.mark.databases("postgresql")
+def test_a_statement_on_another_writing_node_is_left_alone(database, observer):
+    """Behind a balancer, the connection that asks may reach a node that has never had that session."""
+    with observer.connect() as connection, connection.execution_options(isolation_level="READ COMMITTED").begin():
+        session = server_sessions.mark_session(connection.connection.dbapi_connection, connection.dialect, "worker", None)._replace(id=1)
+        verdicts = [server_sessions.activity_of(connection, one, 0).name for one in (session, session._replace(cluster=7))]
+    assert verdicts == ["ABSENT", "UNKNOWN"]
+
+
+@pytest.mark.databases("postgresql")
+def test_behind_a_pooler_only_the_waits_of_a_worker_have_a_short_deadline(queue, database):
+    needed(find_pgbouncer(), "pgbouncer", database.name)
+
+    def slow_report():
+        own_database(far).write(lambda connection: connection.exec_driver_sql("SELECT pg_sleep(3)"), tries=1)
+
+    with pooler_before(database, {"pool_mode": "transaction"}) as pooler, Queue(pooler.pool_of(2).url) as far:
+        watch_quickly(far, tick=0.2)
+        slow_report()
+        with SteppedWorker(far), pytest.raises(sa.exc.OperationalError):
+            slow_report()

@@ -2,6 +2,7 @@
 A worker that stops without closing its connections, in the middle of a handler's transaction.
 """
 
+import re
 import time
 from contextlib import contextmanager
 
@@ -11,7 +12,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue
 from tests.cli.test_cli import done, run
-from tests.support.internals import after, own_database, tables_of
+from tests.support.internals import after, own_database, register_worker, server_sessions, tables_of
 from tests.support.servers import PASSWORD
 from tests.support.stepped import SERVICES, SteppedWorker
 from tests.support.workers import Gate, expire, held_at, jobs, push, work_off
@@ -68,6 +69,7 @@ def watch(worker, seconds=(0, 16)):
     worker.services.vanished.session_silence = 0
     for pause in seconds:
         worker.now += pause
+        worker.step("heartbeat")
         worker.services.vanished.run()
     time.sleep(0.3)  # a server ends a session in the background
 
@@ -125,6 +127,94 @@ def test_its_transaction_is_left_alone_while_there_is_a_sign_of_life(database, q
         assert not is_locked(observer)
         watch(healthy, (2,))
         assert len(queue.workers()) == 1
+
+
+def test_a_postponed_job_is_no_lease(database, queue, observer, account, attempts):
+    """A claim postpones an abandoned job while its unique key is locked, which may be by the vanished worker itself."""
+    with SteppedWorker(queue) as healthy, frozen(database, queue) as lost:
+        expire(observer, queue)
+        with observer.connect() as connection:
+            connection.execute(tables_of(queue).jobs.update().values(available_at=after(600_000_000)))
+        miss_heartbeats(observer, queue, lost, 46)
+        watch(healthy)
+        assert not is_locked(observer)
+
+
+def test_a_shard_that_could_not_deregister_costs_the_others_no_connections(database, fresh_database, queue):
+    done("migrate", "--url", fresh_database.url)
+    used = set()
+
+    def refuse(connection, cursor, statement, *_):
+        if statement.startswith("DELETE FROM sqlqueue_workers"):
+            raise sa.exc.TimeoutError
+
+    with Queue(shards={"one": database.url, "other": fresh_database.url}) as sharded:
+
+        @sharded.job(name="pay", shard="one")
+        def pay(connection: sa.Connection):
+            used.add(connection.connection.dbapi_connection)
+
+        sa.event.listen(own_database(sharded.shard("other")).engine, "before_cursor_execute", refuse)
+        queue.job(name="pay")(lambda: None)
+        push(queue, "pay", 3)
+        with SteppedWorker(sharded.shard("one")) as worker:
+            with SteppedWorker(sharded.shard("other"), name=worker.worker.name):
+                pass
+            worker.run_until(lambda: worker.counts["done"] == 3)
+    assert len(used) == 1
+
+
+def test_nobody_has_vanished_while_no_heartbeat_can_be_written(database, queue, observer, account, attempts):
+    """As when a backup blocks all writes. Afterwards each worker gets time for its heartbeat."""
+    with SteppedWorker(queue) as healthy, frozen(database, queue) as lost:
+        expire(observer, queue)
+        for worker in (healthy, lost):
+            miss_heartbeats(observer, queue, worker, 46)
+        healthy.services.vanished.session_silence = 0
+        for _ in range(2):
+            healthy.services.vanished.run()
+            healthy.now += 16
+        watch(healthy, (0, 5))
+        assert is_locked(observer)
+
+
+def test_missed_heartbeats_on_one_shard_end_no_session_on_another(database, fresh_database, queue, observer, account, attempts):
+    done("migrate", "--url", fresh_database.url)
+    with Queue(shards={"one": database.url, "other": fresh_database.url}) as sharded, frozen(database, queue) as lost:
+        other = sharded.shard("other")
+        with SteppedWorker(other) as healthy:
+            own_database(other).write(lambda connection: register_worker(connection, tables_of(other), lost.worker.name, ()))
+            miss_heartbeats(sa.create_engine(fresh_database.url, isolation_level="AUTOCOMMIT"), other, lost, 46)
+            watch(healthy)
+        assert is_locked(observer)
+        with SteppedWorker(sharded.shard("one")) as healthy:
+            expire(observer, queue)
+            miss_heartbeats(observer, queue, lost, 46)
+            watch(healthy)
+        assert not is_locked(observer)
+
+
+def test_a_session_that_has_the_id_of_a_lost_one_is_not_ended(database, engine, observer):
+    is_postgresql = database.name == "postgresql"
+    with engine.connect() as stranger, observer.connect() as connection:
+        id = stranger.scalar(sa.text("SELECT pg_backend_pid()" if is_postgresql else "SELECT CONNECTION_ID()"))
+        for origin in ("1000000000.000000", ""):
+            server_sessions.end_session(connection, server_sessions.ServerSession(id, "lost", origin))
+        time.sleep(0.3)
+        assert stranger.scalar(sa.select(1)) == 1
+
+
+def test_a_session_that_cannot_be_ended_is_logged_once(database, queue, observer, account, attempts, caplog):
+    def refuse(connection, cursor, statement, parameters, *_):
+        return "SELECT no_such_privilege" if re.search("pg_terminate_backend|^KILL", statement) else statement, parameters
+
+    sa.event.listen(own_database(queue).engine, "before_cursor_execute", refuse, retval=True)
+    with SteppedWorker(queue) as healthy, frozen(database, queue) as lost:
+        expire(observer, queue)
+        miss_heartbeats(observer, queue, lost, 46)
+        watch(healthy, (0, 16, 2))
+        assert is_locked(observer)
+    assert caplog.text.count("cannot be ended, see sqlqueue doctor") == 1
 
 
 def test_the_sessions_of_others_are_never_ended(database, queue, engine, observer, account, attempts):

@@ -55,12 +55,13 @@ from sqlqueue._database import (
     is_failover,
     kind_of,
     now,
+    sockets,
 )
 from sqlqueue._database import Database as ServerKind
 from sqlqueue._database.connections import engines as database_engines
-from sqlqueue._database.connections import pools, transactions
+from sqlqueue._database.connections import pools, silence, transactions
 from sqlqueue._database.connections.transactions import TRIES
-from sqlqueue._database.dialects import mysql, postgresql, sqlite
+from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.schema import INNODB, POSTGRESQL_STORAGE, Instant, Tables, build_tables
@@ -269,13 +270,16 @@ __all__ = [
     "scheduler_of",
     "seconds",
     "send_narrowing",
+    "server_sessions",
     "services_for",
     "set_clock",
     "settle_policy",
     "share_out",
     "shorten_lock_waits",
     "shutdown_policy",
+    "silence",
     "snapshots",
+    "sockets",
     "start",
     "steering",
     "store_jobs",
@@ -415,9 +419,9 @@ def outage_clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return skipped
 
 
-def watch_quickly(queue: Queue) -> Queue:
+def watch_quickly(queue: Queue, tick: float = 0.5) -> Queue:
     """Let the queue ask the server about a connection after 3 s of silence, and give up its own after 4."""
-    own_database(queue)._configured().silence.tick = 0.5
+    own_database(queue)._configured().silence.tick = tick
     return queue
 
 

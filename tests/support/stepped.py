@@ -28,9 +28,12 @@ class SteppedWorker:
     With `listens` it registers for pushes of other processes, see `hear`. With `is_embedded` it outlasts any outage, as after `start()`.
     """
 
-    def __init__(self, queue: Queue, queues: Any = None, *, listens: bool = False, is_embedded: bool = False, **options: Any) -> None:
+    def __init__(
+        self, queue: Queue, queues: Any = None, *, listens: bool = False, is_embedded: bool = False, name: str = "", **options: Any
+    ) -> None:
         self.now = 1000.0
         self.worker = Worker(queue, queues, **options)
+        self.worker.name = name or self.worker.name
         environment = Environment(lambda: self.now, random.Random(0).random, SocketWakeup if listens else Wakeup)
         self.services = services_for(self.worker, environment, **({"patience": math.inf} if is_embedded else {}))
         self.deadlines = dict.fromkeys(SERVICES, -math.inf)

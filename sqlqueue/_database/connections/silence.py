@@ -24,7 +24,7 @@ from ..._telemetry.logs import log
 from ..._telemetry.tracing import untraced
 from ..dialects.server_sessions import Activity, ServerSession, activity_of, end_session
 from ..errors import first_line, is_temporary
-from ..sockets import bytes_moved, shut_down
+from ..sockets import bytes_moved, retransmissions, shut_down
 from .pools import outside_the_pool
 
 __all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "Pooled", "SilenceWatch", "Wait", "own_wait"]
@@ -35,6 +35,7 @@ ASK_AFTER = 6
 DEADLINE, REPORT_DEADLINE = 8, 240
 """Ticks after which a wait of the queue's own ends, unless the server has said that it is working."""
 IN_TRANSIT = 2  # ticks that the answer of a session may need
+MAX_RETRANSMISSIONS = 7  # about half a minute, as the pauses double from 0.2 s
 MAX_TRIES = 240  # to end a discarded session, one in each tick
 SESSION = "sqlqueue_session"
 """The key of the `ServerSession` in the `info` of a connection."""
@@ -197,6 +198,8 @@ class SilenceWatch:
             wait.count()
             if wait.ticks >= wait.deadline:
                 self._break(wait, "it has reached its deadline")
+            elif retransmissions(wait.dbapi_connection) >= MAX_RETRANSMISSIONS:  # the system would go on for a quarter of an hour
+                self._break(wait, "its packets are not confirmed")
             # Without byte counters a handler's long upload or download would look like silence.
             elif wait.ticks >= ASK_AFTER and wait.session is not None and (wait.moved is not None or wait.deadline < math.inf):
                 silent.append(wait)
@@ -244,9 +247,9 @@ class SilenceWatch:
             wait.ticks = 0
 
     def _break(self, wait: Wait, why: str) -> None:
-        session, seconds, wait.ticks = wait.session, wait.ticks * self.tick, 0
+        session, wait.ticks = wait.session, 0
         if wait in self.waits and shut_down(wait.dbapi_connection):
-            log.warning("a connection to the database has been silent for %.0f s, and is closed: %s", seconds, why)
+            log.warning("a connection to the database has fallen silent, and is closed: %s", why)
             if session is not None:
                 self._discarded[session] = MAX_TRIES
 

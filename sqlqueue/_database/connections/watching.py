@@ -6,10 +6,11 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 import secrets
 import threading
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial, wraps
 from types import SimpleNamespace
 from typing import Any
 
@@ -22,6 +23,7 @@ from ..._jobs.context import current_run
 from ..._telemetry.logs import log
 from ..dialects.server_sessions import mark_session
 from ..errors import first_line
+from ..listening import listen_first
 from ..sockets import SILENCE, enable_keepalive
 from .awaiting import await_only
 from .engines import database_of
@@ -33,10 +35,12 @@ __all__ = ["abandoned_marks", "watch_jobs", "watch_own"]
 EXECUTING, ENDING = ("do_execute", "do_executemany", "do_execute_no_params"), ("do_commit", "do_rollback")
 QUICK = ("do_ping", "set_isolation_level")
 
-abandoned_marks: set[str] = set()
-"""Workers of this process that have stopped and could not deregister. Other workers are going to end the sessions with their marks."""
+abandoned_marks: set[tuple[str, str | None]] = set()
+"""Names and shards of this process's workers that could not deregister. Other workers are going to end the sessions with their marks."""
 
 _installing = threading.Lock()
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(before=_installing.acquire, after_in_parent=_installing.release, after_in_child=_installing.release)
 
 
 def watch_own(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
@@ -75,33 +79,55 @@ def watch_jobs(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
     Watch what jobs send through an engine, and mark their sessions as their worker's. Outside a job nothing changes.
     """
-    with _installing:
-        if engine.dialect.name != "sqlite" and "sqlqueue_watched" not in vars(engine.dialect):
-            _install(engine, watch)
-            vars(engine.dialect)["sqlqueue_watched"] = True
+    if engine.dialect.name != "sqlite" and "sqlqueue_watch" not in (known := vars(engine.dialect)):
+        with _installing:
+            if "sqlqueue_watch" not in known:
+                _install(engine, watch)
+                _watch_checkouts()
+                known["sqlqueue_watch"] = watch
     return engine
+
+
+@cache
+def _watch_checkouts() -> None:
+    """
+    The pool's listeners use raw cursors, and no event follows them. The class is wrapped, as `execution_options()` makes other engines.
+    """
+    check_out = sa.Engine.raw_connection
+
+    @wraps(check_out)
+    def raw_connection(engine: sa.Engine) -> sa.PoolProxiedConnection:
+        if (watch := vars(engine.dialect).get("sqlqueue_watch")) is None or (run := current_run()) is None or run.host.worker is None:
+            return check_out(engine)
+        with Wait(watch, loop=asyncio.get_running_loop() if engine.dialect.is_async else None):
+            return check_out(engine)
+
+    sa.Engine.raw_connection = raw_connection  # type: ignore[method-assign, assignment]
 
 
 def _install(engine: sa.Engine, watch: SilenceWatch) -> None:
     dialect, marker = engine.dialect, _Marker(engine.dialect)
 
     def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
-        if abandoned_marks and record.info.get("sqlqueue_worker") in abandoned_marks:
+        if abandoned_marks and (record.info.get("sqlqueue_worker"), record.info.get("sqlqueue_shard")) in abandoned_marks:
             raise sa.exc.DisconnectionError("its worker has stopped")  # the pool opens another connection
-        if (run := current_run()) is None or (worker := run.host.worker) is None or record.info.get("sqlqueue_worker") == worker:
+        if (run := current_run()) is None or (worker := run.host.worker) is None:
             return
-        enable_keepalive(connection)
-        with Wait(watch, record, loop=asyncio.get_running_loop() if dialect.is_async else None):
+        _note_entry(record)
+        # In a process that a handler has forked, the connection may be the parent's.
+        if record.info.get("sqlqueue_worker") != worker and run.host.pid == os.getpid():
+            enable_keepalive(connection, limits_sending=False)
             marker.mark(record, worker)
-        record.info["sqlqueue_worker"] = worker
+            record.info.update(sqlqueue_worker=worker, sqlqueue_shard=run.host.shard, sqlqueue_pid=run.host.pid)
 
     def invalidated(connection: Any, record: ConnectionPoolEntry, error: BaseException | None) -> None:
-        if "sqlqueue_worker" in record.info and (session := record.info.get(SESSION)) is not None:
+        if record.info.get("sqlqueue_pid") == os.getpid() and (session := record.info.get(SESSION)) is not None:
             watch.discard(session)
 
     for pool in {engine.pool, *copies_of(engine.pool).values()}:
-        event.listen(pool, "checkout", taken, insert=True)  # before a listener of the application begins a transaction
-        event.listen(pool, "invalidate", invalidated)
+        listen_first(pool, "connect", lambda connection, record: _note_entry(record))
+        listen_first(pool, "checkout", taken)  # before a listener of the application begins a transaction
+        listen_first(pool, "invalidate", invalidated)
     # SQLAlchemy has no event after a COMMIT or around a ping, and events on the engine would slow down the application's statements.
     for name in (*EXECUTING, *ENDING, *QUICK):
         setattr(dialect, name, _watched(getattr(dialect, name), name, watch, is_async=dialect.is_async))

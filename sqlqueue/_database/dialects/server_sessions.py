@@ -19,6 +19,7 @@ from .orphans import NOT_SUPPORTED, kill
 __all__ = ["Activity", "ServerSession", "activity_of", "end_session", "mark_session", "sessions_of"]
 
 STARTED = "CAST(EXTRACT(epoch FROM backend_start) AS text)"
+CLUSTER = "(SELECT system_identifier FROM pg_control_system())"
 # MySQL has no start time of a session. The server and the user tell whether another connection would find it in its process list.
 VIEWPOINT = "CONCAT(HEX(CONCAT_WS(' ', @@hostname, @@port, @@server_id)), ' ', HEX(CURRENT_USER()))"
 
@@ -29,6 +30,8 @@ class ServerSession(NamedTuple):
     """Whose mark it has."""
     origin: str
     """On PostgreSQL when it started, or empty if its role could not see that. On MySQL its server and user."""
+    cluster: int = 0
+    """On PostgreSQL what a primary shares with its standbys."""
 
 
 class Activity(Enum):
@@ -50,21 +53,21 @@ def mark_session(connection: Any, dialect: sa.Dialect, owner: str, before: Serve
     if dialect.name == "postgresql":
         unlock = f"pg_advisory_unlock_shared({_key(before.owner)})" if before else "0"
         statement = f"""
-            SELECT {STARTED}, {unlock}, pg_try_advisory_lock_shared({_key(owner)})
+            SELECT {STARTED}, {CLUSTER}, {unlock}, pg_try_advisory_lock_shared({_key(owner)})
             FROM pg_stat_get_activity(pg_backend_pid()) WHERE {is_direct}"""
     else:
         unlock = f"RELEASE_LOCK('{_prefix(before.owner)}{id}')" if before else "0"
-        statement = f"SELECT {VIEWPOINT}, {unlock}, GET_LOCK('{_prefix(owner)}{id}', 0) FROM DUAL WHERE {is_direct}"
+        statement = f"SELECT {VIEWPOINT}, 0, {unlock}, GET_LOCK('{_prefix(owner)}{id}', 0) FROM DUAL WHERE {is_direct}"
     with closing(connection.cursor()) as cursor:
         try:
             cursor.execute(statement)
         except dialect.loaded_dbapi.Error as error:
             if error.args[:1] != (NOT_SUPPORTED,):
                 raise
-            cursor.execute(f"SELECT {VIEWPOINT} FROM DUAL WHERE {is_direct}")
+            cursor.execute(f"SELECT {VIEWPOINT}, 0 FROM DUAL WHERE {is_direct}")
         rows = cursor.fetchall()
     connection.commit()
-    return ServerSession(id, owner, rows[0][0] or "") if rows else None
+    return ServerSession(id, owner, rows[0][0] or "", int(rows[0][1])) if rows else None
 
 
 def activity_of(connection: sa.Connection, session: ServerSession, seconds: float) -> Activity:
@@ -73,6 +76,8 @@ def activity_of(connection: sa.Connection, session: ServerSession, seconds: floa
         seconds: a session that has been waiting for its client for less still counts as working. Its answer may be on the way.
     """
     if connection.dialect.name == "postgresql":
+        if connection.exec_driver_sql(f"SELECT {CLUSTER}").scalar() != session.cluster:  # such as another writing node behind a balancer
+            return Activity.UNKNOWN
         is_waiting = f"COALESCE(wait_event IN ('ClientRead', 'ClientWrite'), false) AND state_change < {_ago(seconds)}"
         is_another = f"{STARTED} <> '{session.origin}'" if session.origin else "false"
         query = f"SELECT {is_another} OR {is_waiting}, state_change FROM pg_stat_activity WHERE pid = {session.id:d}"
@@ -88,7 +93,7 @@ def activity_of(connection: sa.Connection, session: ServerSession, seconds: floa
     return Activity.WORKING if is_absent == 0 else Activity.ABSENT
 
 
-def sessions_of(connection: sa.Connection, owner: str, seconds: float) -> dict[ServerSession, bool]:
+def sessions_of(connection: sa.Connection, owner: str, seconds: float, *, in_this_database: bool = False) -> dict[ServerSession, bool]:
     """
     The sessions with an owner's mark that may hold locks, each with whether it has not begun or ended a statement for so long.
     """
@@ -96,11 +101,11 @@ def sessions_of(connection: sa.Connection, owner: str, seconds: float) -> dict[S
         _as_login_role(connection)
         query = f"""
             SELECT pid, {STARTED}, state_change < {_ago(seconds)} FROM pg_stat_activity
-            WHERE {_is_marked(owner)} AND xact_start IS NOT NULL"""
+            WHERE {_is_marked(owner)} AND xact_start IS NOT NULL {"AND datname = current_database()" if in_this_database else ""}"""
     else:  # only a privileged user can see which of them are in a transaction
         query = f"""
             SELECT id, '', time >= {seconds:f} FROM information_schema.processlist
-            WHERE IS_USED_LOCK(CONCAT('{_prefix(owner)}', id)) = id"""
+            WHERE IS_USED_LOCK(CONCAT('{_prefix(owner)}', id)) = id {"AND db = DATABASE()" if in_this_database else ""}"""
     return {ServerSession(id, owner, origin): bool(is_silent) for id, origin, is_silent in connection.exec_driver_sql(query)}
 
 

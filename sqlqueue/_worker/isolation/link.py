@@ -37,7 +37,7 @@ class WorkerLink(Host):
     def __init__(self, channel: Channel, store: Store | None) -> None:
         self.store = store
         self._channel = channel
-        self._pid = os.getpid()
+        self.pid = os.getpid()
         self._lock = threading.RLock()
         self._held: HeldJob | None = None
         self._reported: RunState | None = None
@@ -63,7 +63,7 @@ class WorkerLink(Host):
         return HandlerRun(held, self)
 
     def finish(self, message: Finished) -> None:
-        if os.getpid() != self._pid:  # the handler has forked, and returned in both processes
+        if os.getpid() != self.pid:  # the handler has forked, and returned in both processes
             os._exit(0)
         with self._lock:
             if self._reported is not None:  # the end of the timeout is not worth a message now
@@ -76,7 +76,7 @@ class WorkerLink(Host):
         """
         Returns False if the worker is not listening: between jobs, and in a process that the handler has forked.
         """
-        if os.getpid() != self._pid:
+        if os.getpid() != self.pid:
             return False
         with self._lock:
             if self._held is not None:
@@ -96,7 +96,7 @@ class WorkerLink(Host):
             self.report_state()
 
     def report_state(self) -> None:
-        if os.getpid() != self._pid:
+        if os.getpid() != self.pid:
             return
         with self._lock:
             if (held := self._held) is None:
