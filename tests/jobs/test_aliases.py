@@ -76,6 +76,7 @@ def test_an_async_job_answers_to_its_old_name(queue: Queue) -> None:
     assert seen == [1]
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("kind", ["plain", "async"])
 def test_they_count_with_the_others_for_limits_and_locks(queue: Queue, observer: Engine, kind: str) -> None:
     """Two at once of one job, whatever the rows call it, would be one too many."""

@@ -208,6 +208,7 @@ def note(queue: Queue) -> sqlqueue.Job[[], None]:
     return note
 
 
+@pytest.mark.every_database
 def test_a_push_is_told_before_it_is_written_when_it_is_and_when_it_is_committed(
     queue: Queue, note: sqlqueue.Job[[], None], engine: Engine, observer: Engine
 ) -> None:
@@ -261,6 +262,7 @@ def test_a_push_that_is_refused_is_not_told(queue: Queue, note: sqlqueue.Job[[],
     assert heard.all == []
 
 
+@pytest.mark.every_database
 def test_what_is_rolled_back_is_not_told_as_committed(queue: Queue, note: sqlqueue.Job[[], None], engine: Engine) -> None:
     heard = Heard(queue, JobCommitted)
     with Session(engine) as session:
@@ -290,6 +292,7 @@ def savepoints(engine: Engine, server: Server) -> Engine:
     return engine
 
 
+@pytest.mark.every_database
 def test_what_is_rolled_back_to_a_savepoint_is_not_told_as_committed(
     queue: Queue, note: sqlqueue.Job[[], None], savepoints: Engine
 ) -> None:
@@ -307,6 +310,7 @@ def test_what_is_rolled_back_to_a_savepoint_is_not_told_as_committed(
     assert [one.queue for one in heard.all] == ["released", "after"]
 
 
+@pytest.mark.every_database
 def test_a_session_in_somebody_elses_transaction_commits_nothing(queue: Queue, note: sqlqueue.Job[[], None], engine: Engine) -> None:
     heard = Heard(queue, JobCommitted)
     with engine.connect() as connection, connection.begin():
@@ -316,6 +320,7 @@ def test_a_session_in_somebody_elses_transaction_commits_nothing(queue: Queue, n
     assert heard.all == []
 
 
+@pytest.mark.every_database
 def test_a_scoped_session_tells_its_commit(queue: Queue, note: sqlqueue.Job[[], None], engine: Engine) -> None:
     heard = Heard(queue, JobCommitted)
     session = scoped_session(sessionmaker(engine))
@@ -325,6 +330,7 @@ def test_a_scoped_session_tells_its_commit(queue: Queue, note: sqlqueue.Job[[], 
     assert heard.names == ["JobCommitted"]
 
 
+@pytest.mark.every_database
 async def test_an_async_session_tells_its_commit(queue: Queue, note: sqlqueue.Job[[], None], database: Database) -> None:
     heard = Heard(queue)
     engine = create_async_engine(sa.make_url(database.url).set(drivername=ASYNC_DRIVERS[database.name][0]))
@@ -336,6 +342,7 @@ async def test_an_async_session_tells_its_commit(queue: Queue, note: sqlqueue.Jo
     assert heard.names == ["JobPushing", "JobPushed", "JobCommitted"]
 
 
+@pytest.mark.every_database
 def test_a_listener_that_raises_stops_neither_push_nor_commit(
     queue: Queue, note: sqlqueue.Job[[], None], engine: Engine, observer: Engine
 ) -> None:
@@ -349,6 +356,7 @@ def test_a_listener_that_raises_stops_neither_push_nor_commit(
     assert len(job_ids(observer, queue)) == 2
 
 
+@pytest.mark.every_database
 @pytest.mark.integration
 def test_nothing_is_kept_of_sessions_whose_commit_is_told(queue: Queue, note: sqlqueue.Job[[], None], engine: Engine) -> None:
     def rounds() -> int:
@@ -445,6 +453,7 @@ def test_each_delivery_has_one_final_event(
         assert told.delay == 7.0
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("handler", [lambda session: None, lambda session: 1 / 0], ids=["done", "raises"])
 def test_a_transactional_handler(queue: Queue, observer: Engine, handler: Callable[[Session], Any]) -> None:
     @queue.job(name="tested", max_attempts=1)

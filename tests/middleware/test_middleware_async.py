@@ -125,6 +125,7 @@ def test_middleware_and_handlers_of_any_kinds_go_together(queue, kinds, error, s
     assert log == [("outer, inner", True), "inner", "outer"] * 2
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("kinds", ["sa", "as"])
 def test_a_lock_that_middleware_of_the_other_kind_takes_is_held_while_the_handler_runs(queue, observer, kinds):
     lock, held = WithoutOverlapping(), []
@@ -566,6 +567,7 @@ def test_many_jobs_at_once_take_few_connections_and_threads(queue: Queue, observ
 # --- the testing kit -------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("kind", "sa")
 def test_a_drain_keeps_everything_in_the_tests_own_transaction(queue: Queue, engine: Engine, observer: Engine, kind: str) -> None:
     ran: list[str] = []
@@ -586,6 +588,7 @@ async def test_drain_runs_async_jobs_where_a_loop_is_running(queue: Queue) -> No
     queue.drain().assert_all_done()
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("kind", "sa")
 async def test_drain_runs_them_in_an_asynchronous_session(database: Database, queue: Queue, observer: Engine, kind: str) -> None:
     register(queue, kind, lambda context: None, "job", **everything())

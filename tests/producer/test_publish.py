@@ -127,6 +127,7 @@ def test_subscribers_fail_and_are_tried_again_each_by_itself(
     assert [row["name"] for row in failures(observer, queue)] == ["broken"]
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("end", ["commit", "rollback"])
 def test_a_publish_is_part_of_the_callers_transaction(
     queue: Queue, engine: Engine, observer: Engine, handled: list[tuple[str, Any]], end: str
@@ -210,11 +211,13 @@ async def test_a_session_that_is_not_asynchronous_is_named(queue: Queue, engine:
         await queue.publish_async(session, PAID)  # type: ignore[arg-type]
 
 
+@pytest.mark.every_database
 def test_an_autocommit_connection_is_refused(queue: Queue, observer: Engine, handled: list[tuple[str, Any]]) -> None:
     with observer.connect() as connection, pytest.raises(NotTransactional):
         queue.publish(connection, PAID)
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("kind", ["session", "connection"])
 async def test_asynchronous_publishing(
     queue: Queue, database: Database, observer: Engine, handled: list[tuple[str, Any]], kind: str
@@ -405,6 +408,7 @@ async def test_a_fake_records_what_is_published(queue: Queue, handled: list[tupl
     pushed.assert_pushed_once("parcels.track", lambda a: a.event.parcels == ["a", "b"])
 
 
+@pytest.mark.every_database
 def test_inline_runs_the_subscribers_after_the_commit(queue: Queue, engine: Engine, handled: list[tuple[str, Any]]) -> None:
     with queue.inline() as ran, Session(engine) as session:
         queue.publish(session, SHIPPED)

@@ -122,6 +122,7 @@ def _moments(observer: Engine, queue: Queue) -> dict[tuple[Any, str], Any]:
     return found
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("kind", ["session", "connection"])
 def test_time_goes_by_in_the_test_s_own_transaction_only(
     queue: Queue, engine: Engine, observer: Engine, note: Job[..., None], seen: list[Any], kind: str
@@ -137,6 +138,7 @@ def test_time_goes_by_in_the_test_s_own_transaction_only(
     assert jobs_in(observer, queue) == before
 
 
+@pytest.mark.every_database
 async def test_time_goes_by_in_an_asynchronous_session(database: Database, queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     for driver in ASYNC_DRIVERS[database.name]:
         engine = create_async_engine(sa.make_url(database.url).set(drivername=driver))
@@ -320,6 +322,7 @@ def test_setting_a_schedule_again_keeps_its_time_of_day_and_a_new_rule_starts_fr
     assert [one.time() for one in seen] == [time(hour), time(hour, 30)]
 
 
+@pytest.mark.every_database
 @pytest.mark.integration
 def test_a_rollback_takes_back_the_time_of_schedules(queue, engine, tick, seen):
     store(queue, f"0 {far_hour()} * * *", tick.bind())

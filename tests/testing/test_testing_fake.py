@@ -175,6 +175,7 @@ async def test_the_first_time_is_asked_for_asynchronously_as_well(shop: Queue) -
     assert pushed.once_keys == ["a"]
 
 
+@pytest.mark.every_database
 def test_the_first_time_in_a_transaction_that_is_rolled_back_counts_as_its_pushes_do(
     engine: Engine, observer: Engine, queue: Queue
 ) -> None:

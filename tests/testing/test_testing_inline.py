@@ -50,6 +50,7 @@ def savepoints(engine: Engine) -> Iterator[Engine]:
     other.dispose()
 
 
+@pytest.mark.every_database
 def test_a_push_runs_after_the_commit_of_its_session(
     engine: Engine, observer: Engine, queue: Queue, note: Job[..., None], seen: list[Any]
 ) -> None:
@@ -68,6 +69,7 @@ def test_a_push_runs_after_the_commit_of_its_session(
     assert job_ids(observer, queue) == []
 
 
+@pytest.mark.every_database
 def test_a_push_on_a_connection_runs_after_its_commit(engine: Engine, queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     with queue.inline():
         with engine.begin() as connection:
@@ -98,6 +100,7 @@ def test_everything_that_pushes_runs(engine: Engine, queue: Queue, note: Job[...
     assert seen == [1, 2, 3, 4, 5, 6]
 
 
+@pytest.mark.every_database
 async def test_an_asynchronous_session_runs_its_pushes(database: Database, queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     for driver in ASYNC_DRIVERS[database.name]:
         engine = create_async_engine(sa.make_url(database.url).set(drivername=driver))
@@ -110,6 +113,7 @@ async def test_an_asynchronous_session_runs_its_pushes(database: Database, queue
         await engine.dispose()
 
 
+@pytest.mark.every_database
 def test_what_is_rolled_back_does_not_run(engine: Engine, queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     with queue.inline() as ran:
         with Session(engine) as session:
@@ -124,6 +128,7 @@ def test_what_is_rolled_back_does_not_run(engine: Engine, queue: Queue, note: Jo
     assert seen == list(ran) == []
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("kind", ["session", "connection"])
 def test_what_is_rolled_back_to_a_savepoint_does_not_run(
     savepoints: Engine, queue: Queue, note: Job[..., None], seen: list[Any], kind: str
@@ -143,6 +148,7 @@ def test_what_is_rolled_back_to_a_savepoint_does_not_run(
     assert seen == ["before", "released"]
 
 
+@pytest.mark.every_database
 def test_a_session_on_a_connection_that_is_never_committed_runs_its_pushes(
     savepoints: Engine, queue: Queue, note: Job[..., None], seen: list[Any]
 ) -> None:
@@ -330,6 +336,7 @@ def test_blocks_inside_each_other_and_real_pushes_beside_them(
     assert len(job_ids(observer, queue)) == 1
 
 
+@pytest.mark.every_database
 def test_a_transactional_handler_has_a_session_that_commits(engine: Engine, queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     @queue.job(name="order")
     def order(session: Session, total: int) -> None:
@@ -347,6 +354,7 @@ def test_a_transactional_handler_has_a_session_that_commits(engine: Engine, queu
     assert len(order_ids(engine)) == 1
 
 
+@pytest.mark.every_database
 def test_a_session_that_is_still_open_holds_nobody_up(engine: Engine, queue: Queue, note: Job[..., None], seen: list[Any]) -> None:
     with Session(engine) as session:
         with queue.inline() as ran:
@@ -496,6 +504,7 @@ def test_a_queue_without_a_database_runs_the_jobs_of_a_session_on_a_connection(s
         assert seen == [1, 1]
 
 
+@pytest.mark.every_database
 @pytest.mark.parametrize("joined", [True, False])
 def test_a_handler_may_leave_the_scoped_session_in_a_transaction(savepoints, queue, seen, joined):
     count = sa.text("SELECT count(*) FROM sqlqueue_jobs")
