@@ -1,6 +1,6 @@
 """
-What tests take over from earlier ones in their process: a queue's `Table` objects, the statements built from them, and SQLite's compiled
-statements. Making these anew is more than half of the cost of an ordinary test.
+What tests take over from earlier ones in their process: a queue's `Table` objects, the statements built from them, and their compiled
+forms. Making these anew is more than half of the cost of an ordinary test.
 """
 
 from __future__ import annotations
@@ -10,36 +10,34 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
-from sqlalchemy import Connection, Engine, MetaData, event
+from sqlalchemy import Connection, Dialect, Engine, MetaData, event
 from sqlalchemy.util import LRUCache
 
 from tests.support.internals import Tables, build_tables, replace_build_tables
 
 MAX_SPARE = 12
+SETTINGS = ("name", "paramstyle", "server_version_info", "is_mariadb", "_backslash_escapes", "_server_ansiquotes", "_json_serializer")
+"""What a dialect learns from its server or its engine, and may change a compiled statement."""
 
 
-class CompiledForSQLite:
-    """SQLAlchemy keys a compiled statement by the dialect object of its engine. Those of SQLite are alike: no server configures them."""
+class SharedCompiled:
+    """SQLAlchemy keys a compiled statement by the dialect object of its engine. Here dialects with the same settings share theirs."""
 
-    def __init__(self) -> None:
-        self._compiled: LRUCache[Any, Any] = LRUCache(1000)
+    def __init__(self, compiled: LRUCache[Any, Any], dialect: Dialect) -> None:
+        self._compiled = compiled
+        self._kind = type(dialect), tuple(getattr(dialect, name, None) for name in SETTINGS)
 
     def get(self, key: tuple[Any, ...]) -> Any:
-        return self._compiled.get(self._shared(key))
+        return self._compiled.get((self._kind, *key[1:]))
 
     def __setitem__(self, key: tuple[Any, ...], compiled: Any) -> None:
-        self._compiled[self._shared(key)] = compiled
-
-    @staticmethod
-    def _shared(key: tuple[Any, ...]) -> tuple[Any, ...]:
-        dialect, *statement = key
-        return type(dialect), dialect.paramstyle, dialect.server_version_info, *statement
+        self._compiled[self._kind, *key[1:]] = compiled
 
 
 class Reuse:
     def __init__(self) -> None:
         self._spare: list[Tables] = []
-        self._compiled = CompiledForSQLite()
+        self._compiled: LRUCache[Any, Any] = LRUCache(2000)
 
     @contextmanager
     def in_test(self) -> Iterator[None]:
@@ -56,8 +54,8 @@ class Reuse:
             return tables
 
         def share_compiled(connection: Connection) -> None:
-            if connection.dialect.name == "sqlite" and "compiled_cache" not in connection.get_execution_options():
-                connection.execution_options(compiled_cache=self._compiled)
+            if "compiled_cache" not in connection.get_execution_options():
+                connection.execution_options(compiled_cache=SharedCompiled(self._compiled, connection.dialect))
 
         event.listen(Engine, "engine_connect", share_compiled)
         with pytest.MonkeyPatch.context() as patch:
