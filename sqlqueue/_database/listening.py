@@ -44,7 +44,7 @@ def listen_once(dialect: sa.Dialect, name: str, listener: Listener) -> None:
                 listeners.parent_listeners = _Before(listener, listeners.parent_listeners)
             else:
                 listeners.listeners = deque([*listeners.listeners, listener])
-            vars(dialect)["_has_events"] = True
+            dialect._has_events = True  # noqa: SLF001  # as event.listen does
             added.add((name, listener))
 
 

@@ -398,7 +398,7 @@ class QueueDatabase:
         if is_async_instance(made) != is_async:
             return None
         if self._transactions is not None and self._transactions.silence.has_worker:  # a function shows its engine only now
-            self.watch_jobs(vars(made.sync_session if is_async else made).get("bind"))
+            self.watch_jobs(getattr(made.sync_session if is_async else made, "bind", None))
         return made
 
     async def _async_engine(self) -> AsyncEngine:
