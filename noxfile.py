@@ -172,7 +172,9 @@ def nightly(session: nox.Session) -> None:
     install(session, "test")
     session.run("pytest", "-m", "", *IN_PARALLEL, *session.posargs, env={"SQLQUEUE_TEST_REUSE": "0"})
     session.run("python", "-m", "tests.chaos.harness", "--database", ",".join(DATABASES), "--minutes", "10")
-    session.run("python", "-m", "tests.chaos.harness", "--network", "--database", "postgresql,mysql,mariadb", "--minutes", "10")
+    network = ("python", "-m", "tests.chaos.harness", "--network", "--database", "postgresql,mysql,mariadb", "--minutes", "10")
+    for engines in ("queue", "application"):  # in turn, as its bounds are in seconds
+        session.run(*network, "--engines", engines)
 
 
 @nox.session
