@@ -23,6 +23,8 @@ from tests.support.servers import Database
 
 SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
 """About a minute's worth for each database."""
+GATE_SEEDS = 7
+"""So many of them run in the gate on a server. `nightly` runs them all."""
 MORE_SEEDS = 20
 """Any change to the worker changes what a seed does. The next ones are run for as long as a situation is missing."""
 NIGHTLY_PARTS = 5
@@ -77,6 +79,13 @@ def test_the_checks_notice_when_nobody_takes_turns(simulate, monkeypatch, worklo
 
 
 @pytest.mark.slow
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_workers_keep_the_guarantees_on_each_server(simulate, server):
+    assert sum(simulate(seed).history.reached["done"] for seed in SEEDS[server.name][:GATE_SEEDS])
+
+
+@pytest.mark.slow
+@pytest.mark.any_database
 def test_workers_keep_the_guarantees_in_all_situations_that_the_simulation_is_for(simulate, server):
     expected = [*SITUATIONS, *["announced"] * (server.name == "postgresql"), *["ended as conflict"] * (server.name != "sqlite")]
     seeds, reached = SEEDS[server.name], Counter()
@@ -104,6 +113,7 @@ def test_workers_keep_the_guarantees_under_an_old_snapshot(simulate):
 
 
 @pytest.mark.slow
+@pytest.mark.any_database
 def test_a_seed_replays_exactly(simulate):
     def trace(seed):
         return [line for line in simulate(seed).scheduler.trace if " logs: " not in line]  # some warnings are about real time
