@@ -3,9 +3,7 @@ One connection falls silent while new ones work, as after a failover.
 """
 
 import asyncio
-import os
 import re
-import socket
 import threading
 import time
 import uuid
@@ -17,7 +15,7 @@ from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import Discard, Fixed, JobContext, Queue, current_job
 from tests.network.test_vanished_workers import is_locked
-from tests.support.internals import own_database, server_sessions, silence, sockets, watch_quickly
+from tests.support.internals import local_address, own_database, server_sessions, silence, sockets, watch_quickly
 from tests.support.network import COMMIT
 from tests.support.servers import find_pgbouncer, needed, pooler_before
 from tests.support.stepped import SteppedWorker
@@ -59,6 +57,13 @@ def register(queue, driver, work):
             work(context, session)
 
     queue.job(name="pay", backoff=Fixed(0))(pay)
+
+
+def swallow(network, connection):
+    """Cut this driver's connection now. A trap could spring on another one."""
+    address = local_address(connection)
+    (found,) = (one for one in network.connections if one.client.getpeername() == address)
+    found.cut("swallow")
 
 
 def run_to_the_end(far, queue, name="pay"):
@@ -293,8 +298,7 @@ def test_a_new_connection_of_the_queues_may_fall_silent_before_its_first_job(que
 
     @sa.event.listens_for(own_database(far).new_session().bind, "connect", insert=True, once=True)
     def cut_it(connection, record):
-        with socket.socket(fileno=os.dup(connection.fileno())) as own:
-            cuts.extend(one.cut("swallow") for one in network.connections if one.client.getpeername() == own.getsockname())
+        cuts.append(swallow(network, connection))
 
     register(far, driver, lambda context, session: attempts.append(context.attempt))
     run_to_the_end(far, queue)
@@ -363,7 +367,7 @@ def test_a_worker_that_stops_ends_the_sessions_that_its_jobs_have_lost(queue, ne
     @far.job(name="pay")
     def pay(connection: sa.Connection):
         connection.execute(PAY)
-        network.cut_at(b"", "swallow")  # the server does not hear that it is closed
+        swallow(network, connection.connection.dbapi_connection)  # the server does not hear that it is closed
         connection.invalidate()
         raise Discard
 

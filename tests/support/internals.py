@@ -425,6 +425,12 @@ def watch_quickly(queue: Queue, tick: float = 0.5) -> Queue:
     return queue
 
 
+def local_address(connection: Any) -> Any:
+    """That of the socket of a driver's connection."""
+    with sockets._duplicate(connection) as own:
+        return own.getsockname()
+
+
 def services_for(worker: Worker, environment: Environment, **options: Any) -> Services:
     """The parts of a worker without threads."""
     check_jobs(worker)
