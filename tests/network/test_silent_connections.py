@@ -121,8 +121,9 @@ def test_a_cut_between_the_handlers_end_and_its_completion_is_noticed(queue, net
     assert account() == 1
 
 
-def test_a_plain_handler_on_the_queues_engine_is_protected_too(queue, network, account):
-    far = queue_through(network, "url")
+@pytest.mark.parametrize("has_factory", [False, True], ids=["own engine", "session_factory"])
+def test_a_plain_handler_is_protected_too(queue, network, account, has_factory):
+    far = watch_quickly(Queue(network.url, session_factory=sessionmaker(sa.create_engine(network.url)) if has_factory else None))
 
     @far.job(name="pay", backoff=Fixed(0))
     def pay(context: JobContext):
@@ -303,21 +304,6 @@ def test_a_new_connection_of_the_queues_may_fall_silent_before_its_first_job(que
     register(far, driver, lambda context, session: attempts.append(context.attempt))
     run_to_the_end(far, queue)
     assert (attempts, len(cuts)) == ([1], 1)
-
-
-def test_a_plain_handler_on_the_session_factory_is_protected_too(queue, network, account):
-    far = watch_quickly(Queue(network.url, session_factory=sessionmaker(sa.create_engine(network.url))))
-
-    @far.job(name="pay", backoff=Fixed(0))
-    def pay(context: JobContext):
-        with far.begin() as session:
-            session.execute(PAY)
-            if context.attempt == 1:
-                network.cut_at(b"4711", "swallow")
-                session.execute(sa.text("SELECT 4711"))
-
-    run_to_the_end(far, queue)
-    assert account() == 1
 
 
 @pytest.mark.databases("postgresql")
