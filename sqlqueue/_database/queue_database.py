@@ -5,6 +5,7 @@ The database that a queue lives in, and the sessions and connections to it.
 from __future__ import annotations
 
 import sys
+import threading
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
 from copy import copy
@@ -23,8 +24,9 @@ from . import consumer_url, producer_engine, schema_of
 from .connections import zope
 from .connections.addresses import Likeness, likeness
 from .connections.async_engines import OwnAsyncEngines, pool_capacity
+from .connections.forks import OwnEngine
 from .connections.sessions import fixed_bind, is_sharded, jobs_bind, pinned, sync_session
-from .connections.transactions import TRIES, OwnEngine, Run, Transactions
+from .connections.transactions import TRIES, Run, Transactions
 from .connections.watching import watch_jobs
 from .expressions import now
 from .schema import Tables
@@ -60,6 +62,9 @@ class QueueDatabase:
         self.shard: str | None = None
         self.shards: dict[str, QueueDatabase] = {}
         """Those of the queue, this one included if it is one. A queue with shards has no database of its own."""
+        self.distinct_shards: set[str] = set()
+        """Those that were found to have tables of their own. All shards share this set, and the lock for filling it."""
+        self.comparing: threading.Lock = threading.Lock()
         self._likeness: WeakKeyDictionary[sa.Pool, dict[str | None, Likeness]] = WeakKeyDictionary()
         """By pool and schema."""
         self._transactions: Transactions | None = None

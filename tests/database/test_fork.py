@@ -4,10 +4,12 @@ A queue that was in use before a fork, one that is shared between threads, and p
 
 from __future__ import annotations
 
+import gc
 import multiprocessing
 import os
 import select
 import signal
+import subprocess
 import sys
 import threading
 import time
@@ -17,13 +19,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, event
 
 from sqlqueue import Queue, UnusableDatabase, Worker
-from tests.support.internals import own_database, registry_of, tables_of, transactions
+from tests.support.internals import forks, own_database, registry_of, tables_of
 from tests.support.rows import in_threads, jobs_in, lock_of
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, Gate, ends, push, work_off, work_off_in_threads, working
@@ -173,12 +176,66 @@ def an_idle_worker(queue: Queue) -> Iterator[None]:
         yield
 
 
+@contextmanager
+def a_thread_that_begins_during_the_fork(queue: Queue) -> Iterator[None]:
+    """It begins when the fork has found no transaction, and is closing the idle connections."""
+    has_read, may_end = threading.Event(), threading.Event()
+
+    def read(connection: Connection) -> None:
+        connection.execute(sa.select(tables_of(queue).jobs)).all()
+        has_read.set()
+        may_end.wait(PATIENCE)
+
+    def begin(*closed: Any) -> None:
+        thread.start()
+        has_read.wait(0.2)
+
+    thread = threading.Thread(target=own_database(queue).read, args=(read,))
+    event.listen(own_database(queue).engine, "close", begin, once=True)
+    yield
+    assert has_read.wait(PATIENCE)
+    may_end.set()
+    thread.join(PATIENCE)
+    gc.collect()  # closes a connection that went back to a discarded pool
+
+
+@contextmanager
+def a_thread_that_is_taking_a_connection(queue: Queue) -> Iterator[None]:
+    """It has asked the pool before the fork, which does not count its connection yet."""
+    has_asked, may_take, has_read = threading.Event(), threading.Event(), threading.Event()
+    connect = sa.QueuePool.connect
+
+    def slowly(pool: sa.QueuePool) -> Any:
+        if threading.current_thread() is thread:
+            has_asked.set()
+            may_take.wait(0.2)
+        return connect(pool)
+
+    def dispose_and_wait(pool: sa.QueuePool, dispose: Any = forks.FilePool.dispose) -> None:
+        dispose(pool)
+        may_take.set()
+        assert has_read.wait(PATIENCE)
+
+    def read() -> None:
+        own_database(queue).read(lambda connection: connection.execute(sa.select(tables_of(queue).jobs)).all())
+        has_read.set()
+
+    thread = threading.Thread(target=read)
+    with patch.object(sa.QueuePool, "connect", slowly), patch.object(forks.FilePool, "dispose", dispose_and_wait):
+        thread.start()
+        assert has_asked.wait(PATIENCE)
+        yield
+    thread.join(PATIENCE)
+
+
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
-@pytest.mark.parametrize("beside", [nobody, an_idle_worker])
+@pytest.mark.parametrize("beside", [nobody, an_idle_worker, a_thread_that_begins_during_the_fork, a_thread_that_is_taking_a_connection])
 def test_what_a_child_commits_to_a_file_stays_when_the_parent_closes_it(
-    shop: Queue, observer: Engine, engine: Engine, fork: Fork, beside: Callable[[Queue], Any]
+    shop: Queue, observer: Engine, engine: Engine, fork: Fork, beside: Callable[[Queue], Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With a write-ahead log: whoever believes to be the last to close the file removes the log."""
+    monkeypatch.setattr(forks, "FORK_WAIT", PATIENCE)  # the limit has its own test
     with engine.connect() as connection:
         connection.exec_driver_sql("PRAGMA journal_mode = WAL")
     for application in (engine, observer):
@@ -226,7 +283,7 @@ def commit(queue: Queue, count: int) -> None:
 def test_a_fork_waits_for_the_transaction_of_another_thread(
     shop: Queue, observer: Engine, fork: Fork, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(transactions, "FORK_WAIT", PATIENCE)
+    monkeypatch.setattr(forks, "FORK_WAIT", PATIENCE)
     began = threading.Event()
 
     def write(connection: Connection) -> None:
@@ -272,6 +329,63 @@ def test_a_fork_waits_a_little_only(shop: Queue, observer: Engine, fork: Fork) -
     thread.join(PATIENCE)
     push(shop, "noop")
     assert len(jobs_in(observer, shop)) == 1
+
+
+BESIDE_A_LOCK = """
+import os, sys, threading
+lock, is_forking = threading.Lock(), threading.Event()
+os.register_at_fork(before=lambda: (is_forking.set(), lock.acquire()))  # it runs after the queue's hook
+from sqlqueue import Queue, UnusableDatabase
+queue = Queue(sys.argv[1])
+queue.pending()
+lock.acquire()
+threading.Thread(target=lambda: (is_forking.wait(), Queue(sys.argv[1]), queue.pending(), lock.release())).start()
+if not os.fork():
+    try:
+        queue.pending()
+    except UnusableDatabase:
+        print("refused")
+"""
+
+
+@pytest.mark.integration
+@pytest.mark.databases("sqlite")
+def test_a_fork_that_waits_for_a_thread_lets_it_use_the_queue(queue: Queue, database: Database) -> None:
+    assert subprocess.check_output([sys.executable, "-c", BESIDE_A_LOCK, database.url], text=True, timeout=PATIENCE) == "refused\n"
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_the_child_is_told_although_a_signal_handler_has_interrupted_the_wait(shop: Queue, fork: Fork) -> None:
+    """Python prints the exception of a hook, and forks."""
+    with shop.begin() as session, patch.object(forks, "time", Mock(wraps=time, sleep=Mock(side_effect=TimeoutError))):
+        shop.push_named(session, "noop", {})
+        fork(lambda: refuse_work(shop)).join()
+
+
+@pytest.mark.databases("sqlite")
+def test_a_thread_that_does_not_wait_for_a_slow_fork_is_noticed(shop: Queue, fork: Fork) -> None:
+    """Closing a file can take long, as it writes the log back."""
+    gate = Gate()
+    thread = threading.Thread(target=own_database(shop).write, args=(lambda connection: gate.pass_through(),))
+    assert shop.pending() == 0
+    event.listen(own_database(shop).engine, "close", lambda *_: (thread.start(), gate.await_arrivals()), once=True)
+    child = fork(lambda: refuse_work(shop))
+    gate.open()
+    thread.join(PATIENCE)
+    child.join()
+
+
+@pytest.mark.databases("sqlite")
+def test_a_pool_that_keeps_its_own_class_is_closed_before_a_fork_too(queue: Queue, database: Database, fork: Fork) -> None:
+    class OwnPool(sa.QueuePool):
+        def recreate(self) -> sa.QueuePool:
+            return OwnPool(self._creator, dialect=self._dialect)
+
+    with Queue(sa.create_engine(database.url, poolclass=OwnPool)) as shop:
+        assert shop.pending() == 0
+        fork(shop.pending).join()
+        assert own_database(shop).engine.pool.checkedin() == 0
 
 
 # --- what else may be under way
@@ -388,6 +502,7 @@ def test_a_job_may_be_what_another_process_runs(method: str) -> None:
 THREADS = 20
 
 
+@pytest.mark.integration
 def test_a_queue_may_be_shared_between_threads_from_its_first_use_on(shop: Queue, observer: Engine) -> None:
     """All at once: the first connections, pushes, claims, settlements and looks."""
     together = threading.Barrier(THREADS)

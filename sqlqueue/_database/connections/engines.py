@@ -28,6 +28,7 @@ from ..errors import ErrorKind, kind_of, note_failed_connect
 from ..failover import follow_failovers
 from ..sockets import enable_keepalive
 from .connecting import connect_like, connect_through, connect_to_url
+from .forks import FilePool
 from .pools import SharingPool, ShrinkingPool, copy_pool
 
 __all__ = [
@@ -128,11 +129,12 @@ def consumer_engine(source: URL | Engine) -> Engine:
     url = consumer_url(source if isinstance(source, URL) else source.url)
     database = _usable(url)
     options: dict[str, Any] = {"hide_parameters": True, "execution_options": _inherited_options(source)}
+    pool_class = SharingPool if database.locks_rows else FilePool
     if isinstance(source, Engine) and source.driver == url.get_driver_name() and not source.dialect.is_async and not _shares(source.pool):
-        options["pool"] = pool = copy_pool(source.pool, SharingPool) if database.locks_rows else source.pool.recreate()
+        options["pool"] = pool = copy_pool(source.pool, pool_class)
         event.listen(pool, "connect", _end_transaction)
-    elif database.locks_rows:
-        options["poolclass"] = SharingPool
+    else:
+        options["poolclass"] = pool_class
     if database.locks_rows:
         options["isolation_level"] = "READ COMMITTED"
     engine = sa.create_engine(url, **options)
@@ -153,7 +155,7 @@ def producer_engine(source: URL | Engine) -> Engine:
     url = consumer_url(source if isinstance(source, URL) else source.url)
     database = _usable(url)
     arguments = {} if database.locks_rows or "timeout" in url.query else {"timeout": PRODUCER_WAIT}
-    options = {"poolclass": ShrinkingPool} if database.locks_rows else {}
+    options = {"poolclass": ShrinkingPool if database.locks_rows else FilePool}
     # The handlers of a worker's ten slots take turns: a smaller pool would close and open connections all the time.
     engine = sa.create_engine(
         url, pool_size=10, max_overflow=5, connect_args=arguments, execution_options=_inherited_options(source), **options
