@@ -22,6 +22,7 @@ from .context import Layer
 from .job import Job
 from .middleware import is_async_layer
 from .options import DEFAULT_BACKOFF, JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
+from .signature import UnresolvedAnnotations
 from .stored_keys import stored_key
 
 __all__ = ["Registry", "check_event"]
@@ -396,8 +397,14 @@ class Registry:
         self.import_all()
         for module in modules:
             importlib.import_module(module)
+        unresolved: list[str] = []
         for job in list(self._jobs.values()):
-            job.signature.resolve()
+            try:
+                job.signature.resolve()
+            except UnresolvedAnnotations as error:
+                unresolved += error.args
+        if unresolved:
+            raise UnresolvedAnnotations(*unresolved)
         while self._late_checks:
             self._late_checks[-1]()
             self._late_checks.pop()
@@ -475,7 +482,9 @@ def _merge(routes: Mapping[str, Options], job: Job[..., Any] | None, *names: str
 def _serializer(kind: type) -> Serializer:
     try:
         return Serializer(kind.__qualname__, kind)
-    except (UnsupportedAnnotation, NameError) as error:
+    except NameError as error:
+        raise UnresolvedAnnotations(f"{kind.__qualname__} cannot be an event: {error}.") from None
+    except UnsupportedAnnotation as error:
         raise RegistrationError(f"{kind.__qualname__} cannot be an event: {error}") from None
 
 

@@ -18,9 +18,10 @@ from .._arguments.annotations import UnsupportedAnnotation, evaluate, unwrap
 from .._arguments.argument_keys import arguments_key
 from .._arguments.json_codecs import JSON, type_name
 from .._arguments.serialization import RESERVED, Serializer, shown_name, with_types
+from .._telemetry.logs import warn
 from ..errors import ArgumentError, RegistrationError
 
-__all__ = ["Signature", "signature_of", "supplies"]
+__all__ = ["Signature", "UnresolvedAnnotations", "signature_of", "supplies"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 REST = "*args"
@@ -30,6 +31,17 @@ VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 BY_POSITION = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 ASYNC_SESSIONS = {"AsyncSession": "sqlalchemy.ext.asyncio", "AsyncConnection": "sqlalchemy.ext.asyncio"}
 SESSIONS = {"Session": "sqlalchemy.orm", "Connection": "sqlalchemy.engine", **ASYNC_SESSIONS}
+IMPORT_AT_RUN_TIME = "sqlqueue reads annotations at run time: move their imports out of `if TYPE_CHECKING:`, to the module's top level."
+
+
+class UnresolvedAnnotations(RegistrationError):
+    """
+    Names in annotations are not defined. They are not guessed, because one may hide `Sensitive` or a session. Each of its `args` is a
+    sentence about one annotation.
+    """
+
+    def __str__(self) -> str:
+        return "\n".join((*self.args, IMPORT_AT_RUN_TIME))
 
 
 def supplies(*names: str) -> Callable[[F], F]:
@@ -85,6 +97,7 @@ class Signature:
         self.is_resolved: bool = False
         """Whether every annotation has been read."""
         self._read(is_final=False)
+        self._warn_of_self()
 
     def __repr__(self) -> str:
         return f"<Signature of {self._name}>"
@@ -231,7 +244,9 @@ class Signature:
                     values = tuple(one for one in get_args(annotation) if not (isinstance(one, type) and issubclass(one, Exception)))
                     annotation = Union[values]  # noqa: UP007  # not all have an |
                 self._result = Serializer(f"{self._name}(): the result", annotation)
-            except (UnsupportedAnnotation, NameError, AttributeError, TypeError) as error:
+            except NameError as error:
+                raise UnresolvedAnnotations(f"{self._name}: its return annotation cannot be used ({error}).") from error
+            except (UnsupportedAnnotation, AttributeError, TypeError) as error:
                 raise RegistrationError(f"{self._name}: its return annotation cannot be used ({error})") from error
         return self._result
 
@@ -284,6 +299,15 @@ class Signature:
             if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise RegistrationError(f"{self._name}: a generator function cannot be a job")
 
+    def _warn_of_self(self) -> None:
+        scope = getattr(_innermost(self._function), "__qualname__", "").rpartition(".")[0]
+        is_method = scope and not scope.endswith("<locals>")
+        if not (is_method or self.takes_context or self.session_type) and [one.name for one in self._read_parameters()[:1]] == ["self"]:
+            warn(
+                f"{self._name}: its parameter 'self' takes the first argument of a push. If it is left over from Celery's bind=True, "
+                "remove it, or write self: JobContext"
+            )
+
     def _read(self, *, is_final: bool) -> None:
         """
         Read the parameters.
@@ -303,15 +327,22 @@ class Signature:
                 self.session_type, is_certain = kind, is_known
                 del arguments[0]
         arguments = self._arguments(arguments)
-        serializers = {parameter.name: self._serializer(parameter, is_final=is_final) for parameter in arguments}
-        if None in serializers.values() or not (is_certain or is_final):
+        serializers, unresolved = dict[str, Serializer](), list[str]()
+        for parameter in arguments:
+            try:
+                serializers[parameter.name] = self._serializer(parameter)
+            except UnresolvedAnnotations as error:
+                unresolved += error.args
+        if unresolved and is_final:
+            raise UnresolvedAnnotations(*unresolved)
+        if unresolved or not (is_certain or is_final):
             return
         if self.session_type is not None and self.is_async != _is_session(self.session_type, ASYNC_SESSIONS):
             kind, wanted = (
                 ("an async def", "an AsyncSession or AsyncConnection") if self.is_async else ("a plain", "a Session or Connection")
             )
             raise RegistrationError(f"{self._name}: {kind} handler takes {wanted}, not {self.session_type.__name__}")
-        self._store(arguments, {name: serializer for name, serializer in serializers.items() if serializer is not None})
+        self._store(arguments, serializers)
         # What **kwargs cannot take. The context and the session are among them.
         self._taken = frozenset((RESERVED, REST, *by_name, *_supplied(self._function)))
         self.is_resolved = True
@@ -361,7 +392,7 @@ class Signature:
             name = text.strip("'\" ").rpartition(".")[2] if isinstance(text, str) else ""
             return (self._context_type if name == self._context_type.__name__ else _session_class(name)), False
 
-    def _serializer(self, parameter: Parameter, *, is_final: bool) -> Serializer | None:
+    def _serializer(self, parameter: Parameter) -> Serializer:
         place = f"{self._name}: parameter {parameter.name!r}"
         try:
             annotation = self._annotation_of(parameter)
@@ -379,9 +410,7 @@ class Signature:
         except UnsupportedAnnotation as unsupported:
             raise RegistrationError(f"{place}: {unsupported}") from None
         except (NameError, AttributeError) as error:  # a name that is not defined yet, or a module that is still being imported
-            if is_final:
-                raise RegistrationError(f"{place}: its annotation cannot be resolved ({error})") from error
-            return None
+            raise UnresolvedAnnotations(f"{place}: its annotation cannot be resolved ({error}).") from error
         except Exception as error:
             raise RegistrationError(f"{place}: its annotation cannot be read ({type_name(error)})") from error
 

@@ -16,8 +16,8 @@ from types import FrameType
 from .._jobs.options import NO_PUSH_OPTIONS
 from .._jobs.workflows import jobs_in
 from .._producer.pusher import Pusher
+from .._telemetry.logs import warn
 from ..errors import RegistrationError
-from .rules import warn
 from .values import Schedule, describe_work
 
 __all__ = ["DeclaredSchedules"]

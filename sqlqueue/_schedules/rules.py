@@ -4,8 +4,6 @@ When a schedule is due: a cron expression in a time zone, or an interval.
 
 from __future__ import annotations
 
-import inspect
-import warnings
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
@@ -15,10 +13,11 @@ from cronsim import CronSim, CronSimError
 
 from .._jobs.backoff import seconds
 from .._jobs.parsing import parse_duration, parse_timezone
+from .._telemetry.logs import warn
 from ..errors import OptionError
 from .cron import normalize, split_timezone, surprises
 
-__all__ = ["EPOCH", "Rule", "cron_rule", "in_words", "interval_rule", "read_rule", "warn"]
+__all__ = ["EPOCH", "Rule", "cron_rule", "in_words", "interval_rule", "read_rule"]
 
 EPOCH = datetime(2000, 1, 1, tzinfo=UTC)
 MAX_INTERVAL = 366 * 86_400
@@ -164,13 +163,3 @@ def _interval(every: object) -> Rule:
     size, unit = next((one for one in ((86_400, "day"), (3600, "hour"), (60, "minute")) if length % one[0] == 0), (1, "second"))
     number = f"{length:g}" if float(f"{length:g}") == length else f"{length:.15g}"  # the spelling of release 0.2, unless it rounds
     return Rule(f"every {number} s", f"Every {unit}" if length == size else f"Every {length / size:.15g} {unit}s", next_after)
-
-
-def warn(message: str) -> None:
-    """
-    Warn at the line of the application that has called sqlqueue.
-    """
-    frame, level = inspect.currentframe(), 1
-    while frame is not None and frame.f_globals.get("__name__", "").startswith("sqlqueue."):
-        frame, level = frame.f_back, level + 1
-    warnings.warn(message, stacklevel=level)

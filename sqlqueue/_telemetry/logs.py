@@ -5,14 +5,16 @@ Logging that cannot decide what becomes of a job.
 from __future__ import annotations
 
 import contextlib
+import inspect
 import logging
+import warnings
 from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import Any, Protocol
 
 from .._jobs.failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
 
-__all__ = ["JOB_FIELDS", "fields_of", "job_log", "log", "log_ended", "logged_shard"]
+__all__ = ["JOB_FIELDS", "fields_of", "job_log", "log", "log_ended", "logged_shard", "warn"]
 
 JOB_FIELDS = ("job_id", "job_name", "queue", "attempt")
 
@@ -92,3 +94,13 @@ def log_ended(level: int, status: str, text: str, job: Mapping[str, Any], error:
     name = str(_truncated(str(job["job_name"])))  # a damaged row can hold anything
     literally = name.replace("%", "%%")
     job_log.log(level, f"{status} %d {literally}%s", job["job_id"], text, extra={**job, "job_name": name}, exc_info=error)
+
+
+def warn(message: str) -> None:
+    """
+    Warn at the line of the application that has called sqlqueue.
+    """
+    frame, level = inspect.currentframe(), 1
+    while frame is not None and frame.f_globals.get("__name__", "").startswith("sqlqueue."):
+        frame, level = frame.f_back, level + 1
+    warnings.warn(message, stacklevel=level)

@@ -4,6 +4,8 @@ Annotations of newer Python versions: `type` statements (3.12), defaults of type
 
 import sys
 from datetime import date
+from decimal import Decimal
+from functools import partial
 from textwrap import dedent
 from typing import Annotated, TypeVar
 
@@ -12,7 +14,8 @@ from sqlalchemy import Connection
 from sqlalchemy.orm import Session
 from typing_extensions import TypeAliasType
 
-from sqlqueue import ArgumentError, JobContext, OptionError, RegistrationError
+from sqlqueue import ArgumentError, JobContext, OptionError, Queue, RegistrationError, Worker, supplies
+from tests.support.workers import jobs
 
 pytestmark = pytest.mark.any_database
 
@@ -149,3 +152,99 @@ def test_callables_may_use_names_that_are_imported_only_for_type_checkers(queue)
     assert seen == ["function", "generator", "instance", "Session", "listener"]
     with pytest.raises(OptionError, match="a callable that takes"):
         queue.job(name="wrong", middleware=[names["key"]])(names["handler"])
+
+
+HIDDEN_NAMES = """
+from __future__ import annotations
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from decimal import Decimal
+    from uuid import UUID
+
+def charge(order: UUID, amount: Decimal): ...
+def sound(number: int): ...
+def refund(amount: Decimal): ...
+"""
+
+
+def test_one_error_names_all_annotations_that_only_type_checkers_can_resolve(queue):
+    exec(HIDDEN_NAMES, names := {})
+    charge, *_ = [queue.job(name=name)(names[name]) for name in ("charge", "sound", "refund")]
+    with pytest.raises(RegistrationError) as raised:
+        Worker(queue, stop_when_empty=True).run()
+    *places, fix = str(raised.value).splitlines()
+    assert places == [
+        "charge: parameter 'order': its annotation cannot be resolved (name 'UUID' is not defined).",
+        "charge: parameter 'amount': its annotation cannot be resolved (name 'Decimal' is not defined).",
+        "refund: parameter 'amount': its annotation cannot be resolved (name 'Decimal' is not defined).",
+    ]
+    assert "out of `if TYPE_CHECKING:`" in fix
+    with pytest.raises(RegistrationError, match="TYPE_CHECKING"):
+        charge.bind(1, 2)
+
+
+def test_workers_may_gain_annotations_before_the_producers(queue, engine, observer):
+    def untyped(amount, receipt, day): ...
+
+    def typed(amount: Decimal, receipt: bytes, day: date):
+        got.append((amount, receipt, day))
+
+    got, values = [], (Decimal("1.10"), b"\xff", date(2031, 1, 1))
+    with Queue(engine) as old, queue.begin() as session:
+        old.job(name="charge")(untyped).push(session, *values)
+        queue.job(name="charge")(typed).push(session, *values)
+    plain = '{"amount":"1.10","receipt":"/w==","day":"2031-01-01"'
+    types = ',"$sqlqueue":{"types":{"amount":"decimal","receipt":"bytes","day":"date"}}'
+    assert [row["payload"] for row in jobs(observer, queue)] == [plain + types + "}", plain + "}"]
+    queue.drain()
+    assert got == [values, values]
+
+
+def prune(self, days=30): ...
+
+
+def test_a_function_whose_first_parameter_is_self_gets_a_warning(queue):
+    def local(self): ...
+
+    for function in (prune, local):
+        with pytest.warns(UserWarning, match=rf"{function.__name__}: .*'self'.*bind=True.*self: JobContext") as caught:
+            queue.job(name=function.__name__)(function)
+        assert [warning.filename for warning in caught] == [__file__]
+
+
+def test_methods_and_a_self_that_is_no_argument_get_no_warning(queue, recwarn):
+    class Cleaner:
+        def prune(self, days=30): ...
+        def __call__(self, days=30): ...
+
+    def annotated(self: JobContext, days=30): ...
+
+    @supplies("self")
+    def supplied(self, days=30): ...
+
+    for number, function in enumerate((Cleaner().prune, Cleaner(), Cleaner.prune, annotated, supplied, partial(prune, None))):
+        queue.job(name=f"job{number}")(function)
+    assert recwarn.list == []
+
+
+@pytest.mark.parametrize(
+    ("name", "payload", "cause"),
+    [
+        ("send", {"user": 1, "usr": "s3cret"}, "has no parameter 'usr'"),
+        ("former", {"user": 1, "usr": "s3cret"}, "has no parameter 'usr'"),
+        ("send", {}, "misses the argument 'user'"),
+        ("send", {"user": "s3cret"}, "user is of type str, not int"),
+        ("send", {"user": 1, "day": date(2031, 1, 1)}, None),
+        ("unknown", {"usr": 1}, None),
+    ],
+)
+def test_a_push_by_name_warns_of_arguments_that_the_registered_job_does_not_take(queue, observer, caplog, name, payload, cause):
+    @queue.job(name="send", aliases=["former"])
+    def send(user: int, day: date | None = None): ...
+
+    with queue.begin() as session:
+        queue.push_named(session, name, payload)
+    assert len(jobs(observer, queue)) == 1  # the workers may have newer code
+    assert [cause in message and __file__ in message for message in caplog.messages] == ([True] if cause else [])
+    assert "s3cret" not in caplog.text

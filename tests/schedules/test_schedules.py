@@ -5,7 +5,6 @@ Schedules: each due time pushes one job, whoever is there, and whatever the cloc
 from __future__ import annotations
 
 import json
-import multiprocessing
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -21,6 +20,7 @@ from tests.support.internals import cron_rule, scheduler_of
 from tests.support.producers import name_of, run_schedules
 from tests.support.rows import jobs_in
 from tests.support.servers import Database
+from tests.support.startup.preloaded import process_context
 from tests.support.workers import eventually, working
 
 START = datetime(2040, 1, 2, tzinfo=UTC)
@@ -141,7 +141,7 @@ def test_each_due_time_pushes_one_job_also_when_clocks_change(queue: Queue, data
     zones = ("Europe/Berlin", "America/New_York")
     due = {(zone, moment) for zone in zones for moment in nights(zone, start, days)}
     moments = sorted({moment for _, moment in due})
-    context = multiprocessing.get_context("spawn")
+    context = process_context()
     processes = [context.Process(target=run_schedules, args=(database.url, zones, [start, *moments])) for _ in range(4)]
     for process in processes:
         process.start()
