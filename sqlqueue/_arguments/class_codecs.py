@@ -70,6 +70,13 @@ def _finite(value: Decimal) -> Decimal:
     return value
 
 
+def _write_datetime(value: datetime) -> str:
+    text = datetime.isoformat(value)
+    if value.year != int(text[:4]):  # pandas fills the base class with a placeholder for NaT, and for years out of its range
+        raise Misfit(f"is a {type_name(value)} that has no date between the years 1 and 9999: pass None for a missing value")
+    return text
+
+
 def _write_date(value: date) -> str:
     if isinstance(value, datetime):  # a subclass, but its time would be lost
         raise WrongType(value, "not date")
@@ -116,7 +123,7 @@ BUILTIN_CODECS: Mapping[Any, Codec] = {
     float: scalar_codec("float", float, int, bool),
     str: STR_CODEC,
     typing.LiteralString: STR_CODEC,
-    datetime: _converted(datetime, datetime.isoformat, datetime.fromisoformat, str),
+    datetime: _converted(datetime, _write_datetime, datetime.fromisoformat, str),
     date: _converted(date, _write_date, date.fromisoformat, str),
     time: _converted(time, _write_time, time.fromisoformat, str),
     # In a union, strings belong to another member first.

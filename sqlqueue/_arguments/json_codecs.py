@@ -6,7 +6,8 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Callable, Collection
+import sys
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import partial
 from math import isfinite
@@ -25,6 +26,7 @@ __all__ = [
     "WrongType",
     "any_json",
     "as_base",
+    "as_dict",
     "checked_container",
     "dict_codec",
     "list_codec",
@@ -87,13 +89,28 @@ def type_name(value: object) -> str:
     return str(type.__dict__["__name__"].__get__(type(value)))
 
 
+def as_dict(value: Mapping[Any, Any]) -> dict[Any, Any]:
+    """
+    The entries of a mapping. Refuses one that holds more than a dict can, such as a form with a repeated field.
+    """
+    kind, items = type(value), list(value.items())
+    plain = dict(items)
+    # The items of Werkzeug's, Django's and Starlette's forms show only one value for each key.
+    getlist = getattr(kind, "getlist", None)
+    if len(plain) < len(items) or (getlist is not None and any(len(getlist(value, key)) > 1 for key in plain)):
+        raise Misfit(f"is a {type_name(value)} that has several values for one key: pass a dict of lists")
+    if issubclass(kind, getattr(sys.modules.get("http.cookies"), "Morsel", ())):  # its items are only the attributes of the cookie
+        raise Misfit(f"is a {type_name(value)}, whose value would be lost: pass its .value")
+    return plain
+
+
 # Instances of subclasses travel as their base type: a StrEnum as text, a Counter as a dict.
 _BASES: tuple[tuple[type, Callable[[Any], Any]], ...] = (
     (str, str.__str__),
     (int, int.__int__),
     (float, float.__float__),
-    (list, list.copy),
-    (dict, lambda value: dict(value.items())),
+    (list, list),  # not list.copy: a subclass may keep its items elsewhere, as Django's ErrorList does
+    (dict, as_dict),
 )
 JSON_TYPES = frozenset((type(None), bool, *(base for base, _ in _BASES)))
 

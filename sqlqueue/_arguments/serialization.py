@@ -19,7 +19,7 @@ from typing import Any, NoReturn
 from ..errors import ArgumentError
 from .annotations import UnsupportedAnnotation, is_row, parts_of
 from .codec_choice import codec_for
-from .json_codecs import JSON, MAX_LEVELS, Misfit, type_name
+from .json_codecs import JSON, MAX_LEVELS, Misfit, as_dict, type_name
 from .untyped import UNTYPED_CODEC, restore, split
 
 __all__ = [
@@ -159,6 +159,10 @@ def encode_untyped(arguments: Mapping[str, Any]) -> dict[str, Any]:
     Raises:
         ArgumentError: a name or value cannot be stored.
     """
+    try:
+        arguments = arguments if type(arguments) is dict else as_dict(arguments)
+    except Misfit as misfit:
+        raise ArgumentError(f"payload {misfit}") from None
     encoded = {}
     for name, value in arguments.items():
         if type(name) is not str or name == RESERVED:

@@ -55,7 +55,7 @@ class Mode(enum.StrEnum):
     FAST = "fast"
 
 
-class Right(enum.Flag):
+class Right(enum.Flag, boundary=enum.STRICT):  # not the default on Python 3.11.2
     READ = 1
     WRITE = 2
 
@@ -638,6 +638,7 @@ json_values = st.recursive(
 )
 
 
+@pytest.mark.integration
 @settings(max_examples=30, deadline=None, database=None)
 @given(json_values)
 def test_json_comes_back_equal_and_of_the_same_types(value: Any) -> None:
@@ -864,6 +865,7 @@ def test_a_value_that_contains_itself_is_refused() -> None:
     assert "is nested more than 32 levels deep, or contains itself" in refusal(lambda: stored(Node, node))
 
 
+@pytest.mark.integration
 @settings(max_examples=30, deadline=None, database=None)
 @given(
     st.timedeltas(timedelta(days=-90_000), timedelta(days=90_000)),

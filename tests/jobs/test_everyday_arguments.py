@@ -9,15 +9,20 @@ from collections import Counter, OrderedDict
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
+from http.cookies import SimpleCookie
 from typing import Any, Literal
 from uuid import UUID
 
 import pydantic
 import pytest
 import sqlmodel
+from django.forms.utils import ErrorList
+from django.utils.datastructures import MultiValueDict
 from freezegun import freeze_time
 from markupsafe import Markup
 from sqlalchemy.orm import DeclarativeBase, Mapped, MappedAsDataclass, mapped_column
+from starlette.datastructures import FormData
+from werkzeug.datastructures import CombinedMultiDict, ImmutableMultiDict
 
 from sqlqueue import ArgumentError, Queue, RegistrationError
 
@@ -49,6 +54,18 @@ class OtherDatetime(datetime):
         return "today"
 
     __str__ = isoformat
+
+
+class NaTType(datetime):
+    """As pandas' missing value, which is the year 1 to the base class."""
+
+    year = float("nan")
+
+
+class Timestamp(datetime):
+    """As pandas' for a year that the base class cannot hold."""
+
+    year = 20_000
 
 
 class OtherDate(date): ...
@@ -114,6 +131,9 @@ def received(annotation: Any, value: Any) -> Any:
         (dict[str, int], OrderedDict(a=Size.SMALL), {"a": 1}),
         (dict[str, int], Counter({Color.RED: 2}), {"red": 2}),
         (list[Any], [OldColor.RED, Float64(1.5), OrderedDict(a=1)], ["red", 1.5, {"a": 1}]),
+        (dict[str, str], ImmutableMultiDict([("to", "ann")]), {"to": "ann"}),
+        (Any, MultiValueDict({"to": ["ann"]}), {"to": "ann"}),
+        (list[str], ErrorList(["required"], renderer=object()), ["required"]),
         (datetime, OtherDatetime(2031, 1, 1, 12, tzinfo=UTC), NOON),
         (date, OtherDate(2031, 1, 1), date(2031, 1, 1)),
         (timedelta, OtherTimedelta(seconds=90), timedelta(seconds=90)),
@@ -128,6 +148,45 @@ def test_an_instance_of_a_subclass_arrives_as_its_base_type(annotation: Any, val
     arrived = received(annotation, value)
     assert arrived == expected
     assert type(arrived) is type(expected)
+
+
+TWO = [("to", "ann"), ("to", SECRET)]
+FORMS = [ImmutableMultiDict(TWO), CombinedMultiDict([ImmutableMultiDict([pair]) for pair in TWO]), MultiValueDict({"to": ["ann", SECRET]})]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "cause"),
+    [
+        (datetime, NaTType(1, 1, 1), "x is a NaTType that has no date between the years 1 and 9999"),
+        (datetime | None, NaTType(1, 1, 1), "pass None for a missing value"),
+        (Any, {"at": [NaTType(1, 1, 1)]}, "is a NaTType"),
+        (datetime, Timestamp(1972, 1, 1), "x is a Timestamp that has no date"),
+        *((annotation, form, "has several values for one key") for form in FORMS for annotation in (Any, dict[str, str] | None)),
+        (Any, SimpleCookie(f"session={SECRET}"), "is a Morsel, whose value would be lost"),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_an_instance_of_a_subclass_is_refused_if_its_content_would_be_lost(annotation: Any, value: Any, cause: str) -> None:
+    with pytest.raises(ArgumentError, match=cause) as raised:
+        received(annotation, value)
+    assert SECRET not in str(raised.value)
+
+
+class RepeatingItems(dict):
+    """As the forms of aiohttp and WebOb."""
+
+    def items(self):
+        return TWO
+
+
+@pytest.mark.parametrize("form", [*FORMS, FormData(TWO), RepeatingItems(TWO)], ids=lambda form: type(form).__name__)
+def test_a_form_with_a_repeated_field_is_no_payload_for_a_push_by_name(form: Any) -> None:
+    queue = Queue()
+    with queue.fake() as pushed:
+        with pytest.raises(ArgumentError, match=r"payload .* has several values for one key"):
+            queue.push_named(None, "a", form)
+        queue.push_named(None, "a", FormData(TWO[:1]))
+    assert [dict(job.arguments) for job in pushed] == [{"to": "ann"}]
 
 
 def test_times_travel_while_a_test_holds_the_clock() -> None:
