@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
 from ..errors import OptionError
 from .backoff import Backoff, Exponential, seconds
 from .middleware import Around
-from .own_headers import TIMEOUT_HEADER
+from .own_headers import TIMEOUT_HEADER, without_own_headers
 from .signature import signature_of
 
 if TYPE_CHECKING:
@@ -183,7 +183,8 @@ def _check_headers(value: object, name: str) -> Mapping[str, str]:
         raise _refusal(name, "a mapping of text to text", value, Mapping)
     if sum(len(text.encode()) for text in texts) > HEADERS_LENGTH:
         raise OptionError(f"{name} must have at most {HEADERS_LENGTH} bytes")
-    return dict(value)  # type: ignore[call-overload, no-any-return]  # a Mapping
+    # A caller may forward the headers of a request or a message, which must not steer the job.
+    return without_own_headers(value)  # type: ignore[arg-type]  # a Mapping
 
 
 def _check_backoff(value: Any, name: str) -> Any:

@@ -12,8 +12,9 @@ import pytest
 from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import ArgumentError, Job, JobContext, NotConfigured, Queue, RegistrationError
+from sqlqueue import ArgumentError, Job, JobContext, NotConfigured, Queue, RegistrationError, chain
 from sqlqueue.events import JobProcessing, JobPushing
+from sqlqueue.relay import RedisStreams
 from tests.support.internals import from_json, registry_of
 from tests.support.workers import jobs, push, work_off
 
@@ -156,3 +157,40 @@ def test_a_push_that_is_refused_has_asked_nobody_twice() -> None:
     with pytest.raises(NotConfigured), queue.begin():
         pass
     assert calls == []
+
+
+HIDDEN = {"sqlqueue-timeout": "0.05", "sqlqueue-faults": "{}", "sqlqueue-callback-of": "1", "sqlqueue-failure-of": "1"}
+OTHERS = {"tenant": "north", "sqlqueue-tenant": "north", "Sqlqueue-Timeout": "0.05"}
+
+
+@pytest.mark.parametrize("way", ["options", "name", "bulk", "link", "schedule", "decorator", "route", "fill", "relay"])
+def test_hidden_headers_are_dropped_from_those_of_a_caller(queue: Queue, observer: Engine, way: str) -> None:
+    forwarded = HIDDEN | OTHERS
+    job = queue.job(name="a", headers=forwarded if way == "decorator" else None)(lambda: None)
+    bound = job.options(headers=forwarded).bind()
+    with queue.begin() as session:
+        if way == "route":
+            queue.route("a", headers=forwarded)
+        elif way == "fill":
+            queue.headers.fill(lambda name: forwarded)
+        {
+            "options": lambda: bound.push(session),
+            "name": lambda: queue.push_named(session, "a", {}, headers=forwarded),
+            "bulk": lambda: queue.push_many(session, [bound, bound]),
+            "link": lambda: chain(job.bind(), bound).push(session),
+            "schedule": lambda: queue.schedules.set(session, "often", bound, every=60),
+            "relay": lambda: queue.relay("out", RedisStreams("redis://broker.invalid")).push(session, "topic", 1, headers=forwarded),
+        }.get(way, lambda: job.push(session))()
+    if way == "link":
+        queue.complete(queue.claim()[0])
+    elif way == "schedule":
+        queue.schedules.run("often")
+    stored = headers_of(observer, queue)[0]
+    assert {name: value for name, value in stored.items() if not name.startswith("schedule")} == OTHERS
+
+
+def test_the_timeout_of_a_push_is_stored_beside_forwarded_and_filled_headers(queue: Queue, observer: Engine) -> None:
+    queue.headers.fill(lambda name: HIDDEN | OTHERS)
+    queue.job(name="a")(lambda: None)
+    push(queue, "a", headers=HIDDEN, timeout=30)
+    assert headers_of(observer, queue) == [OTHERS | {"sqlqueue-timeout": "30.000000"}]
