@@ -8,7 +8,7 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import replace
 
-from .._jobs.backoff import seconds
+from .._jobs.backoff import InvalidDelay, read_delay
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason, chain, one_line
 from .._jobs.faults import retry_for_free, use_attempt
@@ -18,6 +18,8 @@ from .._jobs.registry import Registry
 from ..errors import JobTimeout, StaleDelivery
 
 __all__ = ["judge_error"]
+
+ALWAYS_RETRIED = (Retry, Release, InvalidDelay, StaleDelivery)
 
 
 def judge_error(
@@ -49,7 +51,7 @@ def judge_error(
         reason, is_final, fault = Reason.TIMED_OUT, bool(options.fail_on_timeout) and not issubclass(kind, Retry), None
     else:
         reason = Reason.EXCEPTION
-        is_final = is_handlers and options.retry_on is not None and not _is_one_of(error, (*options.retry_on, Retry, StaleDelivery))
+        is_final = is_handlers and options.retry_on is not None and not _is_one_of(error, (*options.retry_on, *ALWAYS_RETRIED))
     failure = Failure.from_exception(error, reason, with_message=not is_sensitive)
     if (origin := cause_of(error)) is not error:
         failure = replace(Failure.from_exception(origin, reason, with_message=not is_sensitive), traceback=failure.traceback)
@@ -60,7 +62,7 @@ def judge_error(
 
 def _asked_delay(error: BaseException) -> float | None:
     with contextlib.suppress(BaseException):  # a delay that was changed to nonsense is a failure like any other
-        return seconds(error.delay, "delay")  # type: ignore[attr-defined]
+        return read_delay(error.delay)  # type: ignore[attr-defined]
     return None
 
 

@@ -7,14 +7,18 @@ from __future__ import annotations
 import contextlib
 import logging
 import random
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, timedelta
+from decimal import Decimal
+from numbers import Real
 from typing import TypeAlias
 
 from ..errors import OptionError
+from .parsing import parse_duration
 
-__all__ = ["Backoff", "Exponential", "Fixed", "Steps", "delay_after", "seconds"]
+__all__ = ["Backoff", "Exponential", "Fixed", "InvalidDelay", "Steps", "delay_after", "read_delay", "seconds"]
 
 Backoff: TypeAlias = Callable[[int], float | int | timedelta]
 """
@@ -42,6 +46,38 @@ def seconds(value: object, name: str, *, minimum: float = 0, maximum: float = _L
     if not minimum <= value <= maximum:
         raise OptionError(f"{name} must be between {minimum:g} and {maximum:g} seconds")
     return float(value)
+
+
+class InvalidDelay(OptionError):
+    """
+    A delay that cannot be read. Its job has asked to run again, so it is retried whatever `retry_on` says.
+    """
+
+
+def read_delay(value: object) -> float:
+    """
+    Read a delay that was computed at run time, or taken from a header such as Retry-After. A time that has passed means now.
+    """
+    try:
+        if isinstance(value, str | bytes):
+            value = _parse_delay(value if isinstance(value, str) else value.decode())
+        elif isinstance(value, timedelta):
+            value = value.total_seconds()
+        if isinstance(value, Real | Decimal) and not isinstance(value, bool):
+            value = max(float(value), 0.0)  # NaN stays
+        return seconds(value, "delay")
+    except (ValueError, OverflowError):
+        kind = "a number of seconds, a timedelta or a Retry-After header"
+        raise InvalidDelay(f"delay must be {kind}, and at most 100 years; this {type(value).__name__} is not") from None
+
+
+def _parse_delay(text: str) -> float:
+    with contextlib.suppress(OptionError):
+        return parse_duration(text, "delay")
+    from email.utils import parsedate_to_datetime  # slow to import
+
+    date = parsedate_to_datetime(text)
+    return date.replace(tzinfo=date.tzinfo or UTC).timestamp() - time.time()
 
 
 def _set(policy: object, name: str, value: object) -> None:

@@ -24,7 +24,7 @@ from .outcomes import Discard, Fail, Release, Retry
 if TYPE_CHECKING:
     from .context import CallNext, JobContext, Layer
 
-__all__ = ["Around", "call_layer", "call_layer_async", "is_async_layer", "raise_outcome", "wrap"]
+__all__ = ["Around", "call_layer", "call_layer_async", "is_async_layer", "raise_grouped_outcome", "raise_outcome", "wrap"]
 
 OUTCOMES = (Release, Retry, Fail, Discard)
 UNFINISHED = (CoroutineType, GeneratorType, AsyncGeneratorType)
@@ -109,7 +109,11 @@ def call_layer(layer: Layer, context: JobContext, handler: CallNext) -> Any:
     Call one middleware around the rest.
     """
     _is_awaited.set(False)
-    return raise_outcome(layer(context, _CallNext(handler)))
+    try:
+        return raise_outcome(layer(context, _CallNext(handler)))
+    except BaseExceptionGroup as group:
+        raise_grouped_outcome(group)
+        raise
 
 
 async def call_layer_async(layer: Layer, context: JobContext, handler: CallNext) -> Any:
@@ -127,7 +131,11 @@ async def call_layer_async(layer: Layer, context: JobContext, handler: CallNext)
             has_ended = True
 
     call_next = _CallNext(call_handler)
-    result = raise_outcome(await layer(context, call_next))
+    try:
+        result = raise_outcome(await layer(context, call_next))
+    except BaseExceptionGroup as group:
+        raise_grouped_outcome(group)
+        raise
     if call_next.called and not has_ended:  # a job that has not run must not count as done
         raise RuntimeError("the middleware returned before the end of call_next(): it has to await it")
     return result
@@ -166,3 +174,32 @@ def raise_outcome(result: Any) -> Any:
             result.close()
         raise TypeError(f"the job returned a {kind.__name__} that nobody runs: its work has not been done")
     return result
+
+
+def raise_grouped_outcome(error: BaseException) -> None:
+    """
+    Raise the outcome that a TaskGroup has wrapped, unless the group holds anything else. Of several of one kind, the longest delay wins.
+    """
+    if (outcome := _sole_outcome(error)) is not None:
+        context = outcome.__context__
+        try:
+            raise outcome
+        finally:
+            outcome.__context__ = context  # the error that a Retry records, which raising has replaced by the group
+
+
+def _sole_outcome(error: BaseException) -> BaseException | None:
+    if issubclass(type(error), BaseExceptionGroup):
+        with contextlib.suppress(BaseException):  # a stranger's attributes may do anything
+            members = list(_leaves(error))
+            if any(all(issubclass(type(member), kind) for member in members) for kind in OUTCOMES):
+                return max(members, key=lambda member: getattr(member, "delay", None) or 0)
+    return None
+
+
+def _leaves(error: BaseException) -> Iterator[BaseException]:
+    if isinstance(error, BaseExceptionGroup):
+        for member in error.exceptions:
+            yield from _leaves(member)
+    else:
+        yield error

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from enum import StrEnum
 
-from .backoff import seconds
+from .backoff import read_delay
 from .delivery import Delivery
 from .failure import Failure, Reason, one_line
 
@@ -34,11 +34,11 @@ class Release(Exception):
     rolled back.
 
     Args:
-        delay: seconds or a timedelta until the job is due again.
+        delay: seconds or a timedelta until the job is due again, or the value of a Retry-After header. A negative one means now.
     """
 
-    def __init__(self, delay: float | timedelta = 0) -> None:
-        self.delay: float = seconds(delay, "delay")
+    def __init__(self, delay: float | timedelta | str = 0) -> None:
+        self.delay: float = read_delay(delay)
         super().__init__(f"released by its handler for {self.delay:g} s")
 
 
@@ -50,11 +50,11 @@ class Retry(Exception):
     With `raise Retry(delay=60) from error`, or inside an `except` block, that error is the one that is recorded.
 
     Args:
-        delay: seconds or a timedelta until the next attempt. Without it, the job's backoff applies.
+        delay: until the next attempt, as for `Release`. Without it, the job's backoff applies.
     """
 
-    def __init__(self, delay: float | timedelta | None = None) -> None:
-        self.delay: float | None = None if delay is None else seconds(delay, "delay")
+    def __init__(self, delay: float | timedelta | str | None = None) -> None:
+        self.delay: float | None = None if delay is None else read_delay(delay)
         super().__init__("its handler has asked for another attempt")
 
 

@@ -5,12 +5,14 @@
 import asyncio
 import time
 from datetime import timedelta
+from decimal import Decimal
 from typing import Annotated
 
 import pytest
+from freezegun import freeze_time
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fixed, JobContext, OptionError, Queue, Reason, Retry, Sensitive
+from sqlqueue import Fixed, JobContext, OptionError, Queue, Reason, Release, Retry, Sensitive
 from sqlqueue.middleware import FailOn, ThrottlesExceptions
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.producers import Order, make_orders, order_ids
@@ -181,6 +183,40 @@ def test_retry_on_takes_only_exception_classes(value):
         Queue().job(retry_on=value)
 
 
-def test_a_delay_is_checked():
-    with pytest.raises(OptionError, match="delay"):
-        Retry(-1)
+@pytest.mark.parametrize("kind", [Retry, Release])
+@pytest.mark.parametrize(
+    ("delay", "seconds"),
+    [
+        (-0.2, 0),
+        (timedelta(seconds=-1), 0),
+        ("-1", 0),
+        ("Sun, 06 Nov 1994 08:49:37 GMT", 0),
+        (" 3600 ", 3600),
+        (b"3600", 3600),
+        ("6m0s", 360),
+        (Decimal("1.5"), 1.5),
+    ],
+)
+def test_a_delay_may_have_passed_or_come_from_a_header(kind, delay, seconds):
+    assert kind(delay).delay == seconds
+
+
+def test_a_date_in_a_header_is_waited_for():
+    with freeze_time("2026-01-31 12:00:00"):
+        assert Retry("Sat, 31 Jan 2026 13:00:00 GMT").delay == Retry("Sat Jan 31 13:00:00 2026").delay == 3600
+
+
+@on_sqlite
+@pytest.mark.parametrize(("delay", "counts"), [(-0.2, {"retrying": 4, "failed": 1}), ("3600", {"retrying": 1})])
+def test_such_a_delay_is_obeyed_with_retry_on(queue, delay, counts):
+    queue.job(name="pay", retry_on=KeyError, backoff=Fixed(60))(lambda: unreachable(delay)).enqueue_now()
+    assert queue.drain().counts == counts
+
+
+@on_sqlite
+@pytest.mark.parametrize("kind", [Retry, Release])
+@pytest.mark.parametrize("delay", ["soon", "", float("nan"), 10**400, True, Decimal("sNaN")], ids=lambda delay: str(delay)[:5])
+def test_an_unreadable_delay_is_named_and_retried_whatever_retry_on_says(queue, kind, delay):
+    queue.job(name="pay", retry_on=KeyError)(lambda: kind(delay)).enqueue_now()
+    [run] = queue.drain()
+    assert (run.status, isinstance(run.error, OptionError), str(run.error)[:10]) == ("retrying", True, "delay must")
