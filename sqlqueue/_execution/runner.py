@@ -29,7 +29,7 @@ from .._jobs.context import CallNext, Layer, context_of, make_current
 from .._jobs.failure import chain, forget_variables, shortened
 from .._jobs.faults import blame, judge_undecrypted
 from .._jobs.findings import Fault
-from .._jobs.middleware import raise_outcome, wrap
+from .._jobs.middleware import raise_grouped_outcome, raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
 from .._jobs.own_headers import CHECKPOINT_HEADER
 from .._jobs.registry import Registry
@@ -47,6 +47,7 @@ from .adapters import adapted, await_on
 from .checkpoints import Halted, load_cursor, raise_if_halted
 from .errors import judge_error
 from .event_loop import HandlerLoop, is_cancelled_with_host
+from .gevent_timeouts import GreenletWatch, threads_are_greenlets
 from .greenlets import await_only, greenlet_spawn
 from .handler_sessions import HandlerSession, SessionType
 from .lifespan import REOPEN_PAUSE, Lifespan
@@ -268,13 +269,15 @@ class _Call:
         try:
             if self._timeout is None:
                 return self._checked(handler())
-            self._watch = watch = ThreadWatch(self._timeouts, self._timeout, self._delivery)
+            kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
+            self._watch = watch = kind(self._timeouts, self._timeout, self._delivery)
             run.shielded = watch.shielded
             return self._checked(watch.run(handler))
         except BaseException as error:
             self._has_raised = not issubclass(type(error), Discard)
             self._excuse_lack_of_connection(error)
             raise_if_halted(run, error)
+            raise_grouped_outcome(error)
             raise
 
     async def _call_async(self, handler: Callable[..., Any]) -> Any:
@@ -288,6 +291,7 @@ class _Call:
             self._has_raised = not issubclass(type(error), Discard | asyncio.CancelledError)
             self._excuse_lack_of_connection(error)
             raise_if_halted(self._run, error)
+            raise_grouped_outcome(error)
             raise
 
     def _commit_page(self, commit: CommitPage, operation: Callable[[Any, Any], object]) -> None:

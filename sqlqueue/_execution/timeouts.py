@@ -24,7 +24,7 @@ from ..errors import JobTimeout
 if TYPE_CHECKING:
     from .._jobs.delivery import Delivery
 
-__all__ = ["AsyncWatch", "ThreadWatch", "Timeouts", "Watch"]
+__all__ = ["BUSY_PAUSE", "AsyncWatch", "ThreadWatch", "Timeouts", "Watch", "frames_from", "places"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -134,7 +134,7 @@ class ThreadWatch(Watch):
         return self.fired
 
     def stack(self) -> str:
-        return _places(_frames_of_thread(self._thread))
+        return places(_frames_of_thread(self._thread))
 
     def _finish(self) -> None:
         """
@@ -166,12 +166,16 @@ class AsyncWatch(Watch):
         """
         self._thread, self._task, self._work = threading.get_ident(), asyncio.current_task(), work
         self.start()
-        timeout = asyncio.timeout(self.seconds)
+        timeout, was_cancelled = asyncio.timeout(self.seconds), False
         try:
             async with timeout:
-                return await work
+                try:
+                    return await work
+                except asyncio.CancelledError:
+                    was_cancelled = True  # Python 3.11.2 does not make this the cause of its TimeoutError
+                    raise
         except TimeoutError as error:
-            if timeout.expired() and isinstance(error.__cause__, asyncio.CancelledError):
+            if timeout.expired() and (was_cancelled or isinstance(error.__cause__, asyncio.CancelledError)):
                 raise JobTimeout(self.text) from error
             raise
         finally:
@@ -184,8 +188,8 @@ class AsyncWatch(Watch):
 
     def stack(self) -> str:
         if self._task is not None and self._task is asyncio.current_task(self._task.get_loop()):  # it blocks the loop
-            return _places(_frames_of_thread(self._thread))
-        return _places(reversed(list(_frames_of_coroutine(self._work))))
+            return places(_frames_of_thread(self._thread))
+        return places(reversed(list(_frames_of_coroutine(self._work))))
 
 
 class Timeouts:
@@ -292,7 +296,10 @@ def _set_async_exception(thread: int, kind: type[BaseException]) -> None:
 
 
 def _frames_of_thread(thread: int) -> Iterator[FrameType]:
-    frame = sys._current_frames().get(thread)  # noqa: SLF001  # documented by Python
+    return frames_from(sys._current_frames().get(thread))  # noqa: SLF001  # documented by Python
+
+
+def frames_from(frame: FrameType | None) -> Iterator[FrameType]:
     while frame is not None:
         yield frame
         frame = frame.f_back
@@ -304,7 +311,7 @@ def _frames_of_coroutine(work: Any) -> Iterator[FrameType]:
         work = work.cr_await
 
 
-def _places(frames: Iterable[FrameType]) -> str:
+def places(frames: Iterable[FrameType]) -> str:
     """
     The places of frames in the code, the innermost first.
     """

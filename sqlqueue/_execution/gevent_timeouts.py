@@ -1,0 +1,74 @@
+"""
+Timeouts after gevent's `patch_all()`, when the worker's threads are greenlets, in which Python cannot raise an exception.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from typing import Any, ParamSpec, TypeVar
+
+from ..errors import JobTimeout
+from .timeouts import BUSY_PAUSE, Watch, frames_from, places
+
+__all__ = ["GreenletWatch", "threads_are_greenlets"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def threads_are_greenlets() -> bool:
+    return "gevent.monkey" in sys.modules and bool(sys.modules["gevent.monkey"].is_module_patched("threading"))
+
+
+class GreenletWatch(Watch):
+    """
+    Raises JobTimeout in the greenlet of a handler, once, where it waits.
+    """
+
+    def run(self, call: Callable[[], T]) -> T:
+        self._gevent: Any = sys.modules["gevent"]
+        self._greenlet, self._loop = self._gevent.getcurrent(), self._gevent.get_hub().loop
+        self._may_raise, self._shields = True, 0
+        self.start()
+        try:
+            return call()
+        finally:
+            self._may_raise = False
+            self.stop()
+
+    def shielded(self, call: Callable[P, T]) -> Callable[P, T]:
+        """
+        Return a function that makes a call without an interruption, for our own work in the handler's greenlet.
+        """
+
+        def call_shielded(*args: P.args, **kwargs: P.kwargs) -> T:
+            if self._gevent.getcurrent() is not self._greenlet:
+                return call(*args, **kwargs)
+            time.sleep(0)  # let the clock be watched: the handler may wait nowhere else
+            if self.fired and self._may_raise and not self._shields:
+                self._may_raise = False
+                raise JobTimeout(self.text)
+            self._shields += 1
+            try:
+                return call(*args, **kwargs)
+            finally:
+                self._shields -= 1
+
+        return call_shielded
+
+    def interrupt(self) -> bool:
+        self.fired = True
+        self._loop.run_callback_threadsafe(self._throw)  # only the hub may switch to another greenlet
+        return True
+
+    def stack(self) -> str:
+        return places(frames_from(self._greenlet.gr_frame))
+
+    def _throw(self) -> None:
+        if self._may_raise and self._shields:
+            self._loop.timer(BUSY_PAUSE).start(self._throw)
+        elif self._may_raise:
+            self._may_raise = False
+            self._greenlet.throw(JobTimeout(self.text))
