@@ -22,7 +22,7 @@ from .._database.schema import Tables
 from .._jobs.outcomes import Discard
 from .._telemetry.logs import log
 
-__all__ = ["LocalWakeups", "OpenTransaction", "follow_transaction", "following", "open_transaction"]
+__all__ = ["LocalWakeups", "OpenTransaction", "calling_line", "follow_transaction", "following", "open_transaction"]
 
 Action = Callable[[], object]
 
@@ -59,7 +59,7 @@ class OpenTransaction:
         Note a push.
         """
         if not self.pushes:
-            self._first, self._place = name, _calling_line()
+            self._first, self._place = name, calling_line()
             self._error_at_push = id(sys.exception())
         self.pushes.append(after_commit)
 
@@ -72,13 +72,22 @@ class OpenTransaction:
                 if action is not None:
                     action()
 
-    def forgotten(self) -> None:
+    def closed(self) -> None:
         """
-        Warn of pushes that were neither committed nor rolled back.
+        The session was closed without a commit or rollback. If an error since the push is the reason, that says more than a warning.
         """
         error = sys.exception()
-        if not self.pushes or not (error is None or id(error) == self._error_at_push or issubclass(type(error), Discard)):
-            return  # an error since the push is the reason, and it says more
+        if error is None or id(error) == self._error_at_push or issubclass(type(error), Discard | GeneratorExit):
+            self.ending()
+        else:
+            self.ending.detach()
+
+    def forgotten(self) -> None:
+        """
+        Warn of pushes that were neither committed nor rolled back. The garbage collector may call it in the middle of any code.
+        """
+        if not self.pushes:
+            return
         others = len(self.pushes) - 1
         log.warning(
             "job %s was pushed at %s%s, but never committed, so it will not run: its session has ended without session.commit()",
@@ -132,7 +141,7 @@ def follow_transaction(
     return opened
 
 
-def _calling_line() -> str:
+def calling_line() -> str:
     """
     The line of the application that has called this library.
     """
@@ -184,7 +193,7 @@ def _after_rollback(session: Session) -> None:
 @event.listens_for(Session, "after_transaction_end")
 def _after_end(session: Session, transaction: SessionTransaction) -> None:
     if (opened := _open.pop(transaction, None)) is not None:
-        opened.ending()
+        opened.closed()
 
 
 def _forget(session: Session) -> OpenTransaction | None:

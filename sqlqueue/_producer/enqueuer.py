@@ -23,6 +23,7 @@ from .._jobs.job import Pushable, Pushed
 from .._jobs.workflows import Workflow, shards_in, with_shard
 from ..errors import LockTimeout, NotTransactional, OptionError
 from .after_commit import OpenTransaction, following
+from .late_pushes import mark_closed_sessions, refuse_if_ended, warn_if_closed
 from .run_sessions import RunSessions, sessions_of
 
 __all__ = ["CurrentSession", "Enqueuer", "check_current_session"]
@@ -53,9 +54,23 @@ class Enqueuer:
     """
 
     def __init__(self, database: QueueDatabase, is_faked: Callable[[], bool]) -> None:
-        self.current_session: CurrentSession | None = None
+        self._current_session: CurrentSession | None = None
+        self._warns_if_closed = False
         self._database = database
         self._is_faked = is_faked
+
+    @property
+    def current_session(self) -> CurrentSession | None:
+        return self._current_session
+
+    @current_session.setter
+    def current_session(self, source: CurrentSession | None) -> None:
+        self._current_session = source
+        # A scoped_session hands a closed session to the next request on purpose.
+        is_scoped = isinstance(source, scoped_session) or is_async_instance(source, "async_scoped_session")
+        self._warns_if_closed = source is not None and not is_scoped
+        if self._warns_if_closed:
+            mark_closed_sessions()
 
     def enqueue(self, work: Pushable, /) -> Pushed:
         session, follow = self._session("enqueue")
@@ -77,8 +92,14 @@ class Enqueuer:
         handler = self._handler_session(sessions)
         session = self._current(method) if handler is None else handler
         if not self._is_faked():
-            check_session(session, method)
+            try:
+                check_session(session, method)
+            except TypeError as error:  # the listeners of an AsyncSession cannot await
+                refuse_if_ended(session, error)
+                raise
         own: Any = sync_session(session) or getattr(session, "sync_connection", session)
+        if self._warns_if_closed and handler is None and issubclass(type(own), Session):
+            warn_if_closed(own, method)
         if sessions is None or handler is not None or not issubclass(type(own), Session | sa.Connection):  # by type, because of mocks
             return session, lambda: None
         return session, partial(sessions.follow, own)
@@ -102,11 +123,11 @@ class Enqueuer:
             NotTransactional: there is no current session.
         """
         cause = None
-        if self.current_session is None:
+        if self._current_session is None:
             why = "this queue has no current_session"
         else:
             try:  # outside of a request, a context variable raises LookupError and Flask raises RuntimeError
-                session: Any = self.current_session()
+                session: Any = self._current_session()
                 if issubclass(type(session), scoped_session) or is_async_instance(session, "async_scoped_session"):
                     session = session()
             except Exception as error:

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 import sqlalchemy as sa
-from sqlalchemy.exc import StatementError
+from sqlalchemy.exc import InvalidRequestError, PendingRollbackError, StatementError
 from sqlalchemy.orm import Session, scoped_session
 
 from .._arguments.annotations import is_event_class
@@ -38,14 +38,16 @@ from .._lifecycle.deleting import delete_job
 from .._lifecycle.enqueue import Written, enqueue
 from .._telemetry import tracing
 from .._telemetry.event_bus import Listeners
+from .._telemetry.logs import log
 from .._unique.taking import is_taken, take_once
 from .._workflows.chains import check_stored_size
 from .._workflows.counts import Change, append_changes
 from .._workflows.nesting import check_may_add
-from ..errors import ArgumentError, OptionError, UnknownJob
+from ..errors import ArgumentError, OptionError, RegistrationError, UnknownJob
 from ..events import Event, JobCommitted, JobPushed, JobPushing
-from .after_commit import LocalWakeups, OpenTransaction, follow_transaction, open_transaction
+from .after_commit import LocalWakeups, OpenTransaction, calling_line, follow_transaction, open_transaction
 from .enqueuer import Enqueuer
+from .late_pushes import refuse_if_ended
 
 if TYPE_CHECKING:
     from .._jobs.session_types import AnyAsyncSession
@@ -124,7 +126,12 @@ class Pusher:
         """
         if self.shard is not None:
             find_shard(self._database, session, [self.shard], method)
-        return producer_connection(session, self._tables, method, self.shard)
+        try:
+            return producer_connection(session, self._tables, method, self.shard)
+        except InvalidRequestError as error:
+            if not isinstance(error, PendingRollbackError):  # which names the error of the flush
+                refuse_if_ended(session, error)
+            raise
 
     @contextmanager
     def intercepted_by(self, interceptor: Interceptor) -> Iterator[None]:
@@ -174,7 +181,20 @@ class Pusher:
         if not isinstance(payload, Mapping):
             raise ArgumentError(f"payload must be a dict of argument names and JSON values, got {type(payload).__name__}")
         job = BoundJob(name, to_json(encode_untyped(payload)), self.registry.push_options(name, PushOptions.of(options)), self)
+        if self.registry.knows(name):
+            self._warn_if_unfit(job)
         return self._encrypted(job, self.registry.may_show(name)) if self.registry.keyring else job
+
+    def _warn_if_unfit(self, job: BoundJob) -> None:
+        """
+        It is no error, because the workers may have newer code than this process.
+        """
+        try:
+            self.registry.find(job.name).signature.decode(from_json(job.payload))
+        except RegistrationError:  # its annotations cannot be resolved here
+            pass
+        except ArgumentError as error:
+            log.warning("job %s is pushed by name at %s, but will fail on workers with this code: %s", job.name, calling_line(), str(error))
 
     def bind_event(self, event: object, required: bool) -> list[BoundJob]:
         """

@@ -66,6 +66,69 @@ def test_a_job_commits_and_rolls_back_with_the_current_session(queue, observer, 
 
 
 @pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("end", ["commit", "rollback"])
+@pytest.mark.parametrize("has_pushed", [False, True])
+def test_an_enqueue_in_a_listener_after_the_transaction_names_enqueue_now(queue, observer, scoped, mail, end, has_pushed):
+    def listener(session):
+        for push in (lambda: mail.enqueue(2), lambda: queue.push_many(session, [mail.bind(2)])):
+            with pytest.raises(NotTransactional, match=r"after_commit.*enqueue_now"):
+                push()
+        mail.enqueue_now(3)
+
+    sa.event.listen(scoped(), f"after_{end}", listener)
+    mail.enqueue(1) if has_pushed else scoped.connection()
+    getattr(scoped, end)()
+    assert [row.payload for row in jobs(observer, queue)] == ['{"number":1}'] * (has_pushed and end == "commit") + ['{"number":3}']
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.drivers(ASYNC_DRIVERS)
+async def test_an_asynchronous_session_that_has_ended_names_enqueue_now(queue, engine, async_engine, mail, caplog):
+    queue.configure(engine, current_session=lambda: session)
+    async with AsyncSession(async_engine) as session:
+        sa.event.listen(session.sync_session, "after_commit", lambda _: mail.enqueue(1), once=True)
+        with pytest.raises(NotTransactional, match=r"after_commit.*enqueue_now"):
+            await session.commit()
+    await mail.enqueue_async(1)
+    await session.rollback()
+    assert ["enqueue_now_async()" in message for message in caplog.messages] == [True]
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("before", ["nothing", "commit", "query after the close"])
+def test_an_enqueue_in_a_closed_session_warns_at_once(queue, engine, observer, mail, caplog, before):
+    queue.configure(engine, current_session=lambda: session)
+    with Session(engine) as session:
+        if before == "commit":
+            session.connection()
+            session.commit()
+    if before == "query after the close":
+        session.connection()
+    mail.enqueue(1)
+    (message,) = caplog.messages
+    assert all(part in message for part in (__file__, "closed", "enqueue_now()"))
+    session.commit()  # SQLAlchemy allows it, so the job is not refused
+    session.close()
+    mail.enqueue(2)
+    session.commit()
+    assert (len(jobs(observer, queue)), len(caplog.messages)) == (2, 1)
+
+
+@pytest.mark.databases("sqlite")
+def test_a_closed_session_that_is_used_again_on_purpose_gets_no_warning(queue, engine, scoped, mail, caplog):
+    session = Session(engine)
+    queue.configure(engine, current_session=lambda: session)
+    session.close()
+    with session.begin():
+        mail.enqueue(1)
+    queue.configure(engine, current_session=scoped)
+    scoped.close()
+    mail.enqueue(2)
+    scoped.commit()
+    assert caplog.messages == []
+
+
+@pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("kind", ["function", "scoped", "variable", "connection"])
 def test_the_current_session_may_come_from(queue, engine, observer, kind):
     scoped, variable = scoped_session(sessionmaker(engine)), ContextVar("session")

@@ -153,6 +153,34 @@ Queue().push_named(session, "invoices.send", {{}})
     assert f"invoices.send was pushed at {script}:7, but never committed" in ended.stderr
 
 
+@pytest.mark.integration
+@pytest.mark.databases("sqlite")
+def test_a_dropped_session_is_noticed_although_the_collector_interrupts_the_handling_of_an_error(
+    engine: Engine, send: Job[[int], None], caplog: pytest.LogCaptureFixture
+) -> None:
+    send.push(session := Session(engine), 1)
+    try:
+        raise ValueError("of another request")
+    except ValueError:
+        del session
+        gc.collect()
+    (message,) = caplog.messages
+    assert "never committed" in message
+
+
+@pytest.mark.databases("sqlite")
+def test_a_session_in_an_abandoned_generator_is_noticed(engine: Engine, send: Job[[int], None], caplog: pytest.LogCaptureFixture) -> None:
+    def dependency() -> Any:
+        with Session(engine) as session:
+            yield session
+            session.commit()
+
+    send.push(next(sessions := dependency()), 1)
+    del sessions
+    (message,) = caplog.messages
+    assert "never committed" in message
+
+
 # --- with queue.fake() -------------------------------------------------------------------------------------------------
 
 
