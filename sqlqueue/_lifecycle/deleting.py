@@ -18,6 +18,7 @@ from .._jobs.registry import Registry
 from .._unique.freeing import FreedKeys
 from .._unique.taking import KEY_ROUNDS
 from .cancelling import ending_of, reading
+from .late_claims import was_claimed_meanwhile
 from .transition import Transition
 
 __all__ = ["delete_job"]
@@ -33,7 +34,7 @@ def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wa
         return False
     database, jobs, keys = database_of(connection.dialect), tables.jobs.c, tables.keys.c
     database.lock_for_writing(connection, tables)
-    waiting = reading(tables).where(jobs.reserved_until.is_(None))
+    waiting = reading(tables).add_columns(jobs.created_at).where(jobs.reserved_until.is_(None))
     if isinstance(wanted, int):
         finding = waiting.where(jobs.id == wanted)
     else:
@@ -44,6 +45,8 @@ def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wa
         # First without a lock: InnoDB would lock a running job, or for a missing one the gap that all pushes go into.
         while len(tried) < KEY_ROUNDS and (seen := connection.execute(finding).first()) is not None and seen.id not in tried:
             tried.add(seen.id)  # while we wait for its lock, another transaction may give the key to a new job
+            if was_claimed_meanwhile(connection, tables, jobs.id == seen.id, jobs.created_at == seen.created_at):
+                return False
             row = connection.execute(database.lock_by_key(waiting, tables.jobs, wait=True), {"ids": [seen.id]}).first()
             if row is not None and wanted in (row.id, row.unique_key):
                 _Deletion(connection, tables, registry, row.unique_key).remove([ending_of(row, row.priority)])

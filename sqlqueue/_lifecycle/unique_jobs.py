@@ -17,6 +17,7 @@ from .._jobs.job import BoundJob, Pushed
 from .._jobs.workflows import STANDALONE, Membership
 from .._unique.taking import KeyOwner, KeyPolicy, find_owner, is_taken, own_keys, policy_columns, policy_values, reserve_keys, transfer_key
 from .._waiting.turns import note_moved
+from .late_claims import was_claimed_meanwhile
 from .rows import RowKind, insert_job, new_row, row_values
 
 __all__ = ["choose_keys", "insert_unique_job"]
@@ -86,7 +87,7 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
     """
     assert owner.job_id is not None
     policy = KeyPolicy.of(job.options)
-    if owner.waiting and (waiting := _lock_waiting(connection, tables, owner.job_id)):
+    if owner.waiting and (waiting := _lock_waiting(connection, tables, owner.job_id, owner.key)):
         kind, values = row_values(connection, tables, job, owner.key, STANDALONE)
         values |= {"waiting": owner.job_id, "channel": channel_of(connection, tables)}
         result = connection.execute(_update_waiting(tables, kind, wakes, missing_job_columns(connection, tables)), values)
@@ -101,15 +102,16 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
     return Pushed(id, created=True)
 
 
-def _lock_waiting(connection: sa.Connection, tables: Tables, id: int) -> Sequence[str | None]:
+def _lock_waiting(connection: sa.Connection, tables: Tables, id: int, key: str) -> Sequence[str | None]:
     """
     Lock a job if it still waits. A job whose lease has ended does not wait: its worker may yet complete it. Returns nothing if it does not
     wait, otherwise its order key, as far as that was read.
 
     An UPDATE would wait for a claim that is under way. Then it would change nothing and still keep the row of the running job locked,
-    and its lease could not be renewed before the caller commits. That is also why only jobs are locked that were seen waiting: with a
-    snapshot of the caller's that is older than the claim, InnoDB can still lock a running one.
+    and its lease could not be renewed before the caller commits. That is also why only jobs are locked that were seen waiting.
     """
+    if was_claimed_meanwhile(connection, tables, tables.jobs.c.id == id, tables.jobs.c.unique_key == key):
+        return []
     database = database_of(connection.dialect)
     return connection.scalars(_waiting(tables), {"waiting": id}).all() if database.locks_rows else [None]
 

@@ -8,6 +8,8 @@ import pytest
 
 from tests.costs import record
 
+pytestmark = pytest.mark.integration
+
 ADVICE = """
 To see which functions and statements did it: python -m tests.costs --database {name} --compare main
 If a count fell, record it: python -m tests.costs --write
