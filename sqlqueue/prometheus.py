@@ -23,6 +23,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from ._admin.failed_queries import count_failed
 from ._admin.job_queries import QueueStats, oldest_unfinished, queue_stats
+from ._admin.missing_keys import count_waiting_for_keys
 from ._admin.report_cache import Cache
 from ._admin.shards import ask_shards
 from ._database.connections.reporting import OutOfTime, reporting
@@ -179,6 +180,7 @@ class _Queues(Collector):
         blocked = GaugeMetricFamily("sqlqueue_blocked_jobs", "Those of the delayed jobs that wait for another job.", labels=["queue"])
         lag = GaugeMetricFamily("sqlqueue_relay_lag_seconds", "For how long the oldest unconfirmed message has been due.", labels=["name"])
         exact = GaugeMetricFamily("sqlqueue_counts_exact", "0 if counting took too long, so that the numbers of jobs are lower bounds.")
+        keyless = GaugeMetricFamily("sqlqueue_missing_key_jobs", "Jobs that wait because a worker has lacked their encryption key.")
         is_up = 1
         try:
             moment = self._database.now()
@@ -190,6 +192,9 @@ class _Queues(Collector):
                 oldest.add_metric([row.queue], _age(row.oldest_due, moment))
             for name, since in self._oldest_messages():
                 lag.add_metric([name], _age(since, moment))
+            has_waiting = any(row.delayed or row.pending for row in stats.values())
+            count = partial(count_waiting_for_keys, tables=self._database.tables, limit=COUNTED_TO)
+            keyless.add_metric([], self._database.read(count) if has_waiting else 0)
             failures = self._count_failed()
             failed.add_metric([], COUNTED_TO if failures is None else failures)
             exact.add_metric([], are_stats_exact and failures is not None)
@@ -199,7 +204,7 @@ class _Queues(Collector):
             workers.add_metric(["dead"], len(found) - alive)
         except (SQLAlchemyError, SqlQueueError):
             is_up = 0
-        yield from (jobs, blocked, oldest, lag, failed, exact, workers)
+        yield from (jobs, blocked, oldest, lag, keyless, failed, exact, workers)
         yield _up(is_up)
 
     def _count_queued(self) -> tuple[dict[str, QueueStats], bool]:

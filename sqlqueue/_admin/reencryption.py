@@ -23,7 +23,7 @@ from .._jobs.workflows import CALLBACKS, replace_payloads
 from .._unique.taking import is_unheld, kept
 from ..errors import ArgumentError, NotConfigured
 
-__all__ = ["KeyUse", "Reencrypted", "reencrypt"]
+__all__ = ["KeyUse", "Reencrypted", "encrypted_columns", "reencrypt"]
 
 ROWS_PER_STEP = 100
 MAX_PASSES = 3
@@ -73,7 +73,7 @@ def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
     if not registry.keyring:
         raise NotConfigured("the queue has no encryption_keys")
     tables, report = database.tables, Reencrypted()
-    places = database.read(partial(_places, tables=tables))
+    places = database.read(partial(encrypted_columns, tables=tables))
     for _ in range(MAX_PASSES):  # a job may move to a table, or a part of one, that has been read
         report = Reencrypted(before := report.rewritten)
         for columns in places:
@@ -87,7 +87,7 @@ def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
     return report
 
 
-def _places(connection: sa.Connection, tables: Tables) -> list[Sequence[sa.Column[Any]]]:
+def encrypted_columns(connection: sa.Connection, tables: Tables) -> list[Sequence[sa.Column[Any]]]:
     """
     The columns that may need a key, by table. Each table comes before those that its values move to.
     """

@@ -20,7 +20,9 @@ from .serialization import HIDDEN, RESERVED, from_json, to_json
 __all__ = ["KEYED_PREFIX", "Keyring", "MissingKey", "TamperedValue", "is_encrypted"]
 
 ENTRY = "encrypted"
-KEY = re.compile(r"[A-Za-z0-9_-]{43}=?")
+# Quotes come from files of variables and from print(bytes). Splitting a quoted list at its commas leaves a key with only one.
+KEY = re.compile(r"""(?:b?["'])?(?P<digits>[A-Za-z0-9_+/-]+)=?["']?""")
+KEY_DIGITS = 43
 STORED = re.compile(r"(?P<id>[0-9a-f]{16}):(?P<token>[A-Za-z0-9_=-]+)")
 KEYED_PREFIX = "unique-hmac:"
 MAX_KEYS = 10  # a push with unique=True looks for its key under each
@@ -63,12 +65,16 @@ class Keyring:
 
     def encrypt(self, text: str, may_show: Callable[[str], bool]) -> str:
         """
-        Encrypt the arguments that may not be shown. A payload that is encrypted already stays as it is.
+        Encrypt the arguments that may not be shown. A partly encrypted payload that these keys cannot open stays as it is.
         """
         payload = from_json(text)
-        if is_encrypted(payload) or not (secret := [name for name in payload if name != RESERVED and not may_show(name)]):
-            return text
-        return self._encrypt(payload, secret)
+        secret = [name for name in payload if name != RESERVED and not may_show(name)]
+        if not is_encrypted(payload):
+            return self._encrypt(payload, secret) if secret else text
+        if any(payload[name] != HIDDEN for name in secret):
+            with suppress(MissingKey, TamperedValue):  # the caller may be the transaction that fails a job
+                return self.reencrypt(text, may_show)
+        return text
 
     def reencrypt(self, text: str, may_show: Callable[[str], bool]) -> str:
         """
@@ -151,13 +157,27 @@ def _checked(keys: object) -> list[bytes]:
         raise OptionError(f"encryption_keys must be a list of 1 to {MAX_KEYS} keys, or None for no encryption")
     secrets: list[bytes] = []
     for index, key in enumerate(keys):
-        text = key.decode("latin-1") if isinstance(key, bytes) else key
-        if not (isinstance(text, str) and KEY.fullmatch(text := text.strip())):
-            raise OptionError(f"encryption_keys[{index}] must be 32 bytes in URL-safe base64, as Fernet.generate_key() makes them")
-        if (secret := base64.urlsafe_b64decode(text.ljust(44, "="))) in secrets:
+        if (secret := _decoded(key, f"encryption_keys[{index}]")) in secrets:
             raise OptionError(f"encryption_keys[{index}] is the same as encryption_keys[{secrets.index(secret)}]")
         secrets.append(secret)
     return secrets
+
+
+def _decoded(key: object, name: str) -> bytes:
+    text = key.decode("latin-1") if isinstance(key, bytes) else key
+    if not isinstance(text, str):
+        cause = f"is of type {type(key).__name__}"
+    elif not (text := text.strip()):
+        cause = "is empty, perhaps because of a final comma or an unset variable"
+    elif "," in text:
+        cause = "has a comma, so split it into a list"
+    elif (found := KEY.fullmatch(text)) is None:
+        cause = "has a character that base64 does not use, or one in the wrong place"
+    elif len(found["digits"]) != KEY_DIGITS:
+        cause = f"has {len(found['digits'])} characters without its padding, not {KEY_DIGITS}"
+    else:
+        return base64.b64decode(found["digits"].replace("-", "+").replace("_", "/") + "=")
+    raise OptionError(f"{name} {cause}: a key must be 32 bytes in base64, as Fernet.generate_key() makes them")
 
 
 def _derive(secret: bytes, purpose: str, length: int = 32) -> bytes:

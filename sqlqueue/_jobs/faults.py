@@ -17,7 +17,17 @@ from .findings import Fault
 from .outcomes import Fail, Outcome, Status, fail_if_too_late
 from .registry import Registry
 
-__all__ = ["blame", "fault_of", "judge_undecrypted", "refuse", "retry_for_free", "use_attempt", "wait_for_broker", "wait_or_fail"]
+__all__ = [
+    "MISSING_KEY",
+    "blame",
+    "fault_of",
+    "judge_undecrypted",
+    "refuse",
+    "retry_for_free",
+    "use_attempt",
+    "wait_for_broker",
+    "wait_or_fail",
+]
 
 MAX_FREE_RETRIES = 10
 """A handler can cause a conflict or a failover's error every time, for example with a READ ONLY transaction."""
@@ -27,6 +37,7 @@ CONFLICT_BACKOFF = Exponential(base=0.1, cap=2, jitter=0.75)
 CONNECT_BACKOFF = Exponential(base=1, cap=60, jitter=0)
 KEY_BACKOFF = Exponential(base=1, cap=60, jitter=0.25)
 MIN_REFUSED_DELAY, MAX_REFUSED_DELAY = 0.25, 15.0
+MISSING_KEY = "missing encryption key"
 WAIT_REASONS = {
     Fault.UNKNOWN: "failed call of its chunk",
     Fault.CONFLICT: "conflict with another transaction",
@@ -107,7 +118,7 @@ def judge_undecrypted(delivery: Delivery, error: MissingKey | TamperedValue) -> 
     if isinstance(error, TamperedValue):
         return Outcome(Status.FAILED, failure=Failure(Reason.DAMAGED, None, str(error)), note=str(error))
     delivery.learn(key_misses=delivery.findings.key_misses + 1)
-    delivery.wait_reason = "missing encryption key"
+    delivery.wait_reason = MISSING_KEY
     delay = delay_after(KEY_BACKOFF, delivery.findings.key_misses)
     delay = MIN_REFUSED_DELAY if delivery.expires_within(delay) else delay  # another worker may have the key
     log.error("job %d (%s) cannot run here, and is due again in %.1f s: %s", delivery.id, delivery.name, delay, error, job=delivery)

@@ -169,6 +169,7 @@ def tamper(observer, queue, id):
 # --- what is stored
 
 
+@pytest.mark.integration
 def test_no_table_ever_holds_a_sensitive_value(app, got, stored):
     one = app(NEW, keep=86_400)
     expected = one.push_everywhere()
@@ -206,6 +207,49 @@ def test_the_failure_job_of_a_row_from_before_is_encrypted(app, observer):
     before.push(before.fails.bind(1, "s3cret"))
     one.queue.fail(one.queue.claim()[0], "no")
     assert [(row["name"], "s3cret" in row["payload"]) for row in jobs(observer, one.queue)] == [("mourn", False)]
+
+
+@once
+@pytest.mark.parametrize("keys", [(OLD,), (NEW, OLD), (OTHER,)], ids=["same key", "rotated", "key missing"])
+def test_an_argument_that_only_the_failure_job_marks_is_encrypted_beside_the_others(engine, queue, observer, got, keys):
+    def deploy(*keys):
+        made = Queue(engine, encryption_keys=keys)
+
+        @made.job(name="alert")
+        def alert(user: Annotated[Any, Sensitive], token: Secret) -> None:
+            got.append((user, token))
+
+        @made.job(name="late", on_failure=alert, deadline=60)
+        def late(user, token: Secret) -> None: ...
+
+        return made
+
+    with deploy(OLD) as producer, deploy(*keys) as worker, deploy(NEW, OLD) as later:
+        with producer.begin() as session:
+            producer.push_named(session, "late", {"user": UUID(int=7), "token": "s3cret"})
+        Clock(worker).advance(61)
+        worker.claim()
+        [row] = jobs(observer, queue)
+        # Without the key the job still fails, and its arguments are passed on as they are.
+        assert (row["name"], str(UUID(int=7)) in row["payload"], "s3cret" in row["payload"]) == ("alert", OLD not in keys, False)
+        Clock(later).advance(120)
+        later.drain()
+    assert got == [(UUID(int=7), "s3cret")]
+
+
+@once
+def test_a_stored_schedule_pushes_an_argument_encrypted_that_was_marked_after_it_was_stored(app, engine, observer):
+    one = app(NEW)
+    with one.queue.begin() as session:
+        one.queue.schedules.set(session, "stored", one.send.bind(4711, "s3cret"), every=60)
+    with Queue(engine, encryption_keys=[NEW]) as later:
+
+        @later.job(name="send")
+        def send(user: Annotated[int, Sensitive], token: Secret) -> None: ...
+
+        later.schedules.run("stored")
+        assert json.loads(jobs(observer, later)[0]["payload"])["user"] == "(sensitive)"
+        assert later.claim()[0].payload == {"user": 4711, "token": "s3cret"}
 
 
 @once
@@ -263,6 +307,7 @@ def test_a_job_that_another_queue_has_bound_is_encrypted_by_the_one_that_pushes_
     assert got == ["s3cret"]
 
 
+@pytest.mark.integration
 def test_encrypted_rows_are_copied_without_a_key(fresh_database, tmp_path, got):
     source, target = f"sqlite:///{tmp_path}/old.db", fresh_database.url
     for url in (source, target):
@@ -346,12 +391,39 @@ def test_the_testing_kit_sees_the_values(app, got):
 
 
 @pytest.mark.parametrize(
-    "keys", [NEW, [], [NEW[:-2]], [NEW + "A"], ["+" + NEW[1:]], [OLD, "é" + NEW[1:]], [None], [b"\xff" * 44], [NEW, NEW], {NEW}, [""]]
+    "keys", [NEW, [], [NEW[:-2]], [NEW + "A"], ["*" + NEW[1:]], [OLD, "é" + NEW[1:]], [None], [b"\xff" * 44], [NEW, NEW], {NEW}, [""]]
 )
 def test_a_malformed_key_is_refused_at_once_and_not_printed(keys):
     with pytest.raises(OptionError, match=r"^encryption_keys") as raised:
         Queue(encryption_keys=keys)
     assert NEW[2:20] not in "".join(traceback.format_exception(raised.value))
+
+
+@pytest.mark.parametrize(
+    ("keys", "cause"),
+    [
+        (f"{NEW},".split(","), r"\[1\] is empty"),
+        ([f"{NEW},{OLD}"], r"\[0\] has a comma"),
+        (["ab" * 32], r"\[0\] has 64 characters"),
+        (f"['{NEW}']".split(","), r"\[0\] has a character that base64 does not use"),
+        ([None], r"\[0\] is of type NoneType"),
+    ],
+)
+def test_the_refusal_of_a_key_names_the_cause(keys, cause):
+    with pytest.raises(OptionError, match=cause) as raised:
+        Queue(encryption_keys=keys)
+    assert not any(part in str(raised.value) for part in (NEW[2:10], "abab"))
+
+
+@once
+@pytest.mark.parametrize("written", ['"{}"', "'{}'", "b'{}'", ' "{}"\n', '"{}', '{}"', "{}"])
+@pytest.mark.parametrize("encode", [base64.urlsafe_b64encode, base64.b64encode])
+def test_a_key_in_quotes_or_in_standard_base64_is_the_same_key(app, got, written, encode):
+    secret = b"\x6f\xff\xfe\xfb" * 8  # in base64 it starts with b, and has both of the characters that differ
+    sloppy, clean = app(written.format(encode(secret).decode())), app(base64.urlsafe_b64encode(secret))
+    sloppy.push(sloppy.send.bind(1, "s3cret"))
+    clean.queue.drain()
+    assert got == ["s3cret"]
 
 
 @once

@@ -1,0 +1,49 @@
+"""
+Finds stored arguments whose encryption key is gone. Their jobs wait without limit, and each try sets a new due time.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._consumer.leases import find_lanes, in_lane
+from .._database import by_ready_index
+from .._database.schema import Tables
+from .._jobs.faults import MISSING_KEY
+from .reencryption import encrypted_columns
+
+__all__ = ["count_waiting_for_keys", "find_missing_keys"]
+
+TOKEN_START = ":gAAAAA"  # after the id of its key: Fernet's version, and the high bytes of a timestamp
+STORED_ID = re.compile(rf'encrypted\\*":\s*\\*"([0-9a-f]{{16}}){TOKEN_START}')  # in a chain the payload is quoted once more
+MAX_SAMPLES = 100
+
+
+def find_missing_keys(connection: sa.Connection, tables: Tables, known: Sequence[str]) -> set[str]:
+    """
+    The ids of other keys that queued jobs, their workflows and stored schedules need. It reads all of them.
+    """
+    found: set[str] = set()
+    for column in (column for columns in encrypted_columns(connection, tables) for column in columns if column.table is not tables.failed):
+        rest: sa.ColumnElement[Any] = column
+        for id in known:
+            rest = sa.func.replace(rest, f"{id}{TOKEN_START}", "", type_=column.type)
+        for text in connection.scalars(sa.select(column).where(rest.contains(TOKEN_START)).limit(MAX_SAMPLES)):
+            found.update(STORED_ID.findall(str(text)))
+    return found.difference(known)
+
+
+def count_waiting_for_keys(connection: sa.Connection, tables: Tables, limit: int) -> int:
+    """
+    The jobs that a worker has released for lack of their key, among the last `limit` jobs of each lane, where a release puts them.
+    """
+    jobs, count = tables.jobs.c, 0
+    for lane in find_lanes(connection, tables, ()):
+        query = sa.select(jobs.reserved_by).where(*in_lane(tables, lane)).order_by(jobs.available_at.desc()).limit(limit)
+        reason = by_ready_index(query, tables).subquery().c.reserved_by
+        count += connection.execute(sa.select(sa.func.count()).where(reason == f"wait:{MISSING_KEY}")).scalar_one()
+    return count
