@@ -1,20 +1,23 @@
 """
-Finds out whether a server can run a worker at all.
+Checks of the server and the tables, which the start of a worker and `doctor` share.
 """
 
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
 from .._database import ClaimFilter, ErrorKind, database_of, first_line, kind_of
-from .._database.dialects.citus import find_managed_tables
+from .._database.dialects.access_rules import find_exposed_tables, find_hidden_tables
+from .._database.dialects.citus import find_managed_tables, find_unsafe_commits
+from .._database.dialects.id_counters import find_low_counters
 from .._database.schema import Tables
 from .leases import Lease, lease_due
 
-__all__ = ["find_obstacle"]
+__all__ = ["find_obstacle", "find_risks"]
 
 
 def find_obstacle(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
@@ -41,4 +44,15 @@ def find_obstacle(connection: sa.Connection, tables: Tables) -> tuple[str, str] 
         cause = first_line(error)
         remedy = "set binlog_format to ROW or MIXED" if "BINLOG_FORMAT" in cause else "workers need UPDATE and FOR UPDATE SKIP LOCKED"
         return f"the server refuses every claim: {cause}", remedy
-    return None
+    return next(find_hidden_tables(connection, [tables.jobs]), None)
+
+
+def find_risks(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
+    """
+    Yield what may lose, strand or expose work although jobs run, and what to do about it.
+    """
+    if (risk := find_unsafe_commits(connection, tables)) is not None:
+        yield risk
+    yield from find_hidden_tables(connection, [table for table in tables.all if table is not tables.jobs])
+    yield from find_exposed_tables(connection, tables)
+    yield from find_low_counters(connection, tables)

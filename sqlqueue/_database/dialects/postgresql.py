@@ -41,7 +41,6 @@ from .base import (
     table_name,
     text,
 )
-from .citus import find_unsafe_commits
 from .claim_filter import CLAIMED, ClaimFilter
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener
@@ -180,8 +179,6 @@ class PostgreSQL(Database):
         return self.among(column)
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
-        if (risk := find_unsafe_commits(connection, tables)) is not None:
-            yield risk
         level = connection.exec_driver_sql("SELECT reset_val FROM pg_settings WHERE name = 'default_transaction_isolation'").scalar()
         if level == "serializable":
             yield (
