@@ -14,12 +14,13 @@ import sqlalchemy as sa
 
 from .._database import database_of
 from .._database.controls import RESTART, list_controls, set_control
-from .._database.dialects.id_counters import last_id, raise_last_id
+from .._database.dialects.id_counters import highest, highest_references, last_id, raise_last_id
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import existing_columns, has_v3, require_v2, require_v3
 from .._workflows.batches import LAST_BATCH_ID
 from ..errors import SqlQueueError
+from ..migrations._journal import drop_journal, restore_rows
 from .workers import list_workers
 
 __all__ = ["copy_queue"]
@@ -92,6 +93,9 @@ def _begin(connection: sa.Connection, tables: Tables, source: str) -> None:
 
 def _finish(connection: sa.Connection, tables: Tables, controls: Sequence[sa.RowMapping], last_ids: Mapping[sa.Table, int]) -> None:
     _insert(connection, tables.controls, controls)
+    names = tables.jobs.name.removesuffix("jobs"), connection.schema_for_object(tables.jobs)
+    restore_rows(connection, *names)
+    drop_journal(connection.execute, *names)
     for table, id in last_ids.items():
         raise_last_id(connection, table, id)
     highest = max(last_ids[tables.batches], _last_ids(connection, tables)[tables.batches])
@@ -106,13 +110,8 @@ def _last_ids(connection: sa.Connection, tables: Tables) -> dict[sa.Table, int]:
     """
     existing = existing_columns(connection, tables)
     found = {table: last_id(connection, table) for table in existing if table.autoincrement_column is not None}
-    references = {
-        tables.jobs: (tables.failed.c.id, tables.finished.c.id, tables.keys.c.job_id),
-        tables.batches: (tables.failed.c.batch_id, tables.finished.c.batch_id),
-    }
-    for table, columns in references.items():
-        highest = [connection.scalar(sa.select(sa.func.max(column))) for column in columns if column.table in existing]
-        found[table] = max(id for id in (found[table], *highest) if isinstance(id, int))
+    for table, id in (*highest_references(connection, tables).items(), (tables.jobs, highest(connection, tables.keys.c.job_id))):
+        found[table] = max(found[table], id)
     found[tables.batches] = max(found[tables.batches], int(list_controls(connection, tables).get(LAST_BATCH_ID) or 0))
     return found
 

@@ -12,22 +12,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime, timedelta
-from hashlib import blake2b
 from typing import NamedTuple
 
 import sqlalchemy as sa
 
 from .._database import database_of, in_groups, json_rows, now, rows_as_json
 from .._database.schema import EARLIEST, Query, Tables, built_once
+from ..migrations._journal import DIGITS, FORWARDED, OWNER, prefix_of
 
 __all__ = ["FORWARDED", "IDLE", "ONE", "OWNER", "Entry", "Journal", "has_prefix", "lease_runs", "name_of", "prefix_of"]
 
-FORWARDED, OWNER = -(2**62), "journal"
-"""The job id of a forwarded row, and the token of a forwarded slot."""
 ONE = sa.literal_column("1", sa.Integer())  # with a parameter as its LIMIT, PostgreSQL plans each execution anew
 IDLE = 60.0  # seconds without a change after which a key returns to its own row
 KEPT = timedelta(days=1)  # an entry that nobody has deleted
-DIGITS = 18
 MICROSECOND = timedelta(microseconds=1)
 
 
@@ -70,7 +67,7 @@ class Journal:
     def read(self, keys: Iterable[str]) -> None:
         missing = {prefix_of(self._kind, key): key for key in keys if key not in self._entries}
         self._entries |= {key: Entry(key) for key in missing.values()}
-        # Other databases have forwarded rows only from a copy, during which nothing ran.
+        # Other databases have forwarded rows only from a copy by release 0.4, during which nothing ran.
         for group in in_groups(list(missing)) if self._database.walks_dead_rows else ():
             listed = rows_as_json(self._connection.dialect, self._tables.keys, {"key": group})
             rows = self._connection.execute(_newest(self._tables), {"rows": listed}).all()
@@ -111,13 +108,6 @@ class Journal:
 
     def _name(self, key: str, number: int) -> str:
         return name_of(self._kind, key, number)
-
-
-def prefix_of(kind: str, key: str) -> str:
-    """
-    A fixed number of digits, so that the entries of a key are one range in every collation.
-    """
-    return f"{OWNER}:{int.from_bytes(blake2b(f'{kind}:{key}'.encode(), digest_size=16).digest()):039d}"
 
 
 def name_of(kind: str, key: str, number: int) -> str:

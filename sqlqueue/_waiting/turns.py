@@ -116,6 +116,8 @@ class Turns:
                     turn.update(state, is_wanted=state.key in wanted)
 
     def _turn_of(self, row: sa.Row[Any]) -> _Turn:
+        if row.job_id == FORWARDED and not self._database.walks_dead_rows:  # release 0.4 has copied it from PostgreSQL
+            return _Turn(row, NOBODY, True, None, False, 0)
         entry = self._journal[row.key] if row.job_id == FORWARDED else None
         forwards = self._watch.forwards(row.key, entry)
         if entry is None:

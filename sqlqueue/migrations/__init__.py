@@ -13,7 +13,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..errors import OptionError
-from . import _citus, v0, v1, v2, v3
+from . import _citus, _journal, v0, v1, v2, v3
 from ._resumable import Resumable
 
 __all__ = ["VERSION", "downgrade", "find_version", "record_version", "recorded_version", "upgrade"]
@@ -85,6 +85,11 @@ def downgrade(
     if not op.get_context().as_sql:
         (_citus.fire_triggers if after else _citus.drop_triggers)(op.get_bind(), prefix, schema)
     resumable = Resumable(op, schema, is_unused=not after)
+    # Releases for older tables cannot read the journal.
+    if (after or unversioned) and after < 3 <= version and resumable.may_have_column(f"{prefix}turns", "job_id"):
+        if not op.get_context().as_sql:
+            _journal.restore_rows(op.get_bind(), prefix, schema)
+        _journal.drop_journal(op.execute, prefix, schema)
     for step in reversed(_steps(1 if unversioned else after, version)):
         step.downgrade(resumable, prefix, schema)
     if unversioned:

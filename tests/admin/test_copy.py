@@ -15,11 +15,12 @@ import sqlalchemy as sa
 
 from sqlqueue import Fail, Queue, batch, chain
 from tests.cli.test_cli import done, refused
-from tests.cli.test_cli_work import environment, program
+from tests.cli.test_cli_work import environment
 from tests.migrations.test_install import run_script
 from tests.migrations.test_version_2 import create_version_1
 from tests.support.internals import tables_of
 from tests.support.servers import Database
+from tests.support.startup.preloaded import start_python
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.integration
@@ -94,7 +95,7 @@ def test_a_copy_that_is_killed_goes_on(old: Queue, url: str, fresh_database: Dat
     target = fresh_database.url
     done("migrate", "--url", target)
     with Queue(target) as new:
-        copying = subprocess.Popen([*program(), "copy", url, target], env=environment(), stdout=subprocess.DEVNULL)
+        copying = start_python("-m", "sqlqueue", "copy", url, target, env=environment(), stdout=subprocess.DEVNULL)
         eventually(lambda: new.size("default") > 2000)
         copying.send_signal(signal.SIGKILL)
         copying.wait()
