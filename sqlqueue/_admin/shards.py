@@ -1,24 +1,17 @@
 """
-Ask all shards at once, and find out whether two engines lead to the same tables.
+Ask all shards at once.
 """
 
 from __future__ import annotations
 
-import secrets
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-import sqlalchemy as sa
-
-from .._database.queue_database import QueueDatabase
-from .._database.shards import has_row
 from ..errors import UnusableDatabase
-from .workers import deregister_worker, register_worker
 
-__all__ = ["PATIENCE", "ask_shards", "marked"]
+__all__ = ["PATIENCE", "ask_shards"]
 
 T = TypeVar("T")
 PATIENCE = 7.0  # more than a report's own time limits, and less than the 10 s after which Prometheus gives up on a scrape
@@ -44,16 +37,3 @@ def ask_shards(names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T | E
     for thread in threads:
         thread.join(max(until - time.monotonic(), 0))
     return answers.copy()
-
-
-@contextmanager
-def marked(database: QueueDatabase, queues: Sequence[str] = ()) -> Iterator[Callable[[sa.Connection], bool]]:
-    """
-    Keep a row in the table of workers inside the block. Yields a function that says whether a connection sees it.
-    """
-    tables, name = database.tables, f"check:{secrets.token_hex(8)}"  # not a worker's name, which it has on the other shards too
-    database.write(lambda connection: register_worker(connection, tables, name, queues))
-    try:
-        yield lambda connection: has_row(connection, sa.select(tables.workers.c.id).where(tables.workers.c.id == name))
-    finally:
-        database.write(lambda connection: deregister_worker(connection, tables, name))

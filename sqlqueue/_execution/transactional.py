@@ -33,6 +33,7 @@ from .._jobs.outcomes import NotStarted
 from .._lifecycle.in_handler import lock_deliveries, lock_delivery, needs_lock
 from .._runs.handler_run import HandlerRun, Host, Store
 from .._runs.held_job import HeldJob
+from .._telemetry.logs import log
 from ..errors import NotTransactional, StaleDelivery
 from .greenlets import await_only, can_await
 from .handler_sessions import HandlerSession, SessionType, open_within_share
@@ -266,11 +267,12 @@ def _begin(
     """
     opened: HandlerSession | None = None
     tables, delivery, host = database.tables, run.delivery, run.host
+    connection: sa.Connection | None = None
+    is_on_own_connection = host.store is not None and host.test_connection is None
     try:
         opened = open_session()
         connection = _connection_of(opened.sync, tables)
-        is_unknown = database.session_factory is not None and database.likeness(connection) < Likeness.CHECKED
-        if is_unknown and host.store is not None and host.test_connection is None:
+        if is_on_own_connection and database.session_factory is not None and database.likeness(connection) < Likeness.CHECKED:
             _check_destination(connection, database, run)
             opened.sync.rollback()  # or that read would have fixed the handler's snapshot
             connection = _connection_of(opened.sync, tables)
@@ -288,6 +290,10 @@ def _begin(
     except BaseException as error:
         if opened is not None:
             opened.close()
+        # A session that cannot be transactional is a fault of the set-up, which the job outlasts.
+        if connection is None and is_on_own_connection and isinstance(error, NotTransactional):
+            log.error("%s", str(error))  # the line of the job would cut off the remedy
+            raise NotStarted("its session cannot be transactional") from error
         if is_temporary(error):
             raise NotStarted(str(getattr(error, "orig", None) or error)) from error
         raise

@@ -13,15 +13,15 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from .. import migrations
-from .._admin.shards import marked
-from .._consumer.server_check import find_obstacle
+from .._admin.same_tables import check_shard_is_distinct, marked
+from .._consumer.server_check import find_obstacle, find_risks
 from .._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of
 from .._database.connections.addresses import Likeness
-from .._database.dialects.citus import find_unsafe_commits
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.shards import leads_elsewhere
 from .._database.versions import HOW_TO_MIGRATE, table_version
+from .._execution.gevent_timeouts import threads_are_greenlets
 from .._execution.handler_sessions import is_async_type
 from .._jobs.job import Job
 from .._jobs.options import NO_PUSH_OPTIONS
@@ -34,7 +34,7 @@ from ..events import WorkerStarting
 from .outages import OutageMonitor
 from .settings import Emit, Settings
 
-__all__ = ["check_async_jobs", "check_named_shards", "check_sessions", "start_up"]
+__all__ = ["check_async_jobs", "check_engines", "check_named_shards", "check_sessions", "start_up"]
 
 PAUSE = 0.5
 
@@ -53,7 +53,7 @@ def start_up(
             with outages.asking("start"):
                 label = database.read(lambda connection: _check_tables(connection, database.tables))
                 _check_server(database)
-                _check_factory(settings, database, registry)
+                check_engines(database, registry.jobs(settings.queues))
             _announce(settings, registry, label)
             emit(WorkerStarting, concurrency=settings.concurrency)
             return True
@@ -114,19 +114,29 @@ def check_named_shards(registry: Registry, declared: DeclaredSchedules, shards: 
                 )
 
 
-def _check_factory(settings: Settings, database: QueueDatabase, registry: Registry) -> None:
+def check_engines(database: QueueDatabase, jobs: Sequence[Job[..., Any]]) -> None:
+    """
+    Raises:
+        OptionError: another shard has the same tables.
+        NotTransactional: the sessions of handlers lead to another database.
+    """
+    check_shard_is_distinct(database)
+    _check_factory(database, jobs)
+
+
+def _check_factory(database: QueueDatabase, jobs: Sequence[Job[..., Any]]) -> None:
     """
     A URL cannot tell where a sessionmaker leads, as it may be that of a pooler. So write a row, and look for it through that engine.
 
     Raises:
         NotTransactional: it leads to another database.
     """
-    kinds = {is_async_type(kind) for job in registry.jobs(settings.queues) if (kind := job.signature.session_type) is not None}
+    kinds = {is_async_type(kind) for job in jobs if (kind := job.signature.session_type) is not None}
     for engine in (database.factory_engine(is_async=is_async) for is_async in kinds):
         if engine is None or database.likeness(engine) >= Likeness.LOGIN:  # the first job finds other connect_args
             continue
         # After an error each job checks for itself.
-        with marked(database, settings.queues) as sees_mark, ExitStack() as cleanup, suppress(*DATABASE_ERRORS, OptionError):
+        with marked(database) as sees_mark, ExitStack() as cleanup, suppress(*DATABASE_ERRORS, OptionError):
             if (probe := consumer_engine(engine) if engine.dialect.is_async else engine) is not engine:
                 cleanup.callback(probe.dispose)
             with probe.connect() as connection:
@@ -140,14 +150,15 @@ def _check_server(database: QueueDatabase) -> None:
     try:
         with database.deadline(), database.engine.connect() as connection:
             obstacle = find_obstacle(connection, database.tables)
-            if obstacle is None and (risk := find_unsafe_commits(connection, database.tables)) is not None:
-                log.warning("%s; %s", *risk)
     except DATABASE_ERRORS as error:
         if kind_of(error).is_transient:
             return  # a worker may start during a failover, and its claims wait for the end of it
         raise
     if obstacle is not None:
         raise UnusableDatabase("; ".join(obstacle))
+    with suppress(*DATABASE_ERRORS):  # jobs may run without the privileges that these checks need
+        for risk in database.read(lambda connection: list(find_risks(connection, database.tables))):
+            log.warning("%s; %s", *risk)
 
 
 def _check_tables(connection: sa.Connection, tables: Tables) -> str:
@@ -175,6 +186,11 @@ def _announce(settings: Settings, registry: Registry, label: str) -> None:
         log.warning("%s; not watched here, although registered jobs go there: %s", line, ", ".join(others))
     else:
         log.info("%s", line)
+    if threads_are_greenlets():
+        log.warning(
+            "gevent has patched threading: while a handler computes or blocks in a C library, timeouts do not fire, leases are not "
+            "renewed and no other job runs. Isolate such jobs, or do not call patch_all() in workers"
+        )
     if strays := registry.stray_routes():
         names = ", ".join(strays)
         log.warning("queue.route() was given names that no job here has: %s; correct them, or import the modules of these jobs", names)

@@ -16,9 +16,9 @@ import sqlalchemy as sa
 from sqlalchemy.schema import CreateIndex
 
 from .. import migrations
-from .._admin.shards import marked
+from .._admin.missing_keys import count_waiting_for_keys, find_missing_keys
 from .._admin.workers import is_unserved
-from .._consumer.server_check import find_obstacle
+from .._consumer.server_check import find_obstacle, find_risks
 from .._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.connections.addresses import is_same_database
 from .._database.connections.limits import connection_limit
@@ -28,6 +28,8 @@ from .._database.versions import HOW_TO_MIGRATE, table_version
 from .._queue import Queue, parts_of
 from .._schedules.declared_rows import find_conflicts
 from .._schedules.stored_rows import scheduled_jobs
+from .._worker.startup import check_engines
+from .._worker.worker import Worker, check_jobs
 from ..errors import SqlQueueError
 from .app import main, open_queue, setting, takes_database, user_code
 from .output import add_to_total, plural, printable
@@ -92,6 +94,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
                 statement = " ".join(str(CreateIndex(index).compile(dialect=engine.dialect)).split())
                 yield f"the index {index.name} is missing, so claims read the whole table", f"run: {statement}"
             return
+        yield from find_risks(connection, tables)
         yield from database_of(engine.dialect).findings(connection, tables)
         yield from database_of(engine.dialect).old_transactions(connection)
         moment: datetime = connection.execute(sa.select(now())).scalar_one()
@@ -109,8 +112,9 @@ def _examine(queue: Queue) -> Iterator[Finding]:
     yield from _examine_connections(queue)
     yield from examine_sessions(parts_of(queue).database)
     yield from _examine_jobs(queue, moment)
+    yield from _examine_keys(queue)
     yield from _examine_schemas(queue)
-    yield from _examine_shards(queue)
+    yield from _examine_start(queue)
     yield from _examine_schedules(queue)
 
 
@@ -205,6 +209,19 @@ def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
             yield what, "import its module, as in Queue(imports=[…]), or give the job that has replaced it this name in aliases="
 
 
+def _examine_keys(queue: Queue) -> Iterator[Finding]:
+    """
+    Without --app the keys are unknown, so it goes by what workers have recorded.
+    """
+    database, keyring = parts_of(queue).database, parts_of(queue).registry.keyring
+    remedy = "put it back into encryption_keys, and keep it until «sqlqueue reencrypt» says that it can go"
+    if setting("app") is not None:
+        for id in sorted(database.read(partial(find_missing_keys, tables=database.tables, known=keyring.ids))):
+            yield f"stored arguments need the encryption key with the id {id}, and the application does not have it", remedy
+    elif count := database.read(partial(count_waiting_for_keys, tables=database.tables, limit=COUNTED_TO)):
+        yield f"workers lack the encryption key of {plural(count, 'job')}", remedy
+
+
 def _examine_schemas(queue: Queue) -> Iterator[Finding]:
     """
     A push follows the `schema_translate_map` of its connection, and a worker serves one schema.
@@ -220,18 +237,19 @@ def _examine_schemas(queue: Queue) -> Iterator[Finding]:
             )
 
 
-def _examine_shards(queue: Queue) -> Iterator[Finding]:
+def _examine_start(queue: Queue) -> Iterator[Finding]:
     """
-    Shards at one address may differ in their connect_args, so only a row can tell whether they are the same.
+    Make the checks of the application with which a worker starts.
     """
-    database = parts_of(queue).database
-    for name, other in database.shards.items():
-        with suppress(*DATABASE_ERRORS, SqlQueueError):  # named by the other checks
-            if other is not database and database.likeness(other.engine):
-                with marked(database) as sees_mark:
-                    is_same = other.read(sees_mark)
-                if is_same:
-                    yield f"shard {name} has the same tables, so totals count their jobs twice", "give each its own database or schema"
+    parts = parts_of(queue)
+    with user_code("imports"):
+        parts.registry.load()
+    try:
+        check_jobs(Worker(queue))
+        with suppress(*DATABASE_ERRORS):  # named by the other checks
+            check_engines(parts.database, parts.registry.jobs())
+    except SqlQueueError as error:
+        yield "workers do not start", str(error)
 
 
 def _examine_schedules(queue: Queue) -> Iterator[Finding]:

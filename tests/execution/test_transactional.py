@@ -181,6 +181,7 @@ def test_on_its_last_attempt_it_fails_and_has_written_nothing(queue: Queue, obse
     assert effects() == []
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("how", ["raised", "returned"])
 @pytest.mark.parametrize(
     ("outcome", "status", "left"), [(Release(3600), "released", 1), (Fail("no"), "failed", 0), (Discard(), "discarded", 0)]
@@ -422,17 +423,19 @@ def test_a_direct_call_passes_on_what_it_is_given(queue: Queue, engine: Engine) 
 
 
 def test_a_session_in_autocommit_is_refused_and_writes_nothing(
-    queue: Queue, kind: Any, engine: Engine, observer: Engine, effects: Any
+    queue: Queue, kind: Any, engine: Engine, observer: Engine, effects: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert run(queue, write_once, kind=kind, factory=at(engine, "AUTOCOMMIT")) == {"retrying": 1}
-    assert "NotTransactional: what a transactional handler would write in will not do" in jobs(observer, queue)[0]["last_error"]
+    assert "what a transactional handler would write in will not do" in caplog.text
+    assert jobs(observer, queue)[0]["attempts"] == 0
     assert effects() == []
 
 
-def test_a_session_that_sends_the_queue_s_tables_elsewhere_is_refused(queue: Queue, engine: Engine, observer: Engine, effects: Any) -> None:
+def test_a_session_that_sends_the_queue_s_tables_elsewhere_is_refused(queue, engine, observer, effects, caplog):
     elsewhere = engine.execution_options()
     assert run(queue, write_once, factory=sessionmaker(engine, binds={tables_of(queue).jobs: elsewhere})) == {"retrying": 1}
-    assert "two transactions could not commit together" in jobs(observer, queue)[0]["last_error"]
+    assert "two transactions could not commit together" in caplog.text
+    assert jobs(observer, queue)[0]["attempts"] == 0
     assert effects() == []
 
 
@@ -630,6 +633,7 @@ def test_a_handler_that_changes_the_level_by_itself_is_done_at_the_second_attemp
     assert effects() == ["written"]
 
 
+@pytest.mark.integration
 def test_workers_whose_leases_end_all_the_time_do_each_job_once(queue: Queue, observer: Engine, engine: Engine, effects: Any) -> None:
     """Leases are ended behind the workers' backs. What two attempts of one job write differs, so that both could be committed."""
     count = 60
@@ -968,10 +972,11 @@ def test_a_connection_goes_where_the_sessions_of_the_factory_go(queue: Queue, en
     own.dispose()
 
 
-def test_sessions_that_share_a_connection_have_none_for_a_handler(queue: Queue, engine: Engine, observer: Engine) -> None:
+def test_sessions_that_share_a_connection_have_none_for_a_handler(queue, engine, observer, caplog):
     with engine.connect() as connection:
         assert run(queue, write_once, kind=sa.Connection, factory=sessionmaker(connection)) == {"retrying": 1}
-    assert "the sessions of this session_factory share a Connection" in jobs(observer, queue)[0]["last_error"]
+    assert "the sessions of this session_factory share a Connection" in caplog.text
+    assert jobs(observer, queue)[0]["attempts"] == 0
 
 
 def test_a_connection_that_the_handler_closes_was_an_attempt(queue: Queue, observer: Engine, effects: Any) -> None:

@@ -12,7 +12,7 @@ from sqlqueue import Queue
 from tests.database.test_fork import Child
 from tests.support.internals import own_database, watch_quickly
 from tests.support.stepped import SteppedWorker
-from tests.support.workers import Gate, push, work_off
+from tests.support.workers import PATIENCE, Gate, push, work_off
 
 pytestmark = [pytest.mark.databases("postgresql", "mariadb"), pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")]
 
@@ -63,6 +63,41 @@ def test_a_child_of_a_handler_leaves_its_parents_connection_alone(queue, engine,
     push(queue, "fork")
     work_off(queue)
     assert (account(), queue.failed.count()) == (0, 0)
+
+
+def test_a_child_that_drops_an_inherited_connection_does_not_end_its_session(queue, engine, account, tmp_path):
+    @queue.job(name="fork", max_attempts=1)
+    def fork():
+        def drop():
+            engine.dialect.do_terminate = lambda inherited: None  # or the driver would say goodbye on the shared socket
+            connection.invalidate()
+            own_database(queue).end_lost_sessions()
+
+        with engine.begin() as connection:
+            connection.execute(PAY)
+            Child(drop, tmp_path).join()
+
+    push(queue, "fork")
+    work_off(queue)
+    assert (account(), queue.failed.count()) == (1, 0)
+
+
+def test_a_process_that_is_forked_while_a_worker_starts_can_start_its_own(queue, database, tmp_path, monkeypatch):
+    is_installing, has_forked = threading.Event(), threading.Event()
+
+    def pause(pool):
+        if threading.current_thread() is starting:
+            is_installing.set()
+            has_forked.wait(0.2)
+        return {}
+
+    monkeypatch.setattr("sqlqueue._database.connections.watching.copies_of", pause)
+    (starting := threading.Thread(target=own_database(queue).start_watching)).start()
+    assert is_installing.wait(PATIENCE)
+    child = Child(lambda: work_off(Queue(sa.create_engine(database.url))), tmp_path)
+    has_forked.set()
+    starting.join()
+    child.join()
 
 
 def test_a_process_that_is_forked_during_a_wait_watches_its_own(network, tmp_path):

@@ -47,6 +47,12 @@ def test_status_has_each_shard_and_the_total(queue):
     assert report["shards"]["us"]["total"] == json.loads(cli("status --json --shard us").stdout)["total"] == 2
 
 
+def test_shards_may_be_separated_by_commas(queue):
+    totals = [json.loads(cli(f"status --json --shard {names}").stdout)["total"] for names in ("eu,us", "us,")]
+    assert totals == [3, 2]
+    assert "--shard names no shard" in cli("status --shard ,", 2).output
+
+
 def test_lists_and_changes_cover_all_shards_or_the_chosen_ones(queue):
     assert [(job["shard"], job["id"]) for job in json.loads(cli("jobs list --json").stdout)] == [("eu", 2), ("us", 3), ("us", 2)]
     for command, total in (
@@ -90,7 +96,7 @@ def test_doctor_names_shards_that_have_the_same_tables(engines, monkeypatch):
     alike = sa.create_engine(us.url, creator=lambda: eu.dialect.connect(*arguments, **keywords))
     monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:given")
     monkeypatch.setattr(shop, "given", Queue(shards={"eu": eu, "twin": sa.create_engine(eu.url), "us": us}), raising=False)
-    assert re.findall(r"shard (\w+) has the same tables", cli("doctor", 1).output) == ["twin", "eu"]
+    assert re.findall(r"shards (.*) have the same tables", cli("doctor", 1).output) == ["eu and twin"] * 2
     monkeypatch.setattr(shop, "given", Queue(shards={"eu": alike, "us": us}))
     assert "no problems" in cli("doctor --shard us").output
     assert shop.given.shard("us").workers() == []

@@ -24,6 +24,7 @@ def run_schedules(queue):
                 shard.schedules.run(schedule.name)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("decorated", [{}, {"shard": "us"}])
 def test_the_schedule_of_a_decorator_follows_a_route(queue, engines, caplog, decorated):
     queue.job(name="write", schedule="0 0 1 1 *", **decorated)(shop.write)

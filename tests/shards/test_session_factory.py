@@ -35,6 +35,7 @@ def alias_of(engine):
     return sa.create_engine(engine.url.set(host="pooler"), connect_args={"host": engine.url.host})
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("factory", FACTORIES)
 def test_a_handler_writes_and_pushes_on_the_shard_of_its_job(queue, write, engines, factory):
     queue.configure(shards={"eu": engines["eu"], "us": engines["us"].url}, session_factory=FACTORIES[factory](engines))
@@ -202,3 +203,26 @@ def test_an_engine_is_checked_once_and_that_of_the_queue_never(engines):
                 nothing.enqueue_now()
             assert Worker(queue, concurrency=1, max_jobs=3).run() == 0
     assert checks == [other]
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("kind", [Session, sa.Connection])
+def test_a_function_that_makes_a_sharded_session_without_shards_costs_no_attempt(engines, caplog, kind):
+    def handler(session): ...
+
+    handler.__annotations__["session"], sessions = kind, sharded_sessions(engines)
+    with Queue(engines["eu"], session_factory=lambda: sessions()) as queue:
+        pushed = queue.job(name="write", max_attempts=1)(handler).enqueue_now()
+        assert Worker(queue, max_jobs=1).run() == 0
+        assert queue.get(pushed.id).attempts == 0
+    assert "Queue(shards=" in caplog.text
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(("factory", "words"), [("sharded", "Queue(shards="), ("elsewhere", "not the database of the queue")])
+def test_doctor_names_a_factory_that_keeps_workers_from_starting(engines, monkeypatch, factory, words):
+    with Queue(engines["eu"], session_factory=sharded_sessions(engines) if factory == "sharded" else sessionmaker(engines["us"])) as queue:
+        queue.job(name="write")(shop.write)
+        monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:given")
+        monkeypatch.setattr(shop, "given", queue, raising=False)
+        assert words in shop.cli("doctor", 1).output
