@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
+from itertools import chain
 from typing import Any
 
 import sentry_sdk
@@ -32,6 +33,9 @@ __all__ = ["SqlQueueIntegration"]
 ORIGIN = "auto.queue.sqlqueue"
 FLUSH_SECONDS = 2.0
 HOLDS_ARGUMENTS = re.compile(r"(jobs|batches|schedules)\b")  # the ends of our tables' names
+# What these packages call is given payloads: SQLAlchemy, drivers, the application's listeners. Others call handlers.
+PASSES_ARGUMENTS = re.compile(r"sqlqueue\._(admin|arguments|consumer|database|lifecycle|producer|schedules|workflows)\.")
+FROM_PAYLOAD = re.compile(r'\{\\*".*', re.DOTALL)  # from the first JSON object on, however often it was escaped
 
 _sdk: Any = sentry_sdk  # versions 2 and 3 differ in how they trace
 _is_untraced = ContextVar("sqlqueue_untraced", default=False)
@@ -184,10 +188,39 @@ def _process_event(event: Any, hint: Any) -> Any:
             if all(getattr(record, name, None) is not None for name in JOB_FIELDS):
                 _name_job({name: getattr(record, name) for name in JOB_FIELDS}, event)
     _remove_parameters(event, lambda statement: HOLDS_ARGUMENTS.search(statement) is not None)
-    for frame in _frames(event):
-        if str(frame.get("module")).startswith("sqlqueue."):
-            frame.pop("vars", None)
+    _remove_arguments(event)
     return event
+
+
+def _remove_arguments(event: Any) -> None:
+    """
+    Remove the variables of our frames and of those that we have passed arguments to, and the payloads that their errors quote.
+    """
+    foreign: list[dict[str, Any]] = []
+    has_passed_arguments = False
+    for stack in _stacks(event):
+        caller = None  # the nearest module of ours
+        for frame in stack:
+            if is_ours := (module := str(frame.get("module"))).startswith("sqlqueue."):
+                caller = module
+            if is_ours or PASSES_ARGUMENTS.match(caller or ""):
+                frame.pop("vars", None)
+        has_passed_arguments |= PASSES_ARGUMENTS.match(caller or "") is not None
+        foreign += stack if caller is None else ()
+    if not has_passed_arguments:
+        return
+    for frame in foreign:  # the traceback of a chained error of the driver starts below our frames
+        frame.pop("vars", None)
+    # SQLAlchemy lists a statement's parameters, and a server may quote the row that it has refused. A variable may hold that error.
+    for exception in event.get("exception", {}).get("values", ()):
+        exception["value"] = _without_payloads(exception.get("value"))
+    for frame in chain.from_iterable(_stacks(event)):
+        if isinstance(variables := frame.get("vars"), dict):
+            frame["vars"] = {name: _without_payloads(value) for name, value in variables.items()}
+
+
+def _without_payloads(value: object) -> object:
+    return FROM_PAYLOAD.sub("…", value) if isinstance(value, str) else value
 
 
 def _remove_values(event: Any, hint: object) -> Any:
@@ -195,7 +228,7 @@ def _remove_values(event: Any, hint: object) -> Any:
     For a job with a `Sensitive` argument, which any variable, query or error's message may hold.
     """
     _remove_parameters(event, lambda statement: True)
-    for frame in _frames(event):
+    for frame in chain.from_iterable(_stacks(event)):
         frame.pop("vars", None)
     for exception in event.get("exception", {}).get("values", ()):
         exception["value"] = NOT_RECORDED
@@ -208,6 +241,6 @@ def _remove_parameters(event: Any, is_secret: Callable[[str], bool]) -> None:
             (crumb.get("data") or {}).pop("db.params", None)
 
 
-def _frames(event: Any) -> Iterator[dict[str, Any]]:
+def _stacks(event: Any) -> Iterator[list[dict[str, Any]]]:
     for value in (value for part in ("exception", "threads") for value in event.get(part, {}).get("values", ())):
-        yield from (value.get("stacktrace") or {}).get("frames", ())
+        yield (value.get("stacktrace") or {}).get("frames", [])

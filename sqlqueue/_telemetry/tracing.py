@@ -4,6 +4,7 @@ Where an error tracker hooks into pushes and runs. Its SDK is set up once for th
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
@@ -14,7 +15,9 @@ from .._jobs.failure import shortened
 from .._jobs.outcomes import Outcome
 from .logs import fields_of
 
-__all__ = ["RunTrace", "Tracer", "report_failure", "tracer", "untraced"]
+__all__ = ["RunTrace", "Tracer", "flush_before_exit", "report_failure", "tracer", "untraced"]
+
+EXIT_FLUSH_SECONDS = 2.0
 
 
 class Tracer(Protocol):
@@ -89,3 +92,12 @@ def report_failure(job: Mapping[str, Any], outcome: Outcome) -> None:
     if tracer is not None and outcome.failure is not None and not outcome.is_reported:
         with suppress(BaseException):
             tracer.report(job, outcome, outcome.error)
+
+
+def flush_before_exit() -> None:
+    """
+    Send Sentry's events, also without our integration. The SDK does that in an `atexit` handler, which `os._exit` skips.
+    """
+    if (sdk := sys.modules.get("sentry_sdk")) is not None:
+        with suppress(Exception):
+            sdk.flush(EXIT_FLUSH_SECONDS)

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 
 from .._telemetry.logs import log
+from .._telemetry.tracing import flush_before_exit
 
 __all__ = ["exiting_in_time"]
 
@@ -45,6 +46,7 @@ def _exit_later(code: int) -> None:
     if names := _lingering():
         try:
             log.warning("exiting without waiting for these threads: %s", ", ".join(names))
+            flush_before_exit()
             sys.stdout.flush()
         finally:
             os._exit(code)

@@ -26,7 +26,7 @@ from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
 from .._queue import Queue, parts_of
 from .._telemetry.logs import log, logged_shard
-from .._telemetry.tracing import untraced
+from .._telemetry.tracing import flush_before_exit, untraced
 from ..errors import OptionError, RegistrationError
 from .all_shards import AllShards
 from .isolation.loading import QueueLoader, check_factory
@@ -167,7 +167,10 @@ class Worker:
             UnusableDatabase: the database cannot be used.
         """
         supervisor = self._begin(self.wait_for_database)
-        return 0 if self._run(supervisor, supervisor.run) else 1
+        if self._run(supervisor, supervisor.run):
+            return 0
+        flush_before_exit()
+        return 1
 
     def run_once(self) -> bool:
         """

@@ -108,6 +108,60 @@ def test_sensitive_arguments_are_not_sent(host: Host) -> None:
     assert "s3cret" not in sent.text
 
 
+FAILING_PUSHES = """
+    import asyncio, sqlite3, sqlalchemy as sa
+    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+    from sqlalchemy.orm import Session
+    from sqlqueue import chain
+
+    engine = sa.create_engine("sqlite://")  # it has no tables
+    def bound():
+        return app.secret.bind("s3c" + "ret")
+
+    async def on_loop():
+        async with AsyncSession(async_engine := create_async_engine("sqlite+aiosqlite://")) as session:
+            try:
+                await bound().push_async(session)
+            finally:
+                await async_engine.dispose()
+
+    def quote_the_row(connection, cursor, statement, parameters, *rest):  # as PostgreSQL does for a constraint
+        raise sqlite3.IntegrityError(f"Failing row contains {parameters}")
+
+    def quoting(session):
+        sa.event.listen(engine, "before_cursor_execute", quote_the_row)
+        bound().push(session)
+
+    def request(push, order=4711):
+        try:
+            with Session(engine) as session:
+                push(session)
+        except Exception as error:
+            sentry_sdk.capture_exception(error)
+
+    request(lambda session: bound().push(session))
+    request(lambda session: chain(bound(), bound()).push(session))
+    request(lambda session: asyncio.run(on_loop()))
+    with queue.begin() as session:
+        session.execute(sa.text("CREATE TRIGGER full BEFORE INSERT ON sqlqueue_stored_schedules BEGIN SELECT RAISE(ABORT, 'no'); END"))
+    def schedule(unused):
+        with queue.begin() as session:
+            queue.schedules.set(session, "often", bound(), every=60)
+    request(schedule)
+    request(quoting)
+"""
+
+
+def test_the_report_of_a_failed_push_has_no_arguments(host: Host) -> None:
+    sent = run(host, FAILING_PUSHES)
+    assert "s3cret" not in sent.text
+    reports = sent.events
+    assert len(reports) == 5
+    assert "no such table: sqlqueue_jobs" in message(reports[0])
+    assert "Failing row contains" in message(reports[-1])
+    assert reports[0]["exception"]["values"][-1]["stacktrace"]["frames"][0]["vars"]["order"] in (4711, "4711")
+
+
 @pytest.mark.parametrize("captures_retries", [False, True])
 def test_retries_are_reported_only_on_request(host: Host, monkeypatch: pytest.MonkeyPatch, captures_retries: bool) -> None:
     if captures_retries:
@@ -166,3 +220,29 @@ def test_an_error_inside_sentry_changes_no_outcome(host: Host, monkeypatch: pyte
     id = host.push("flaky", max_attempts=1)
     run(host, WORK)
     assert host.await_failure(id).error_message == "attempt 1"
+
+
+LEAVING = """
+import logging, os, signal, threading, sentry_sdk
+from sqlqueue import Queue
+from tests.telemetry.sentry_transport import Collecting
+
+sentry_sdk.init("http://key@sentry.invalid/1", transport=Collecting, auto_enabling_integrations=False)
+queue = Queue()
+
+@queue.job(name="stay")
+def stay(in_thread: bool):
+    sentry_sdk.capture_message("last words")
+    os.kill(os.getpid(), signal.SIGTERM)
+    threading.Thread(target=threading.Event().wait, daemon=False).start() if in_thread else threading.Event().wait()
+"""
+
+
+@pytest.mark.parametrize(("in_thread", "options"), [(False, "--shutdown-timeout 0.1"), pytest.param(True, "", marks=pytest.mark.slow)])
+def test_events_are_flushed_when_the_process_exits_without_waiting_for_a_thread(host: Host, in_thread: bool, options: str) -> None:
+    (host.folder / "leaving.py").write_text(LEAVING)
+    host.push("stay", {"in_thread": in_thread})
+    worker = host.work(f"--app leaving:queue --log-format json {options}")
+    assert worker.wait() == (0 if in_thread else 1)
+    assert "last words" in [event.get("message") for event in Sent(host).events]
+    assert ("without waiting" in json.loads(worker.log.splitlines()[-1])["message"]) == in_thread
