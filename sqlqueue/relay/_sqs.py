@@ -151,6 +151,8 @@ class _Publisher:
         except self._client.exceptions.ClientError as error:
             # Only codes are reported: SQS's texts quote parameter values, and after a bad signature the session token.
             code = _code(error.response.get("Error", {}))
+            if error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") == 413:  # from a front end or a proxy, without a code
+                return {message: _refusal(message, "HTTP 413, too large") for message in batch}
             if code in BAD_MESSAGE:
                 return {message: _refusal(message, code) for message in batch}
             if code not in MISSING_QUEUE and not _is_temporary(code):

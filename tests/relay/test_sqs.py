@@ -1,3 +1,7 @@
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
 import boto3
 import pytest
 from botocore.stub import Stubber
@@ -35,6 +39,30 @@ def test_a_message_that_spoils_its_request_fails_alone(sqs):
     bad = [message(topic, b"x" * 2000), message(topic, b""), message("not a queue")]
     assert set(send(sqs.destination(timeout=PATIENCE), message(topic, key="a"), *bad, message(topic, key="b")).refused) == set(bad)
     assert first_arrivals(sqs.read(topic)) == {"a": [1], "b": [1]}
+
+
+class SmallRequestsOnly(BaseHTTPRequestHandler):
+    def do_POST(self):
+        request = self.rfile.read(int(self.headers["content-length"]))
+        answer = json.dumps({"Successful": [{"Id": entry["Id"]} for entry in json.loads(request)["Entries"]]}).encode()
+        status, answer = (200, answer) if len(request) < 5000 else (413, self.server.refusal)
+        self.send_response(status)
+        self.send_header("content-length", str(len(answer)))
+        self.end_headers()
+        self.wfile.write(answer)
+
+
+@pytest.mark.parametrize("refusal", [b"", b"<html><body>Request Entity Too Large</body></html>"])
+def test_a_message_that_gets_a_bare_413_fails_alone(sqs, refusal):
+    with HTTPServer(("127.0.0.1", 0), SmallRequestsOnly) as server:
+        server.refusal, topic = refusal, f"http://127.0.0.1:{server.server_port}/1/orders"
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        first, large, last = (message(topic, b"x" * size) for size in (3000, 6000, 3000))
+        try:
+            receipts = send(sqs.destination(server.server_port, timeout=PATIENCE), first, large, last)
+        finally:
+            server.shutdown()
+    assert (receipts.confirmed, receipts.refused) == ({first, last}, {large: "SQS refused the message of 6000 bytes: HTTP 413, too large"})
 
 
 def test_a_missing_queue_waits_for_the_stated_time_and_the_others_go_on(sqs):
