@@ -17,6 +17,9 @@ from urllib.parse import urlsplit
 
 TIMEOUT = 15
 MAX_RETRY_AFTER = 6 * 3600
+GLOBAL_UNICAST = ipaddress.ip_network("2000::/3")
+NAT64 = ipaddress.ip_network("64:ff9b::/96")  # if your network translates another global prefix, check that one too
+ISATAP = (b"\x00\x00\x5e\xfe", b"\x02\x00\x5e\xfe")
 
 
 class ForbiddenAddress(Exception):
@@ -54,12 +57,27 @@ def connect(host: str, port: int) -> socket.socket:
     for *_, (ip, *_) in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
         address = ipaddress.ip_address(ip)
         address = getattr(address, "ipv4_mapped", None) or address
-        if address.is_global or (address.is_loopback and os.environ.get("ALLOW_LOOPBACK") == "yes"):
+        if is_public(str(address)) or (address.is_loopback and os.environ.get("ALLOW_LOOPBACK") == "yes"):
             try:
                 return socket.create_connection((str(address), port), TIMEOUT)
             except OSError as failure:
                 error = failure
     raise error
+
+
+def is_public(ip: str) -> bool:
+    """An IPv6 address may lead to the IPv4 address in it, which `is_global` does not always look at."""
+    address = ipaddress.ip_address(ip)
+    if isinstance(address, ipaddress.IPv4Address):
+        return address.is_global and not address.is_multicast
+    last_four_bytes = str(ipaddress.IPv4Address(address.packed[12:]))
+    if address.ipv4_mapped or address in NAT64:
+        return is_public(last_four_bytes)
+    if address.packed[8:12] in ISATAP and not is_public(last_four_bytes):
+        return False
+    if address.sixtofour:
+        return is_public(str(address.sixtofour))
+    return address in GLOBAL_UNICAST and address.is_global and not address.teredo
 
 
 def retry_after(header: str) -> float:

@@ -133,3 +133,16 @@ def test_only_public_addresses_are_called(client: FlaskClient, receiver: Receive
     pay(client, ANN, [1])
     queue.drain()
     assert (receiver.requests, [job.error_message for job in queue.failed.list()]) == ([], ["127.0.0.1 has no public address"])
+
+
+def test_an_ipv6_address_is_as_public_as_the_ipv4_address_in_it() -> None:
+    mapped, nat64, six_to_four, isatap = "::ffff:{v4}", "64:ff9b::{v4}", "2002:{hex}::1", ["2a00::5efe:{v4}", "2a00::200:5efe:{v4}"]
+    for form in ("{v4}", mapped, nat64, six_to_four, *isatap):
+        assert not sending.is_public(form.format(v4="10.0.0.1", hex="a00:1"))
+        assert sending.is_public(form.format(v4="11.0.0.1", hex="b00:1"))
+
+
+def test_other_ipv6_addresses_have_to_be_global_unicast() -> None:
+    compatible, translated, local_nat64, teredo = "::10.0.0.1", "::ffff:0:10.0.0.1", "64:ff9b:1::a00:1", "2001:0:b00:1::f5ff:fffe"
+    addresses = [compatible, translated, local_nat64, teredo, "fec0::1", "fe80::1%1", "ff0e::1", "224.0.0.1", "::1", "2a00::1"]
+    assert list(filter(sending.is_public, addresses)) == ["2a00::1"]
