@@ -8,6 +8,7 @@ import gc
 import os
 import signal
 import sys
+import time
 from collections.abc import Callable
 from types import FrameType
 
@@ -29,14 +30,14 @@ def main() -> None:
         from ._worker.lingering import exiting_in_time
 
         with exiting_in_time():
-            program()
+            program(obj={"owns_process": True})
     else:
         for number, default in zip(SIGNALS, defaults, strict=True):
             signal.signal(number, default)
         program()
 
 
-def _load() -> Callable[[], object]:
+def _load() -> Callable[..., object]:
     """
     Import the program. Collections during the imports and at the exit find nothing in it, and would take a third of a short command.
     """
@@ -58,7 +59,11 @@ def _is_worker() -> bool:
 def _stop(number: int, frame: FrameType | None) -> None:
     # No exception: a module that is being imported could catch it.
     if _is_worker():
-        os.write(2, f"stopped ({signal.Signals(number).name})\n".encode())
+        line = f"stopped ({signal.Signals(number).name})"
+        if "--log-format json" in " ".join(sys.argv).lower().replace("=", " "):  # the options may not have been parsed yet
+            now = time.strftime("%Y-%m-%dT%H:%M:%S+00:00", time.gmtime())
+            line = f'{{"time": "{now}", "level": "info", "logger": "sqlqueue", "message": "{line}"}}'
+        os.write(2, f"{line}\n".encode())
     os._exit(0 if _is_worker() else 128 + number)
 
 

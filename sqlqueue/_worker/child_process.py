@@ -21,13 +21,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 from .channel import Channel
+from .import_path import path_for_libraries
 from .lingering import exiting_in_time
 
 __all__ = ["ChildProcess", "describe_exit", "die_with_subprocesses", "main"]
 
 BOOTSTRAP = (
-    "import json, os, sys; sys.path[:], sys.argv[:], files = json.loads(os.environ.pop('SQLQUEUE_CHILD'));"
-    f"from {__name__} import main; main(*files)"
+    "import json, os, sys; sys.path[:], sys.argv[:], arguments = json.loads(os.environ.pop('SQLQUEUE_CHILD'));"
+    f"from {__name__} import main; main(*arguments)"
 )
 DUMP_SIGNAL = getattr(signal, "SIGRTMAX", None) or getattr(signal, "SIGUSR2", 0)  # applications have their own uses for SIGUSR2
 DUMP_POLLS, DUMP_PAUSE = 35, 0.01
@@ -54,7 +55,7 @@ class ChildProcess:
             files = [far.fileno(), dumps.fileno(), lifeline.fileno()]
             self._process = subprocess.Popen(
                 [sys.executable, *_interpreter_flags(), "-c", BOOTSTRAP, title],
-                env=os.environ | {"SQLQUEUE_CHILD": json.dumps([sys.path, sys.argv, files], default=str)},
+                env=os.environ | {"SQLQUEUE_CHILD": json.dumps([path_for_libraries(), sys.argv, [sys.path, *files]], default=str)},
                 pass_fds=files,
                 start_new_session=True,
             )
@@ -189,7 +190,7 @@ if hasattr(os, "register_at_fork"):  # not on Windows
 # --- in the child
 
 
-def main(messages: int, dumps: int, lifeline: int) -> None:
+def main(path: list[str], messages: int, dumps: int, lifeline: int) -> None:
     for file in (messages, dumps, lifeline):
         os.set_inheritable(file, False)
     faulthandler.enable(dumps)
@@ -197,7 +198,9 @@ def main(messages: int, dumps: int, lifeline: int) -> None:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True, errors="backslashreplace")  # a kill would lose what is buffered
     with exiting_in_time(), contextlib.closing(Channel(socket.socket(fileno=messages))) as channel:
-        channel.receive()(channel)
+        target = channel.receive()  # which imports our modules
+        sys.path[:] = path
+        target(channel)
 
 
 def die_with_subprocesses() -> None:

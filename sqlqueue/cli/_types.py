@@ -14,7 +14,7 @@ from .._jobs.parsing import parse_duration, parse_size, parse_timestamp
 from ..errors import OptionError
 from .app import WrongUsage
 
-__all__ = ["DURATION", "MEBIBYTES", "TIMESTAMP", "Parsed", "choice"]
+__all__ = ["DURATION", "MEBIBYTES", "QUEUE", "TIMESTAMP", "Parsed", "choice"]
 
 MIB = 1024 * 1024
 
@@ -45,10 +45,18 @@ def _parse_mebibytes(text: str, name: str) -> int:
     return size // MIB
 
 
+def _parse_queue(text: str, name: str) -> str:
+    if "," in text.strip(", "):
+        raise OptionError(f"{name} takes one queue here, not a list")
+    return text.strip(", ") or text  # an empty name must not pass for no filter
+
+
 DURATION = Parsed("duration", parse_duration)
 """Seconds, as a float."""
 MEBIBYTES = Parsed("size", _parse_mebibytes)
 """Whole MiB, which is also the unit of a bare number."""
+QUEUE = Parsed("queue", _parse_queue)
+"""The name of one queue."""
 TIMESTAMP = Parsed("time", parse_timestamp)
 """A datetime in UTC."""
 

@@ -5,6 +5,7 @@ The parts that all commands share: the options for the application and its datab
 from __future__ import annotations
 
 import importlib
+import logging
 import os
 import re
 import sys
@@ -21,8 +22,10 @@ import click
 from .._database import missing_file
 from .._queue import Queue, narrowed, parts_of
 from .._version import __version__
+from .._worker.import_path import add_current_directory
 from ..errors import OptionError, SqlQueueError
 from .errors import PASSWORD, Failure, NotHere, WrongUsage, in_one_line
+from .logs import print_json
 from .output import printable
 from .shards import CURRENT_SHARD, HasShards, on_all_shards
 
@@ -38,8 +41,10 @@ __all__ = [
     "open_queue",
     "open_whole_queue",
     "setting",
+    "split_list",
     "takes_app",
     "takes_database",
+    "tell",
     "user_code",
     "with_options",
 ]
@@ -63,8 +68,33 @@ class Program(click.Group):
         for stream in (sys.stdout, sys.stderr):
             if (reconfigure := getattr(stream, "reconfigure", None)) is not None:
                 reconfigure(errors="backslashreplace")  # for terminals that cannot show every character
-        with in_one_line():
-            return super().invoke(ctx)
+        options = ctx.ensure_object(dict)  # the command's context shares it
+        try:
+            with in_one_line():
+                return super().invoke(ctx)
+        except click.ClickException as error:
+            if options.get("as_json"):
+                raise _JSONFailure(error) from error
+            raise
+
+
+class _JSONFailure(click.ClickException):
+    def __init__(self, error: click.ClickException) -> None:
+        super().__init__(error.format_message())
+        self.exit_code = error.exit_code  # type: ignore[misc,unused-ignore]
+
+    def show(self, file: Any = None) -> None:
+        print_json(logging.ERROR, self.message)
+
+
+def tell(level: int, text: str) -> None:
+    """
+    Write to stderr, as JSON after `--log-format json`.
+    """
+    if click.get_current_context().ensure_object(dict).get("as_json"):
+        print_json(level, text)
+    else:
+        click.echo(f"warning: {text}" if level == logging.WARNING else text, err=True)
 
 
 @contextmanager
@@ -91,7 +121,7 @@ def user_code(setting: str) -> Iterator[None]:
             text = "".join(traceback.format_exception(type(error), error, inside))
         except ImportError:  # Python 3.15 imports the broken package again while it looks for a hint
             text = f"{''.join(traceback.format_tb(inside))}{type(error).__name__}: {error}\n"
-        click.echo(printable(PASSWORD.sub(r"\1:***@", text), keep_newlines=True), err=True, nl=False)
+        tell(logging.ERROR, printable(PASSWORD.sub(r"\1:***@", text), keep_newlines=True).removesuffix("\n"))
         raise WrongUsage(f"{setting}: the error above comes from your code") from error
 
 
@@ -124,11 +154,22 @@ def with_options(*options: Decorator) -> Decorator:
     return decorate
 
 
+def split_list(text: str, option: str, noun: str) -> list[str]:
+    """
+    The entries between commas, without empty ones. None at all is refused: an unset variable must not mean "all".
+    """
+    if not (entries := [entry for part in text.split(",") if (entry := " ".join(part.split()).strip("\"' "))]):
+        raise WrongUsage(f"{option} names no {noun}")
+    return entries
+
+
 def _remember(context: click.Context, option: click.Parameter, value: Any) -> None:
     if option.name == "url":
         if len(value) > 1:
-            click.echo("warning: only the last --url counts. For several databases, give your Queue shards=…", err=True)
+            tell(logging.WARNING, "only the last --url counts. For several databases, give your Queue shards=…")
         value = value[-1] if value else None
+    elif option.name == "shard":
+        value = [name for text in value for name in split_list(text, "--shard", "shard")]
     context.ensure_object(dict)[option.name] = value
 
 
@@ -142,7 +183,7 @@ def _common(name: str, metavar: str, help: str, **settings: Any) -> Decorator:
 takes_app: Decorator = with_options(
     _common("--app", "MODULE:NAME", "Your Queue, an object with a .queue, or a function that returns one, as in shop:create()."),
     _common("--url", "URL", "The database. env:NAME reads the URL from that environment variable.", multiple=True),
-    _common("--shard", "NAME", "Only this shard of your Queue. Repeatable.  [default: all]", multiple=True),
+    _common("--shard", "NAME,…", "Only these shards of your Queue. Repeatable.  [default: all]", multiple=True),
 )
 takes_database: Decorator = with_options(
     takes_app,
@@ -253,9 +294,7 @@ def _load(spec: str, source: str) -> Queue:
     found = APP.fullmatch(spec)
     if found is None:
         raise WrongUsage(f"{source}: {spec!r} must have the form MODULE:NAME, as in shop.jobs:queue")
-    directory = str(Path.cwd())
-    if directory not in sys.path:
-        sys.path.append(directory)  # at the end: a file queue.py here must not hide the module of the standard library
+    add_current_directory()
     setting = f"{source} {spec}"
     with user_code(setting):
         value: Any = importlib.import_module(found["module"])

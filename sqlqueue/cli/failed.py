@@ -17,7 +17,7 @@ from .._admin.failed_jobs import FailedJobs
 from .._arguments.serialization import from_json, without_reserved
 from .._jobs.failure import Reason
 from ..errors import ArgumentError
-from ._types import TIMESTAMP, choice
+from ._types import QUEUE, TIMESTAMP, choice
 from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, with_options
 from .job_options import JOB_ID, LIMIT, arguments_of, change_each, takes_arguments, takes_json
 from .output import (
@@ -48,7 +48,7 @@ takes_ids: Decorator = with_options(
     click.option("--id", "more_ids", type=JOB_ID, multiple=True, metavar="ID", help="The job with this id. Repeatable."),
 )
 takes_filters: Decorator = with_options(
-    click.option("--queue", metavar="QUEUE", help="Only jobs of this queue."),
+    click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue."),
     click.option("--name", metavar="NAME", help="Only jobs with this name."),
     click.option("--reason", type=REASONS, metavar="REASON", help=f"Only jobs with this reason: {', '.join(Reason)}."),
     click.option("--error", metavar="TEXT", help="Only jobs with this text in the error's class or message."),

@@ -23,7 +23,7 @@ from .._admin.states import QUEUED, STATE_FILTERS, STATES
 from .._arguments.serialization import from_json
 from .._queue import Queue, parts_of
 from ..errors import ArgumentError, UnknownJob
-from ._types import DURATION, TIMESTAMP, choice
+from ._types import DURATION, QUEUE, TIMESTAMP, choice
 from .app import Failure, WrongUsage, main, open_queue, takes_database, user_code
 from .controls import clear, pause, restart, resume
 from .failed import failed
@@ -48,7 +48,7 @@ __all__ = ["clear", "failed", "health", "jobs", "pause", "push", "restart", "res
 @main.command()
 @click.argument("name")
 @click.argument("arguments", default="{}", metavar="[JSON]")
-@click.option("--queue", metavar="QUEUE", help="Push to this queue instead of the job's own.")
+@click.option("--queue", type=QUEUE, metavar="QUEUE", help="Push to this queue instead of the job's own.")
 @click.option("--delay", type=DURATION, help="Run the job after this time, as in 90 or 5m.")
 @click.option("--unique", metavar="KEY", help="Push nothing while another job of this name has the same key.")
 @click.option("--fair-by", metavar="KEY", help="Take turns with the jobs of other keys, such as other tenants.")
@@ -96,7 +96,7 @@ def jobs() -> None:
 
 @jobs.command("list")
 @click.argument("search", nargs=-1, metavar="[SEARCH]…")
-@click.option("--queue", metavar="QUEUE", help="Only jobs of this queue.")
+@click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue.")
 @click.option("--name", metavar="NAME", help="Only jobs with exactly this name.")
 @click.option("--state", type=choice(STATE_FILTERS), metavar="STATE", help=f"One of {', '.join(STATES)}; or queued, finished or all.")
 @click.option("--key", metavar="KEY", help="Only the job that holds this unique key. Needs --name.")
@@ -172,7 +172,7 @@ def _as_json(job: JobRecord, former_state: str, *, with_arguments: bool) -> dict
 
 @jobs.command("stats")
 @click.option("--since", type=TIMESTAMP, help="As in 6h (ago) or today. The default is 1h. Two days are kept.")
-@click.option("--queue", metavar="QUEUE", help="Only jobs of this queue.")
+@click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue.")
 @takes_json
 @takes_database
 def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None:
@@ -198,7 +198,7 @@ def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None
 
 
 @jobs.command("keys")
-@click.option("--queue", metavar="QUEUE", help="Only jobs of this queue.")
+@click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue.")
 @click.option("--limit", type=LIMIT, default=20, show_default=True, help="Show at most this many.")
 @takes_json
 @takes_database

@@ -8,6 +8,8 @@ import copy
 import logging
 import logging.handlers
 import sys
+import threading
+import warnings
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
@@ -15,7 +17,7 @@ from typing import Any
 from ..logs import JobFilter, JSONFormatter
 from .output import printable
 
-__all__ = ["log_to_stderr"]
+__all__ = ["log_to_stderr", "print_json", "use_json"]
 
 NEVER_PRINT = (logging.NullHandler, logging.handlers.SocketHandler, logging.handlers.SysLogHandler, logging.handlers.SMTPHandler)
 
@@ -49,6 +51,57 @@ def _prints(handler: logging.Handler) -> bool:
     return not isinstance(handler, NEVER_PRINT)
 
 
+def print_json(level: int, message: str, error: BaseException | None = None) -> None:
+    """
+    Write a line to stderr without a logger, so that no configuration hides it and no error tracker reports it again.
+    """
+    about = None if error is None else (type(error), error, error.__traceback__)
+    sys.stderr.write(JSONFormatter().format(logging.LogRecord("sqlqueue", level, "", 0, message, None, about)) + "\n")
+    sys.stderr.flush()
+
+
+def use_json() -> ExitStack:
+    """
+    Turn into JSON what any logger prints to the console, warnings and uncaught exceptions. Closing the result undoes that.
+    """
+    undo, formatter, make_record = ExitStack(), JSONFormatter(), logging.getLogRecordFactory()
+
+    def format_console(name: str | None, *arguments: Any, **options: Any) -> logging.LogRecord:
+        """
+        For each record, because handlers come at any time: Flask adds one at the first use of `app.logger`.
+        """
+        logger: Any = logging.root.manager.loggerDict.get(name or "", logging.root)
+        while isinstance(logger, logging.Logger):
+            for handler in logger.handlers:
+                if handler.formatter is not formatter and isinstance(handler, logging.StreamHandler) and _prints(handler):
+                    undo.callback(handler.setFormatter, handler.formatter)
+                    handler.setFormatter(formatter)
+            logger = logger.parent
+        return make_record(name, *arguments, **options)
+
+    def show_warning(message: Any, category: type[Warning], filename: str, lineno: int, *rest: Any, **named: Any) -> None:
+        logging.getLogger("py.warnings").warning("%s", warnings.formatwarning(message, category, filename, lineno))
+
+    def show_error(message: str, error: BaseException | None) -> None:
+        if not isinstance(error, SystemExit):
+            print_json(logging.ERROR, message, error)
+
+    fallback = logging.StreamHandler()
+    fallback.setFormatter(formatter)
+    for owner, name, value in (
+        (logging, "lastResort", fallback),
+        (warnings, "showwarning", show_warning),
+        (sys, "excepthook", lambda kind, error, trace: show_error("uncaught exception", error)),
+        (sys, "unraisablehook", lambda about: show_error(about.err_msg or "exception ignored", about.exc_value)),
+        (threading, "excepthook", lambda about: show_error(f"exception in thread {threading.current_thread().name}", about.exc_value)),
+    ):
+        undo.callback(setattr, owner, name, getattr(owner, name))
+        setattr(owner, name, value)
+    logging.setLogRecordFactory(format_console)
+    undo.callback(logging.setLogRecordFactory, make_record)
+    return undo
+
+
 @contextmanager
 def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
     """
@@ -68,7 +121,7 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
         Also for the handler that the first `logging.info()` adds to a root logger without one.
         """
         for other in root.handlers:
-            is_plain = isinstance(other, logging.StreamHandler) and _prints(other) and other.formatter is not formatter
+            is_plain = isinstance(other, logging.StreamHandler) and _prints(other) and not isinstance(other.formatter, type(formatter))
             if is_plain and (as_json or (other not in configured and _has_default_format(other))):
                 undo.callback(other.setFormatter, other.formatter)
                 other.setFormatter(formatter)
@@ -92,6 +145,7 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
             undo.callback(root.setLevel, root.level)
             root.setLevel(logging.INFO)
         if as_json:
+            logging.getLogger("py.warnings").disabled = False
             logging.captureWarnings(True)
             undo.callback(logging.captureWarnings, False)
         for logger in (library, logging.getLogger("py.warnings")) if as_json else (library,):

@@ -8,12 +8,14 @@ import atexit
 import io
 import logging
 import os
+import re
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import pairwise
 from typing import Any
 
 import click
@@ -28,13 +30,14 @@ from .._worker.group.messages import Failed, Shards
 from .._worker.group.reporter import Reporter
 from ..events import Event
 from ._types import DURATION, MEBIBYTES, Parsed, choice
-from .app import Failure, Program, WrongUsage, main, open_whole_queue, takes_app, user_code
-from .logs import log_to_stderr
+from .app import Failure, Program, WrongUsage, main, open_whole_queue, split_list, takes_app, tell, user_code
+from .logs import log_to_stderr, use_json
 
 __all__ = ["work"]
 
 MAX_PROCESSES = 256
 RELOAD_SHUTDOWN_TIMEOUT = 5.0
+QUEUE_ENTRY = re.compile(r"([^\s=:;]+)(?: ?[=:] ?(\d{1,9}))?")
 
 
 def _parse_processes(text: str, name: str) -> int:
@@ -49,14 +52,40 @@ def _parse_queues(given: Sequence[str]) -> list[str] | dict[str, int] | None:
     """
     Once one queue has a weight, the others have the weight 1.
     """
-    parts = [entry.partition("=") for text in given for entry in text.split(",")]
-    names = [name.strip() for name, _, _ in parts]
-    if not any(equals for _, equals, _ in parts):
+    parts = [part for text in given for part in _queue_entries(text)]
+    names = [name for name, _ in parts]
+    if not any(weight for _, weight in parts):
         return names or None
-    weights = [weight.strip() if equals else "1" for _, equals, weight in parts]
-    if not all(weight.isdecimal() and len(weight) < 10 for weight in weights):
-        raise WrongUsage("--queue takes whole numbers as weights, as in high=3,default=1")
-    return dict(zip(check_queues(names), map(int, weights), strict=True))
+    return dict(zip(check_queues(names), (int(weight or 1) for _, weight in parts), strict=True))
+
+
+def _queue_entries(text: str) -> list[tuple[str, str]]:
+    """
+    The names and weights in one --queue. A missing weight is empty.
+    """
+    parts = []
+    for entry in split_list(text, "--queue", "queue"):
+        if (found := QUEUE_ENTRY.fullmatch(entry)) is None:
+            hint = ", nor one with a whole number as its weight" if re.search("[=:]", entry) else "; separate names with commas"
+            raise WrongUsage(f"--queue: {entry[:100]!r} is not a queue's name{hint}, as in high=3,default=1")
+        parts.append((found[1], found[2] or ""))
+    for (name, weight), (following, its_weight) in pairwise(parts):
+        if following.isdecimal() and not (name.isdecimal() or weight or its_weight):  # not refused: a number is a valid name
+            tell(
+                logging.WARNING,
+                f"--queue: {following} is the name of a queue here. For a weight write {name}={following}; "
+                f"if you mean a queue, give it an option of its own: --queue {following}",
+            )
+    return parts
+
+
+def _set_log_format(context: click.Context, option: click.Parameter, value: str) -> None:
+    options = context.ensure_object(dict)
+    options["as_json"] = value == "json"
+    if options["as_json"]:
+        undo = use_json()
+        if not options.get("owns_process"):  # otherwise it lasts, for the lines that are written at the exit
+            context.find_root().call_on_close(undo.close)
 
 
 @main.command()
@@ -86,7 +115,16 @@ def _parse_queues(given: Sequence[str]) -> list[str] | dict[str, int] | None:
 @click.option("--notify/--no-notify", default=True, help="Let pushes wake the worker, or only poll.  [default: notify]")
 @click.option("--exit-on-stuck", is_flag=True, help="Exit 1 when a job ignores its timeout, or holds the GIL for longer than the lease.")
 @click.option("--verbose", "-v", is_flag=True, help="Log a line for each job.")
-@click.option("--log-format", type=choice(["text", "json"]), default="text", show_default=True, help="How to write the log.")
+@click.option(
+    "--log-format",
+    type=choice(["text", "json"]),
+    default="text",
+    show_default=True,
+    is_eager=True,  # it applies to errors in the other options
+    expose_value=False,
+    callback=_set_log_format,
+    help="How to write the log.",
+)
 @click.option("--metrics-port", type=click.IntRange(0, 65535), metavar="PORT", help="Serve metrics for Prometheus on this port.")
 @takes_app
 def work(
@@ -95,7 +133,6 @@ def work(
     once: bool,
     imports: Sequence[str],
     verbose: bool,
-    log_format: str,
     metrics_port: int | None,
     processes: int | None,
     reload: bool,
@@ -121,7 +158,7 @@ def work(
     options["queues"] = _parse_queues(queues)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)  # for what handlers print
-    app = _Application(dict(click.get_current_context().obj), imports, verbose, as_json=log_format == "json")
+    app = _Application(dict(click.get_current_context().obj), imports, verbose, has_metrics=metrics_port is not None)
     supervises = processes is not None or reload
     queue = Queue() if supervises and metrics_port is None else app.load()  # a supervisor needs the application only for metrics
     if once and queue.shards:
@@ -145,9 +182,14 @@ class _Application:
     common_options: dict[str, Any]
     imports: Sequence[str]
     verbose: bool
-    as_json: bool
+    has_metrics: bool
 
     def load(self) -> Queue:
+        if self.has_metrics and os.environ.get("PROMETHEUS_MULTIPROC_DIR"):  # without it the application may choose the client's mode
+            with suppress(ImportError):  # which is reported when the port is opened
+                from .metric_files import survive_cleaning
+
+                survive_cleaning()
         queue = open_whole_queue(needs_app=True, may_create=True)  # the application may create it later
         with user_code("imports"):
             parts_of(queue).registry.load(self.imports)
@@ -156,7 +198,12 @@ class _Application:
     def worker(self, queue: Queue, options: dict[str, Any]) -> Worker:
         return Worker(queue, queue_factory=self.load_in_child, **options)
 
+    def set_up_child(self) -> None:
+        if self.common_options["as_json"]:
+            use_json()
+
     def load_in_child(self) -> Queue:
+        self.set_up_child()
         until_exit = ExitStack()
         atexit.register(until_exit.close)
         with click.Context(main, obj=self.common_options):
@@ -165,7 +212,7 @@ class _Application:
         return queue
 
     def logging(self) -> AbstractContextManager[None]:
-        return log_to_stderr(verbose=self.verbose, as_json=self.as_json)
+        return log_to_stderr(verbose=self.verbose, as_json=self.common_options["as_json"])
 
 
 def _exit_if_cut_short(exit_code: int) -> None:
@@ -191,7 +238,7 @@ def _supervise(app: _Application, queue: Queue, options: dict[str, Any], process
         for listener in listeners.kinds[type(event)]:
             listener(event)
 
-    with app.logging(), _serving_metrics(queue, metrics_port, has_children=True):
+    with app.logging(), _serving_metrics(queue, metrics_port, has_children=True, runs_jobs=False):
         group = Group(settings, partial(_work_in_group, app, options | {"max_time": None}, tuple(listeners.kinds)), count)
         with _watching_files(group.reload) if reload else nullcontext():
             exit_code = group.run()
@@ -206,6 +253,7 @@ def _work_in_group(
     """
     The main function of a supervised worker process.
     """
+    app.set_up_child()
     if shard is not None:
         app = replace(app, common_options=app.common_options | {"shard": (shard,)})
 
@@ -249,11 +297,11 @@ def _watching_files(on_change: Callable[[str], object]) -> Iterator[None]:
         thread.join()
 
 
-def _serving_metrics(queue: Queue, port: int | None, *, has_children: bool) -> AbstractContextManager[None]:
+def _serving_metrics(queue: Queue, port: int | None, *, has_children: bool, runs_jobs: bool = True) -> AbstractContextManager[None]:
     if port is None:
         return nullcontext()
     try:
         from .metrics import serving_metrics
     except ImportError:
         raise WrongUsage("--metrics-port needs the extra: pip install 'sqlqueue-outbox[prometheus]'") from None
-    return serving_metrics(queue, port, has_children=has_children)
+    return serving_metrics(queue, port, has_children=has_children, runs_jobs=runs_jobs)

@@ -134,6 +134,7 @@ def test_the_version_is_printed() -> None:
     assert done("--version") == f"sqlqueue {sqlqueue.__version__}\n"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("spec", ["shop:queue", "shop:app", "shop:app.queue", "shop:create()"])
 def test_an_app_is_a_queue_or_has_one_or_makes_one(shop: Path, spec: str) -> None:
     done("migrate", "--app", spec)
@@ -209,9 +210,11 @@ def test_a_module_that_the_standard_library_hides_is_told_by_its_file(directory:
     assert f"the module queue has no attribute queue; it was loaded from {inspect.getfile(sys.modules['queue'])}" in line
 
 
-def test_the_current_directory_is_importable_at_the_end_of_the_path(shop: Path) -> None:
+@pytest.mark.parametrize("is_editable", [False, True])
+def test_the_current_directory_comes_before_installed_packages(shop: Path, is_editable: bool) -> None:
+    write(shop, "site-packages/shop.py", "raise ImportError('the installed copy')")
+    sys.path += [str(shop / "site-packages"), *[str(shop)] * is_editable]
     done("migrate", "--app", "shop:queue")
-    assert sys.path[-1] == str(shop)
     assert sys.path.count(str(shop)) == 1
 
 
@@ -222,6 +225,7 @@ def test_work_needs_an_app(directory: Path) -> None:
 # Which database
 
 
+@pytest.mark.integration
 def test_a_url_beats_the_environment_beats_pyproject_beats_the_queue(shop: Path) -> None:
     def used(*arguments: str, **options: Any) -> str:
         done("migrate", "--app", "shop:queue", *arguments, **options)
@@ -551,6 +555,7 @@ def test_a_key_keeps_cron_from_pushing_twice(directory: Path, database: Database
     assert queue.pending() == 1
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
@@ -665,6 +670,7 @@ def test_install_without_an_alembic_project_says_what_else_there_is(directory: P
     assert "sqlqueue migrate" in line
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("dialect", OFFLINE_URLS)
 def test_migrate_prints_sql_without_a_connection(directory: Path, dialect: str) -> None:
     assert done("migrate", "--sql", "--dialect", dialect) == render_sql(tables_of(Queue()), dialect)
@@ -677,11 +683,15 @@ def test_a_dialect_goes_with_sql(directory: Path) -> None:
 # work, before it begins; the rest is in test_cli_work.py
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
         (("--queue", "a,b", "--queue", "a"), "queues must not name a twice"),
-        (("--queue", "a,,b"), "queue must be a name"),
+        (("--queue", ","), "--queue names no queue"),
+        (("--queue", ""), "--queue names no queue"),
+        (("--queue", "a b"), "--queue: 'a b' is not a queue's name; separate names with commas"),
+        (("--queue", "celery:mail"), "--queue: 'celery:mail' is not a queue's name, nor one with a whole number as its weight"),
         (("--lease", "0.5"), "lease must be between 1 and 86400 seconds"),
         (("--concurrency", "0"), "concurrency must be an integer"),
         (("--max-jobs", "0"), "max_jobs must be an integer"),
@@ -694,6 +704,27 @@ def test_a_dialect_goes_with_sql(directory: Path) -> None:
 def test_wrong_options_of_work_are_told_in_one_line(shop: Path, arguments: tuple[str, ...], message: str) -> None:
     write(shop, "broken.py", "1 / 0\n")
     assert refused(2, "work", "--app", "shop:queue", *arguments).startswith(message)
+
+
+@pytest.mark.parametrize(
+    ("given", "watched", "warns"),
+    [
+        (["high,low,"], "high, low", False),
+        (["'high, ,low'"], "high, low", False),
+        (["high:3,low"], "high=3, low=1", False),
+        (["high,3"], "high, 3", True),
+        (["high", "3"], "high, 3", False),
+        (["1,2,high=3,4"], "1=1, 2=1, high=3, 4=1", False),
+    ],
+)
+def test_queues_are_read_as_people_type_them(shop: Path, engine_of_shop: Engine, given: list[str], watched: str, warns: bool) -> None:
+    result = run("work", "--app", "shop:queue", "--once", *(f"--queue={text}" for text in given))
+    assert (result.exit_code, f"queues {watched}, 1 at once" in result.stderr) == (0, True)
+    assert ("3 is the name of a queue here. For a weight write high=3" in result.stderr) == warns
+
+
+def test_an_option_for_one_queue_names_the_comma(shop: Path) -> None:
+    assert refused(2, "failed", "list", "--app", "shop:queue", "--queue", "a,b") == "--queue takes one queue here, not a list"
 
 
 def test_work_waits_for_a_database_only_so_long(shop: Path) -> None:
@@ -714,6 +745,7 @@ def test_work_without_tables_says_so_at_once(directory: Path, fresh_database: Da
     assert "«sqlqueue migrate»" in line
 
 
+@pytest.mark.integration
 def test_limits_stop_a_worker(shop: Path, engine_of_shop: Engine) -> None:
     queue = Queue(engine_of_shop)
     with engine_of_shop.begin() as connection:

@@ -323,3 +323,22 @@ def test_an_application_that_sets_up_logging_keeps_its_own(
         jobs = [line for line in lines if " note" in line]
         assert jobs
         assert all(line.startswith("mine INFO done ") for line in jobs)
+
+
+@pytest.mark.integration
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("options", ["--reload", "--processes 1 --isolated"])
+def test_child_processes_prefer_the_current_directory_but_not_to_our_libraries(
+    start: Callable[..., Process], queue: Queue, database: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: str
+) -> None:
+    for name in ("site-packages/shop.py", "alembic/__init__.py", "sqlqueue.py", "click.py", "csv.py"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(f"raise ImportError('{name}')")
+    (tmp_path / "shop.py").write_text(f"import csv, alembic.config{textwrap.dedent(SHOP)}")
+    launcher = "import sys; sys.path.append('site-packages'); from sqlqueue.__main__ import main; main()"
+    monkeypatch.setitem(globals(), "program", lambda: [sys.executable, "-P", "-c", launcher])
+    with queue.begin() as session:
+        queue.push_named(session, "note", {"text": "here"})
+    worker = start("work", "--app", "shop:queue", "--url", database.url, "--stop-when-empty", *options.split())
+    assert worker.wait()[0] == 0
+    assert (tmp_path / "notes").read_text() == "here\n"

@@ -35,6 +35,7 @@ def test_the_demo_keeps_the_promise_and_tells_the_story(monkeypatch: pytest.Monk
     assert all(len(line) <= 140 for line in story.splitlines())
 
 
+@pytest.mark.integration
 def test_the_demo_leaves_no_file_behind_and_can_run_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     assert [run_demo().exit_code, run_demo().exit_code] == [0, 0]

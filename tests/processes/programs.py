@@ -14,6 +14,7 @@ from typing import Any
 
 from sqlqueue import Queue
 from tests.support.startup import python_path
+from tests.support.startup.preloaded import start_python
 from tests.support.workers import PATIENCE, eventually
 
 ROOT = Path(__file__).parents[2]
@@ -24,9 +25,11 @@ class Program:
         self._log = log
         settings = {"PYTHONPATH": python_path(ROOT), "SQLQUEUE_APP": "tests.processes.app:queue", "SQLQUEUE_URL": url}
         with log.open("ab") as file:
-            self.process = subprocess.Popen(
-                [sys.executable, *arguments], cwd=log.parent, env=os.environ | settings, stdin=subprocess.DEVNULL, stdout=file, stderr=file
-            )
+            options = {"cwd": log.parent, "env": os.environ | settings, "stdin": subprocess.DEVNULL, "stdout": file, "stderr": file}
+            if arguments[:2] == ("-m", "sqlqueue") or arguments[0] == "-c":
+                self.process = start_python(*arguments, **options)
+            else:  # these tests are about the main module and the interpreter's flags
+                self.process = subprocess.Popen([sys.executable, *arguments], **options)
 
     @property
     def log(self) -> str:

@@ -7,7 +7,9 @@ from __future__ import annotations
 import io
 import json
 import logging
+import shutil
 import urllib.request
+from collections.abc import Callable
 
 import pytest
 
@@ -97,6 +99,51 @@ def test_every_line_is_json_and_names_its_job(host: Host, options: str, setup: s
     assert not any("job_id" in line for line in lines if line not in of_job)
 
 
+NOISY = """
+import flask, threading
+web = flask.Flask("web")
+own = logging.getLogger("own")
+own.addHandler(logging.StreamHandler())
+own.warning("own at import")
+log.warning("shop at import")
+warnings.warn("warning at import")
+
+@queue.job(name="noisy")
+def noisy():
+    web.logger.warning("from flask")
+    (thread := threading.Thread(target=lambda: 1 / 0)).start()
+    thread.join()
+    type("Broken", (), {"__del__": lambda self: [][0]})()
+"""
+
+
+@pytest.mark.parametrize("options", ["", "--isolated", "--processes 1 --metrics-port 0"])
+def test_other_loggers_the_import_and_uncaught_errors_are_json_too(host: Host, options: str) -> None:
+    host.push("noisy")
+    worker = work(host, f"--log-format json --stop-when-empty {options}", NOISY)
+    assert worker.wait() == 0
+    lines = [json.loads(line) for line in worker.log.splitlines()]
+    assert [(line["logger"], line["job_name"]) for line in lines if line["message"] == "from flask"] == [("web", "noisy")]
+    assert {line["logger"] for line in lines if " at import" in line["message"]} == {"own", "shop", "py.warnings"}
+    assert [line["error"] for line in lines if "error" in line] == ["ZeroDivisionError", "IndexError"]
+
+
+@pytest.mark.parametrize(
+    ("options", "setup", "code", "words"),
+    [
+        ("--processes 1", "1 / 0", 2, "ZeroDivisionError"),
+        ("--url a --url b --lease soon", "", 2, "only the last --url"),
+        ("", "os.kill(os.getpid(), 15)", 0, "stopped (SIGTERM)"),
+        ("", "import sqlqueue; sqlqueue.Worker.run = lambda self: 1 / 0", 1, "ZeroDivisionError"),
+    ],
+)
+def test_the_last_words_of_a_process_are_json(host: Host, options: str, setup: str, code: int, words: str) -> None:
+    worker = work(host, f"{options} --log-format=JSON", setup)
+    assert worker.wait() == code
+    assert all(json.loads(line).keys() >= {"time", "level", "logger", "message"} for line in worker.log.splitlines())
+    assert words in worker.log
+
+
 def test_the_filter_and_the_formatter_serve_any_handler(queue: Queue) -> None:
     text, as_json = logging.StreamHandler(io.StringIO()), logging.StreamHandler(io.StringIO())
     text.addFilter(JobFilter())
@@ -145,6 +192,68 @@ def test_the_metrics_of_handlers_are_served_and_summed(
     eventually(lambda: samples(scrape()).get(("sqlqueue_runs_total", "count", "done")) == 1)
     found = samples(page := scrape())
     assert (found["mails_total", "receipt"], found["sizes_count",], found["sizes_bucket", "5.0"], found["sizes_sum",]) == (3, 3, 3, 9)
-    assert has_directory or found["busy",] == 0
+    assert found["busy",] == 0
     assert page.count("# TYPE sqlqueue_runs_total") == page.count("# TYPE mails_total") == 1
     assert worker.stop() == 0
+
+
+def scraper(worker: Program) -> Callable[[], dict[tuple[str, ...], float]]:
+    (port,) = worker.await_log(r"served on port (\d+)")
+    return lambda: samples(urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics").read().decode())
+
+
+def test_jobs_run_and_are_counted_after_the_temporary_directory_was_cleaned(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    (temporary := host.folder / "tmp").mkdir()
+    monkeypatch.setenv("TMPDIR", str(temporary))
+    worker = work(host, "--processes 1 --metrics-port 0 --verbose")
+    scrape = scraper(worker)
+    worker.await_workers()
+    for count, name in enumerate(("count", "count_apart", "count"), 1):  # a new file, a new process, and a file that is gone
+        scrape()
+        for directory in temporary.glob("sqlqueue-metrics-*"):
+            shutil.rmtree(directory)
+        host.push(name, max_attempts=1)
+        assert worker.await_log(r"(done|failed) \d count", count) == ["done"] * count
+        assert (scrape()["mails_total", "receipt"], scrape()["sizes_count",]) == (count, count)
+    assert worker.stop() == 0
+    assert not list(temporary.iterdir())
+
+
+def test_metrics_are_not_written_to_a_directory_that_another_user_has_put_in_place(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TMPDIR", str(host.folder))
+    id = host.push("count", max_attempts=1)
+    worker = work(host, "--processes 1 --metrics-port 0 --stop-when-empty", "os.geteuid = lambda: os.getuid() + 1")
+    assert worker.wait() == 0
+    assert host.queue.failed.get(id).error_message.endswith("belongs to another user")
+
+
+GAUGES = """
+MODES = ["all", "liveall", "sum", "livesum", "max", "livemax", "min", "livemin", "mostrecent", "livemostrecent"]
+gauges = [Gauge(f"level_{mode}", "Level.", multiprocess_mode=mode) for mode in MODES]
+
+def set_level(level: int | None = None, die: bool = False):
+    for gauge in gauges if level else ():
+        gauge.set(level)
+    if die:
+        os._exit(1)
+
+queue.job(name="here")(set_level)
+queue.job(name="apart", isolated=True)(set_level)
+"""
+
+
+@pytest.mark.parametrize("options", ["", "--processes 1"])
+def test_gauges_follow_their_multiprocess_mode(host: Host, options: str) -> None:
+    worker = work(host, f"--metrics-port 0 --verbose {options}", GAUGES)
+    scrape = scraper(worker)
+
+    def levels_after(name: str, **payload: object) -> list[object]:
+        worker.await_log(f"(done|failed) {host.push(name, payload, max_attempts=1)} {name}")
+        found = sorted((value, key[0]) for key, value in scrape().items())
+        modes = ("all", "sum", "max", "min", "mostrecent")
+        return [[[value for value, name in found if name == f"level_{live}{mode}"] for mode in modes] for live in ("", "live")]
+
+    assert levels_after("here", level=5) == [[[5], [5], [5], [5], [5]]] * 2
+    assert levels_after("apart") == [[[0, 5], [5], [5], [0], [5]]] * 2
+    assert levels_after("apart", level=7, die=True) == [[[5, 7], [12], [7], [5], [7]], [[5], [5], [5], [5], [5]]]
+    assert levels_after("here", level=2) == [[[2, 7], [9], [7], [2], [2]], [[2], [2], [2], [2], [2]]]

@@ -28,8 +28,11 @@ USE_A_FACTORY = "give the Worker a queue_factory, or run «sqlqueue work»"
 
 @dataclass(frozen=True, slots=True)
 class QueueLoader:
-    factory: bytes = field(repr=False)
-    """Pickled, as it may be part of the main script, which has to be imported first."""
+    factory: bytes | Callable[[], Queue] = field(repr=False)
+    """
+    The application's is pickled, as it may be part of the main script, which has to be imported first. That of the command line is not,
+    so that the child imports it before the current directory can hide a library.
+    """
     main: dict[str, str]
     """Where that script is, if it is needed."""
     shard: str | None
@@ -51,6 +54,8 @@ class QueueLoader:
             modules = [module, *modules]
         else:
             modules = [getattr(factory, "func", factory).__module__]  # of a partial, too
+            if modules[0].startswith("sqlqueue."):
+                return cls(factory, {}, shard)
         return cls(pickle.dumps(factory), _find_main() if "__main__" in modules else {}, shard)
 
     def load(self) -> Queue:
@@ -61,7 +66,7 @@ class QueueLoader:
             sys.modules["__main__"] = sys.modules["__mp_main__"] = main
         else:
             spawn.prepare(self.main)
-        queue = pickle.loads(self.factory)()
+        queue = (pickle.loads(self.factory) if isinstance(self.factory, bytes) else self.factory)()
         if not isinstance(queue, Queue):
             raise RegistrationError(f"queue_factory must return a Queue, got {type(queue).__name__}")
         parts_of(queue).registry.load()

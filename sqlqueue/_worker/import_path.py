@@ -1,0 +1,47 @@
+"""
+The place of the current directory in `sys.path`: after the standard library, and before installed packages.
+"""
+
+from __future__ import annotations
+
+import importlib
+import os
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+__all__ = ["add_current_directory", "path_for_libraries"]
+
+
+def add_current_directory() -> None:
+    """
+    So the application wins over an installed copy of it, and its queue.py does not hide the module of the standard library.
+    """
+    directory = os.getcwd()
+    if directory not in sys.path[: _first_installed()]:  # `python -m` and PYTHONPATH put it first
+        sys.path[:] = [entry for entry in sys.path if entry != directory]  # an editable install has put it last
+        sys.path.insert(_first_installed(), directory)
+    if Path("alembic/__init__.py").is_file():  # a project's migrations, not the library
+        path, sys.path[:] = sys.path[:], path_for_libraries()
+        try:
+            importlib.import_module("alembic")
+        finally:
+            sys.path[:] = path
+
+
+def path_for_libraries() -> list[str]:
+    """
+    `sys.path` with the added directory last, so that none of its files hides sqlqueue or a dependency.
+    """
+    path, index = sys.path[:], _first_installed() - 1
+    with suppress(OSError):  # a deploy has deleted the directory
+        if path[index] == os.getcwd():
+            path.append(path.pop(index))
+    return path
+
+
+def _first_installed() -> int:
+    standard = os.path.dirname(os.__file__)
+    start = sys.path.index(standard) if standard in sys.path else 0
+    names = [os.path.basename(entry) for entry in sys.path]
+    return next((index for index in range(start, len(names)) if names[index] in ("site-packages", "dist-packages")), len(names))

@@ -1,0 +1,204 @@
+"""
+The files of prometheus_client's multiprocess mode, which the system may delete at any time if they are in a temporary directory.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import threading
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, NamedTuple
+
+from prometheus_client import values
+from prometheus_client.core import Metric
+from prometheus_client.mmap_dict import MmapedDict
+from prometheus_client.multiprocess import MultiProcessCollector
+
+__all__ = ["PREFIX", "MetricFiles", "survive_cleaning"]
+
+PREFIX = "sqlqueue-metrics-"
+FILE = re.compile(r"(?:counter|histogram|summary|gauge_(?P<mode>[a-z]+))_(?P<pid>.+)\.db")
+
+
+def survive_cleaning() -> None:
+    """
+    Let this process create the directory again. The client opens a file at the first use of a kind of metric, which may be inside a job.
+    """
+
+    def open_file(name: str, *arguments: Any, **options: Any) -> MmapedDict:
+        _restore(Path(name).parent)
+        return MmapedDict(name, *arguments, **options)  # type: ignore[no-untyped-call]
+
+    vars(values)["MmapedDict"] = open_file
+
+
+def _restore(directory: Path) -> None:
+    directory.mkdir(0o700, parents=True, exist_ok=True)
+    if directory.name.startswith(PREFIX) and directory.lstat().st_uid != os.geteuid():  # anybody could take the name while it was free
+        raise PermissionError(f"{directory} belongs to another user")
+
+
+class _Reading(NamedTuple):
+    """
+    The value of a gauge in one process.
+    """
+
+    name: str
+    documentation: str
+    mode: str
+    labels: dict[str, str]
+    pid: str
+    value: float
+    set_at: float
+
+
+class MetricFiles:
+    """
+    Args:
+        is_ours: only our children write to the directory. Otherwise this process does too, and the files are not ours to delete.
+        runs_jobs: the gauges of this process count beside those of its children.
+    """
+
+    def __init__(self, directory: str, *, is_ours: bool, runs_jobs: bool) -> None:
+        self._directory = Path(directory)
+        self._is_ours = is_ours
+        self._runs_jobs = runs_jobs
+        self._descriptors: dict[Path, int] = {}
+        """A child goes on writing to a file that was deleted, and through these it can still be read."""
+        self._ended_totals: list[Metric] = []
+        self._ended_gauges: list[_Reading] = []
+        """What children have left that have ended. Their files would pile up."""
+        self._own_gauges: dict[tuple[object, ...], tuple[float, float]] = {}
+        self._scraped_at = time.time()
+        self._lock = threading.Lock()
+
+    def close(self) -> None:
+        with self._lock:
+            while self._descriptors:
+                os.close(self._descriptors.popitem()[1])
+
+    def merged_with(self, here: list[Metric]) -> list[Metric]:
+        """
+        The metrics of all processes. Of two with the same name the later one counts.
+
+        Args:
+            here: those of this process.
+        """
+        with self._lock:
+            totals, gauges = self._read()
+            if self._is_ours and self._runs_jobs:
+                gauges += self._own_readings(here, {one.name: one.mode for one in gauges})
+        families: dict[str, Metric] = {}
+        for one in _combine(gauges):
+            labels = one.labels | {"pid": one.pid} if one.mode.endswith("all") else one.labels
+            families.setdefault(one.name, Metric(one.name, one.documentation, "gauge")).add_sample(one.name, labels, one.value)
+        return [*(_sum(here, totals) if self._is_ours else [*here, *totals]), *families.values()]
+
+    def _read(self) -> tuple[list[Metric], list[_Reading]]:
+        totals: list[Metric] = []
+        gauges: list[_Reading] = []
+        for file in {*self._directory.glob("*.db"), *self._descriptors}:
+            if (parts := FILE.fullmatch(file.name)) is None:
+                continue
+            mode, pid = parts["mode"] or "", parts["pid"]
+            has_ended = pid.isdecimal() and not _is_alive(int(pid))
+            with suppress(FileNotFoundError), self._readable(file) as readable:
+                counted, readings = _parse(readable, mode, pid) if not (has_ended and mode.startswith("live")) else ([], [])
+                if has_ended and self._is_ours:
+                    self._ended_totals = _sum(self._ended_totals, counted)
+                    self._ended_gauges = _combine([*self._ended_gauges, *readings]) if readings else self._ended_gauges
+                    os.close(self._descriptors.pop(file))
+                    file.unlink()
+                else:
+                    totals, gauges = _sum(totals, counted), gauges + readings
+        return _sum(self._ended_totals, totals), self._ended_gauges + gauges
+
+    @contextmanager
+    def _readable(self, file: Path) -> Iterator[Path]:
+        """
+        The file, or a copy if it was deleted: the client reads only by name.
+        """
+        if self._is_ours and file not in self._descriptors:
+            self._descriptors[file] = os.open(file, os.O_RDONLY)
+        if not self._is_ours or (status := os.fstat(self._descriptors[file])).st_nlink:
+            yield file
+            return
+        _restore(self._directory)
+        with TemporaryDirectory(dir=self._directory) as folder:
+            (copy := Path(folder, file.name)).write_bytes(os.pread(self._descriptors[file], status.st_size, 0))
+            yield copy
+
+    def _own_readings(self, here: list[Metric], modes: dict[str, str]) -> list[_Reading]:
+        """
+        This process does not record when a gauge was set, so a change is dated to the scrape before it.
+        """
+        readings, known, self._own_gauges = [], self._own_gauges, {}
+        for family in here:
+            for one in family.samples if family.type == "gauge" else ():
+                key = (one.name, *sorted(one.labels.items()))
+                value, set_at = known.get(key, (0.0, 0.0))
+                self._own_gauges[key] = value, set_at = one.value, set_at if one.value == value else self._scraped_at
+                if mode := modes.get(one.name):
+                    readings.append(_Reading(one.name, family.documentation, mode, one.labels, str(os.getpid()), value, set_at))
+        self._scraped_at = time.time()
+        return readings
+
+
+def _parse(file: Path, mode: str, pid: str) -> tuple[list[Metric], list[_Reading]]:
+    if not file.stat().st_size:  # the client cannot read one that was just created
+        return [], []
+    if not mode:
+        return list(MultiProcessCollector.merge([str(file)])), []  # type: ignore[no-untyped-call]
+    readings = []
+    for key, value, set_at, _ in MmapedDict.read_all_values_from_file(str(file)):  # type: ignore[no-untyped-call]  # merge() drops the times
+        name, _, labels, documentation = json.loads(key)
+        readings.append(_Reading(name, documentation, mode, labels, pid, value, set_at))
+    return [], readings
+
+
+def _combine(readings: Iterable[_Reading]) -> list[_Reading]:
+    """
+    One reading for each series, by the gauge's `multiprocess_mode`.
+    """
+    series: dict[tuple[object, ...], _Reading] = {}
+    for one in readings:
+        mode = one.mode.removeprefix("live")
+        key = (one.name, one.pid if mode == "all" else None, *sorted(one.labels.items()))
+        if (known := series.get(key)) is None or mode == "all":
+            series[key] = one
+        elif mode == "sum":
+            series[key] = one._replace(value=known.value + one.value)
+        elif mode == "mostrecent":
+            series[key] = one if one.set_at > known.set_at else known
+        else:
+            series[key] = (min if mode == "min" else max)(known, one, key=lambda reading: reading.value)
+    return list(series.values())
+
+
+def _sum(first: Iterable[Metric], second: Iterable[Metric]) -> list[Metric]:
+    """
+    Add up counters, histograms and summaries.
+    """
+    families = {family.name: family for family in first}
+    for family in second:
+        known = families.get(family.name)
+        samples = {(one.name, *sorted(one.labels.items())): one for one in known.samples} if known else {}
+        families[family.name] = total = Metric(family.name, family.documentation, family.type)
+        for one in family.samples:
+            key = (one.name, *sorted(one.labels.items()))
+            samples[key] = type(one)(one.name, one.labels, one.value + (samples[key].value if key in samples else 0))
+        total.samples = list(samples.values())
+    return list(families.values())
+
+
+def _is_alive(pid: int) -> bool:
+    with suppress(ProcessLookupError, PermissionError):  # another user's process has the id by now
+        os.kill(pid, 0)
+        return True
+    return False
