@@ -91,7 +91,6 @@ nav:
       - operations/postgresql.md
       - operations/citus.md
       - operations/mysql.md
-      - operations/mariadb.md
       - operations/sqlite.md
   - Reference:
       - reference/queue.md
