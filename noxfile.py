@@ -57,7 +57,8 @@ def tests(session: nox.Session) -> None:
     """The fast tests, which need only Python and SQLite. About two minutes on two cores."""
     install(session, "test")
     only = {"SQLQUEUE_TEST_DATABASES": "sqlite", "SQLQUEUE_TEST_REQUIRE": None}
-    session.run("pytest", "-m", f"not integration and {REGULAR}", *IN_PARALLEL, *session.posargs, env=only)
+    # The plugin of Hypothesis would parse all our modules in each process, though its tests are deselected.
+    session.run("pytest", "-m", f"not integration and {REGULAR}", "-p", "no:hypothesispytest", *IN_PARALLEL, *session.posargs, env=only)
 
 
 @nox.session

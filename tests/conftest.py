@@ -17,6 +17,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import re
 import shutil
 import sys
 from collections.abc import Generator, Iterator
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
 
 INTEGRATION_FIXTURES = {"browser", "host", "site"}
 """They start processes."""
+
+NOT_FAST = re.compile(rb"^pytestmark = .*pytest\.mark\.(integration|slow|compatibility|chaos)\b", re.MULTILINE)
 
 SERVERS = pytest.StashKey[Servers]()
 FIRST = pytest.StashKey[str | None]()
@@ -92,6 +95,12 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
     finally:
         gc.enable()
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Plain `nox` does not import modules whose tests it would all deselect."""
+    is_fast_suite = config.getoption("markexpr") == "not integration and not chaos and not nightly and not compatibility"
+    return True if is_fast_suite and collection_path.match("test_*.py") and NOT_FAST.search(collection_path.read_bytes()) else None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -164,6 +173,7 @@ def pytest_runtest_setup() -> None:
     """Run full garbage collections between tests: on a busy machine they stop all threads for longer than a short lease or timeout."""
     if gc.get_count()[2] >= 20:
         gc.collect()
+        gc.freeze()  # what outlives a test is modules and caches, which would make each collection slower than the last
 
 
 @pytest.hookimpl(wrapper=True)
@@ -226,9 +236,8 @@ def reuse() -> Reuse:
 
 @pytest.fixture(autouse=True)
 def reused(request: pytest.FixtureRequest, reuse: Reuse) -> Iterator[None]:
-    """Not with `monkeypatch`: a statement built earlier would miss a patched constant, and one built now would keep it."""
     is_off = os.environ.get("SQLQUEUE_TEST_REUSE") == "0" or request.node.get_closest_marker("no_reuse")
-    with nullcontext() if is_off or "monkeypatch" in request.fixturenames else reuse.in_test():
+    with nullcontext() if is_off else reuse.in_test(patches="monkeypatch" in request.fixturenames):
         yield
 
 

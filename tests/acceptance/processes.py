@@ -8,7 +8,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,6 +21,7 @@ from tests.acceptance import app
 from tests.support.internals import tables_of
 from tests.support.servers import Database
 from tests.support.startup import python_path
+from tests.support.startup.preloaded import start_python
 from tests.support.workers import eventually
 
 ROOT = Path(__file__).parent.parent.parent
@@ -34,8 +34,9 @@ class Process:
     def __init__(self, url: str, log: Path, options: dict[str, Any]) -> None:
         self.log = log
         with log.open("wb") as file:
-            self.popen = subprocess.Popen(
-                [sys.executable, ROOT / "tests/acceptance/app.py", json.dumps(options)],
+            self.popen = start_python(
+                ROOT / "tests/acceptance/app.py",
+                json.dumps(options),
                 stdin=subprocess.DEVNULL,
                 stdout=file,
                 stderr=file,

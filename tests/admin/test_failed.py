@@ -109,6 +109,7 @@ def test_a_text_that_is_no_exception_is_cut_and_cleaned_too(queue: Queue, observ
     assert failed.reason is Reason.FAILED_BY_JOB
 
 
+@pytest.mark.integration
 def test_a_hundred_megabytes_of_error_are_cut(queue: Queue, observer: Engine) -> None:
     put(observer, queue)
     (id,) = fail(queue, ValueError("begin" + "x" * 100_000_000 + "end"))

@@ -23,6 +23,7 @@ from tests.support.workers import PATIENCE, Gate, eventually, held_at, push, run
 SOON = 2.0
 
 
+@pytest.mark.integration
 def test_a_paused_queue_waits_on_every_worker(queue: Queue, engine: Engine, database: Database) -> None:
     ran: list[str] = []
     for other in (queue, second := Queue(engine)):

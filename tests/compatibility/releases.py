@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.support.startup import python_path
+from tests.support.startup.preloaded import start_python
 
 RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf"}
 HERE = Path(__file__).parent
@@ -28,7 +29,7 @@ class Release:
     def start(self, *arguments, url="", cwd=HERE):
         environment = os.environ | {"PYTHONPATH": python_path(self.packages), "SQLQUEUE_URL": url, "RELEASE": self.name}
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
-        return subprocess.Popen([sys.executable, "-P", *map(str, arguments)], cwd=cwd, env=environment, **pipes)
+        return start_python("-P", *map(str, arguments), cwd=cwd, env=environment, **pipes)
 
     def python(self, *arguments, **options):
         with self.start(*arguments, **options) as process:

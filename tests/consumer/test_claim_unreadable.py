@@ -57,6 +57,7 @@ def bytes_of(engine: Engine, table: sa.Table, column: str) -> bytes:
     return found
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("lease", [{}, {"lease_in": -1}], ids=["fresh", "reclaimed"])
 @pytest.mark.parametrize("column", TEXTS)
@@ -125,6 +126,7 @@ def test_a_moment_that_no_datetime_can_hold_stops_nobody(
 # --- values of another type -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("lease", [{}, {"lease_in": -1}], ids=["fresh", "reclaimed"])
 @pytest.mark.parametrize("value", ["'high'", "1.5", "x'ff'", "9000000000000000000"])

@@ -557,6 +557,7 @@ def claims(queue: Queue, observer: Engine) -> Iterator[tuple[int, Callable[[], o
         yield id, queue.claim
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", [moves, retries, claims])
 def test_a_job_is_in_exactly_one_table_wherever_a_move_is_cut_off(
     queue: Queue, observer: Engine, kind: Callable[[Queue, Engine], Iterator[tuple[int, Callable[[], object]]]]

@@ -306,6 +306,7 @@ def test_a_search_beside_lookahead_rows_does_not_hide_them(queue, observer, cloc
     assert claim(queue, 1, best_effort=True) == surplus[:1]
 
 
+@pytest.mark.integration
 def test_slow_searches_take_a_tenth_of_the_time_and_claims_go_on(
     queue: Queue, observer: Engine, clock: ManualClock, slow_searches: list[float]
 ) -> None:

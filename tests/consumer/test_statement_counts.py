@@ -73,6 +73,7 @@ OUTCOMES: dict[str, tuple[Callable[[], Outcome], bool, Callable[[ServerKind], in
 }
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("outcome", OUTCOMES)
 @pytest.mark.parametrize("number", [1, 500])
 def test_a_settlement_of_n(queue: Queue, observer: Engine, kind: ServerKind, outcome: str, number: int) -> None:

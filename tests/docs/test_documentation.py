@@ -74,7 +74,7 @@ def parse(arguments: list[str]) -> None:
         assert subcommand is not None
         name, group = found, subcommand
     if not isinstance(group, click.Group):
-        group.make_context(name, list(arguments), parent=context)
+        group.make_context(name, list(arguments), parent=context).find_root().close()  # which undoes --log-format
 
 
 def run(*arguments: str) -> Result:
@@ -130,9 +130,9 @@ def test_an_option_that_does_not_exist_would_be_noticed() -> None:
 
 def test_the_two_commands_of_the_readme_install_show_and_test() -> None:
     demo, tests = lines(blocks("README.md", "sh")[0])
-    assert demo == "python3 -m venv .venv && .venv/bin/pip install -q . nox && .venv/bin/sqlqueue demo"
+    assert demo == "python3 -m venv .venv && .venv/bin/pip install -q . nox uv && .venv/bin/sqlqueue demo"
     assert tests == ".venv/bin/nox"
-    assert f"{tests} || failed=1" in lines((ROOT / ".ci/run").read_text())
+    assert f"{tests} &> >(tee $log) || failed+=(tests)" in lines((ROOT / ".ci/run").read_text())
 
 
 def test_the_install_page_lists_every_extra_and_pages_install_no_other() -> None:
@@ -245,6 +245,7 @@ def run_page(page: str, shop: Any, directory: Path) -> None:
                 assert {run.status for run in shop.queue.drain()} <= {"done"}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("page", [page for page in PAGES if not all(map(is_file, blocks(page, "python")))])
 def test_the_code_of_a_page_runs_and_prints_what_stands_there(
     shop: Any, directory: Path, capsys: pytest.CaptureFixture[str], page: str

@@ -22,6 +22,7 @@ def test_all_faults_are_there_in_order() -> None:
     assert numbers == sorted(set(numbers))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.split()[1])
 def test_each_fault_has_its_tests_or_a_reason(row: str) -> None:
     _, number, what, here, _ = re.split(r"(?<!\\)\|", row)

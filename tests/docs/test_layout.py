@@ -15,19 +15,17 @@ ROOT = Path(__file__).parents[2]
 SOURCES = sorted((ROOT / "sqlqueue").rglob("*.py"))
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
-def test_databases_are_named_only_where_their_differences_live(path: Path) -> None:
-    parts = path.relative_to(ROOT / "sqlqueue").parts
-    if parts[0] in ("_database", "migrations"):
-        return
-    named = [line for line in path.read_text().splitlines() if re.search(r"""["'](postgresql|mysql|mariadb|sqlite)["']""", line)]
-    assert not named
+def test_databases_are_named_only_where_their_differences_live() -> None:
+    others = [path for path in SOURCES if path.relative_to(ROOT / "sqlqueue").parts[0] not in ("_database", "migrations")]
+    assert others
+    assert [path for path in others if re.search(r"""["'](postgresql|mysql|mariadb|sqlite)["']""", path.read_text())] == []
 
 
 def test_the_migrations_folder_does_not_shadow_the_library() -> None:
     assert not (ROOT / "alembic" / "__init__.py").exists()
 
 
+@pytest.mark.integration
 def test_the_private_names_of_dependencies_are_listed_with_their_tests() -> None:
     page = (ROOT / "docs/background/architecture.md").read_text().split("## Private names of dependencies")[1]
     listed = re.findall(r"^\| `(_\w+)` \|.*`(\w+/test_\w+\.py)::(test_\w+)` \|$", page, re.MULTILINE)

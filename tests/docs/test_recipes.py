@@ -9,8 +9,6 @@ import os
 import re
 import shlex
 import socket
-import subprocess
-import sys
 import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -22,6 +20,7 @@ import pytest
 
 from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, free_port
 from tests.support.startup import python_path
+from tests.support.startup.preloaded import run_python, start_python
 from tests.support.workers import PATIENCE, eventually
 
 pytestmark = pytest.mark.slow
@@ -59,14 +58,15 @@ class Recipe:
         return [block.splitlines() for block in re.findall(r"^```sh\n(.*?)^```$", self.text, re.MULTILINE | re.DOTALL)]
 
     def command(self, line: str) -> list[str]:
+        """The arguments for Python."""
         program, *arguments = shlex.split(line)
-        return [sys.executable, *([] if program == "python" else ["-m", program]), *arguments]
+        return [*([] if program == "python" else ["-m", program]), *arguments]
 
     def type(self, line: str) -> str:
         if line.startswith("export "):
             self.environment.update(re.findall(r'(\w+)="?([^" ]+)"?', line))
             return ""
-        done = subprocess.run(self.command(line), cwd=self.folder, env=self.environment, capture_output=True, text=True, check=False)
+        done = run_python(*self.command(line), cwd=self.folder, env=self.environment)
         assert done.returncode == 0, f"{line}\n{done.stdout}{done.stderr}"
         return done.stdout + done.stderr
 
@@ -76,7 +76,7 @@ class Recipe:
 
     def start(self, line: str) -> None:
         """Run a command until the end of the test."""
-        process = subprocess.Popen(self.command(line), cwd=self.folder, env=self.environment)
+        process = start_python(*self.command(line), cwd=self.folder, env=self.environment)
         self.processes.callback(process.wait, timeout=30)
         self.processes.callback(process.terminate)
 

@@ -108,6 +108,7 @@ def test_items_are_checked_at_the_push_and_restored(queue):
     assert seen == [View("/"), View("/a")]
 
 
+@pytest.mark.integration
 @once
 def test_a_chunk_is_bounded_in_bytes(queue):
     sizes = []
@@ -270,6 +271,7 @@ def test_a_bad_item_holds_up_its_own_key_only(queue):
     assert queue.failed.count() == 1
 
 
+@pytest.mark.integration
 def test_two_workers_keep_the_order_of_each_key(queue):
     record = recorder(queue, size=30)
     with working(queue, concurrency=3), working(queue, concurrency=3):

@@ -59,6 +59,7 @@ def test_the_first_claim_has_the_newcomer_and_fills_all_slots(queue, job, backlo
     assert [one.payload["number"] for one in deliveries if one.payload["who"] == backlog] == list(range(9))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("backlog", "newcomer"), ["ab", "a-", "-b"])
 def test_a_busy_worker_starts_a_newcomer_soon(queue, backlog, newcomer):
     starts = {}
@@ -201,6 +202,7 @@ def test_a_newcomer_passes_tenants_with_limits_of_their_own(queue, ran):
     assert "z" in ran[:12]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("limit", "backlog", "newcomer"), [(1, "a", "b"), (1, "b", "a"), (2, "-", "a"), (3, "b", "a")])
 def test_keys_take_turns_at_a_limit_that_they_share(queue, observer, ran, limit, backlog, newcomer):
     job = queue.job(name="job", limit=limit)(lambda who, number: ran.append((who, number)))

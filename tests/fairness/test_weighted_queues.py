@@ -66,6 +66,7 @@ def test_a_worker_that_prefetches_keeps_the_ratio_throughout(queue, ran, push, c
     assert all(73 <= ran[start : start + 100].count("h") <= 77 for start in range(0, 1000, 100))
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("once", WEIGHTS)
 def test_a_queue_whose_jobs_are_not_prefetched_gets_its_share(queue, ran, once):
@@ -78,6 +79,7 @@ def test_a_queue_whose_jobs_are_not_prefetched_gets_its_share(queue, ran, once):
     assert 73 <= ran[:100].count("high") <= 77
 
 
+@pytest.mark.integration
 @pytest.mark.every_database
 @pytest.mark.parametrize("option", ["ordered_by", "fair_by"])
 def test_keys_do_not_change_the_ratio(queue, ran, push, option):

@@ -63,6 +63,7 @@ def test_the_first_links_of_chains_have_expired(queue, prune):
     assert list(queue.batches.results(id, name="last")) == ["late"] * 3
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite")
 def test_results_are_pruned_while_they_are_read_and_others_finish(queue, prune):
     part = queue.job(name="part", keep=DAY)(lambda text: text)

@@ -17,6 +17,7 @@ from tests.support.servers import Database
 from tests.support.workers import push, work_off
 
 
+@pytest.mark.integration
 @pytest.mark.databases("sqlite", "postgresql")
 def test_only_finished_jobs_and_statistics_need_version_2(fresh_database: Database) -> None:
     engine = sa.create_engine(fresh_database.url, poolclass=sa.NullPool)

@@ -543,6 +543,7 @@ def test_the_loop_goes_on_while_a_stranger_has_locked_a_key(queue, engine, obser
     assert "sqlqueue-loop" not in askers
 
 
+@pytest.mark.integration
 def test_many_jobs_at_once_take_few_connections_and_threads(queue: Queue, observer: Engine) -> None:
     opened: list[object] = []
     threads: list[int] = []

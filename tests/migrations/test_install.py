@@ -171,6 +171,7 @@ def difference(url: str, tables: Tables) -> list[Any]:
 # The DDL
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("prefix", ["sqlqueue_", *PREFIXES])
 def test_the_printed_ddl_makes_what_the_tables_are(fresh_database: Database, prefix: str) -> None:
     tables = tables_of(prefix)
@@ -548,6 +549,7 @@ def statements_in(script: str) -> list[tuple[str, list[str]]]:
     return sorted((definition, sorted(options.split())) for definition, _, options in parts if definition)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", OFFLINE_URLS)
 def test_the_offline_upgrade_is_the_printed_ddl(project: Project, tables: Tables, name: str) -> None:
     write_revision(tables, project.directory)
@@ -620,6 +622,7 @@ def test_a_file_template_without_the_revision_is_followed_if_the_name_is_free(pr
     assert list(project.files()) == ["sqlqueue_tables_version_3.py"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("given", "schemas", "used"), [(None, {None: "tenant"}, "tenant"), ("x", {"x": "y"}, "y"), ("x", {"x": None}, None)]
 )

@@ -62,6 +62,7 @@ def assert_migrated(url):
     assert indexes == [line for line in describe(url) if " INDEX " in line]
 
 
+@pytest.mark.integration
 def test_jobs_run_on_version_2_and_after_the_migration(url, caplog):
     with Queue(url) as queue:
         ran = []
@@ -118,6 +119,7 @@ def test_the_printed_sql_upgrades_version_2(url):
     assert_migrated(url)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("begins", ["connect()", "begin()"], ids=["Alembic's transaction", "the project's transaction"])
 def test_install_writes_a_revision_that_goes_up_and_down(fresh_database, tmp_path, begins):
     url, project = fresh_database.url, Project(tmp_path / "shop")

@@ -267,6 +267,7 @@ def test_clear_spares_the_callback_that_it_causes(app: App, queue: Queue) -> Non
 # --- ids
 
 
+@pytest.mark.integration
 def test_no_id_is_reused_after_a_copy(fresh_database: Database, tmp_path: Path) -> None:
     def sqlqueue(*arguments: str) -> None:
         result = CliRunner().invoke(main, arguments, catch_exceptions=False)

@@ -60,6 +60,7 @@ def test_the_answers_of_other_threads_do_not_hide_a_wait(queue):
         assert outages.trouble is None
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("options", [{}, {"fair_by": "tenant"}], ids=["plain", "fair"])
 @pytest.mark.parametrize("slowness", [1, 20])
 def test_after_slow_answers_a_job_that_was_due_yesterday_starts_within_seconds(queue, slowness, options):

@@ -4,8 +4,6 @@ From service to service while workers and the broker are killed.
 
 import json
 import os
-import subprocess
-import sys
 import time
 from collections import defaultdict
 from contextlib import closing
@@ -16,6 +14,7 @@ from sqlalchemy.orm import Session
 from tests.relay.support import push_steps
 from tests.support.brokers import RabbitMQ, Redis
 from tests.support.servers import needed
+from tests.support.startup.preloaded import start_python
 from tests.support.workers import PATIENCE, failures
 
 APP = """
@@ -52,9 +51,9 @@ class Fleet:
         self.workers = [self.start(dies_at=1), self.start(dies_at=2)]
 
     def start(self, dies_at=0):
-        command = [sys.executable, "-m", "sqlqueue", "work", "--app", "outbox:queue", "--lease", str(self.lease)]
+        command = ["-m", "sqlqueue", "work", "--app", "outbox:queue", "--lease", str(self.lease)]
         with (self.folder / "workers.log").open("a") as log:
-            return subprocess.Popen(command, cwd=self.folder, env=os.environ | {"DIES_AT": str(dies_at)}, stderr=log)
+            return start_python(*command, cwd=self.folder, env=os.environ | {"DIES_AT": str(dies_at)}, stderr=log)
 
     def work_until(self, condition):
         until = time.monotonic() + 3 * PATIENCE

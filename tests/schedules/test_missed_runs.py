@@ -136,6 +136,7 @@ def test_a_batch_whose_unique_members_all_still_wait_is_skipped(queue, observer,
     assert queue.drain().counts == {"done": 3}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("shape", "size"), [(lambda job: job, 1), (lambda job: chain(job, job), 2), (lambda job: batch([job, job]), 2)])
 def test_without_overlap_a_run_waits_for_the_whole_of_the_last(queue, database, add, shape, size):
     add(shape(queue.job(name="a")(lambda: None).bind()), overlap=False)

@@ -59,7 +59,7 @@ from sqlqueue._database import (
 )
 from sqlqueue._database import Database as ServerKind
 from sqlqueue._database.connections import engines as database_engines
-from sqlqueue._database.connections import pools, silence, transactions
+from sqlqueue._database.connections import forks, pools, silence, transactions
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
@@ -227,6 +227,7 @@ __all__ = [
     "fairness",
     "faults",
     "find_limits",
+    "forks",
     "from_json",
     "has_claimed",
     "has_v2",

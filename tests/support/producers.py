@@ -229,7 +229,8 @@ def run_schedules(url: str, zones: Sequence[str], moments: Sequence[datetime]) -
         for moment in moments:
             scheduler.run(moment)
             while any(schedule.next_at <= moment for schedule in queue.schedules.list()):
-                scheduler.run(moment)  # another process has locked it, and may die
+                time.sleep(0.01)  # another process has locked it, and may die
+                scheduler.run(moment)
 
 
 def name_of(zone: str) -> str:

@@ -36,19 +36,26 @@ class SharedCompiled:
 
 class Reuse:
     def __init__(self) -> None:
-        self._spare: list[Tables] = []
-        self._compiled: LRUCache[Any, Any] = LRUCache(2000)
+        self._spare: dict[bool, list[Tables]] = {False: [], True: []}
+        self._compiled: LRUCache[Any, Any] = LRUCache(4000)
 
     @contextmanager
-    def in_test(self) -> Iterator[None]:
-        """Lend tables to queues that have the default names and no metadata. Two queues of one test never get the same."""
+    def in_test(self, *, patches: bool) -> Iterator[None]:
+        """
+        Lend tables to queues that have the default names and no metadata. Two queues of one test never get the same.
+
+        A test that `patches` gets tables without statements: an earlier one would miss a patched constant, and a new one would keep it.
+        """
+        spare = self._spare[patches]
         lent: list[Tables] = []
 
         def lend(metadata: MetaData | None, *, prefix: str, schema: str | None) -> Tables:
             if metadata is not None or prefix != "sqlqueue_" or schema is not None:
                 return build_tables(metadata, prefix=prefix, schema=schema)
             with suppress(IndexError):
-                lent.append(tables := self._spare.pop())
+                lent.append(tables := spare.pop())
+                if patches:
+                    tables.built.clear()
                 return tables
             lent.append(tables := build_tables(None))
             return tables
@@ -60,7 +67,8 @@ class Reuse:
         event.listen(Engine, "engine_connect", share_compiled)
         with pytest.MonkeyPatch.context() as patch:
             replace_build_tables(patch, lend)
+            patch.setattr("gc.get_freeze_count", lambda: 1)  # `Worker.run` asks, and Python would count a million objects
             yield
         event.remove(Engine, "engine_connect", share_compiled)
         # In the same order, so that the first queue of each test gets the tables for which most has been built.
-        self._spare += [tables for tables in reversed(lent[:MAX_SPARE]) if len(tables.metadata.tables) == len(tables.all)]
+        spare += [tables for tables in reversed(lent[:MAX_SPARE]) if len(tables.metadata.tables) == len(tables.all)]

@@ -19,6 +19,7 @@ from sqlalchemy import Connection, Engine, event
 
 from sqlqueue import Queue
 from tests.support.internals import ErrorKind, after, database_of, kind_of, now, own_database, tables_of
+from tests.support.startup.preloaded import start_python
 from tests.support.workers import eventually
 
 PATIENCE = 60.0
@@ -415,8 +416,11 @@ sys.stdin.readline()
 def in_processes(count: int, url: str, script: str, *arguments: Any) -> list[str]:
     """Run a script in processes of their own, all from the same moment; what each printed."""
     children = [
-        subprocess.Popen(
-            [sys.executable, "-c", CHILD + script, url, json.dumps(arguments)],
+        start_python(
+            "-c",
+            CHILD + script,
+            url,
+            json.dumps(arguments),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

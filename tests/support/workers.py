@@ -43,11 +43,12 @@ class Gate:
 
 
 def eventually(condition: Callable[[], Any], what: str = "") -> Any:
-    """Ask until the answer is true, and return it."""
-    until = time.monotonic() + PATIENCE
+    """Ask until the answer is true, and return it. The pauses grow, as queries take CPU from what the test waits for."""
+    began = time.monotonic()
     while not (answer := condition()):
-        assert time.monotonic() < until, f"it never came true: {what or condition}"
-        time.sleep(0.01)
+        waited = time.monotonic() - began
+        assert waited < PATIENCE, f"it never came true: {what or condition}"
+        time.sleep(min(0.01 + waited / 30, 0.05))
     return answer
 
 

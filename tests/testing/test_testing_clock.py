@@ -274,6 +274,7 @@ def test_a_daily_schedule_fires_once_a_day(queue, clock, schedule, seen, *, kind
     assert seen == [first, first + 24 * HOUR]
 
 
+@pytest.mark.integration
 def test_uneven_due_times_keep_their_distances(queue, clock, schedule, seen):
     look = schedule(f"0 {far_hour()} * * mon,thu")
     due, waits = [queue.schedules.get("s").next_at], []

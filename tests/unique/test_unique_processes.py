@@ -4,7 +4,6 @@ P3 with real processes: producers that push the same keys while workers complete
 
 from __future__ import annotations
 
-import multiprocessing
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
@@ -17,6 +16,7 @@ from sqlqueue import Queue
 from tests.support.internals import DONE, Settlement, consumer_of, tables_of
 from tests.support.producers import ask_once, job_ids, key_names, push_some_of
 from tests.support.servers import Database
+from tests.support.startup.preloaded import process_context
 
 PROCESSES = 4
 JOBS = 50  # of each process
@@ -25,7 +25,7 @@ KEYS = [f"key {number}" for number in range(20)]
 
 @pytest.fixture(scope="module")
 def processes() -> Iterator[ProcessPoolExecutor]:
-    with ProcessPoolExecutor(PROCESSES, mp_context=multiprocessing.get_context("spawn")) as pool:
+    with ProcessPoolExecutor(PROCESSES, mp_context=process_context()) as pool:
         yield pool
 
 

@@ -79,6 +79,7 @@ def later(context: JobContext) -> Iterator[None]:
     yield
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("middleware", [later, RateLimited(1, per=3600)], ids=["own", "built in"])
 def test_a_job_that_its_middleware_holds_up_keeps_its_key(queue: Queue, kind: str, middleware: Middleware) -> None:

@@ -94,6 +94,7 @@ def test_a_worker_finds_the_waiters_of_a_holder_that_was_deleted_by_hand(queue, 
     assert worker.counts == {"done": 1}
 
 
+@pytest.mark.integration
 @one_at_a_time
 @pytest.mark.parametrize("is_retried", [False, True], ids=["cancelled", "cancelled and retried"])
 def test_nothing_runs_beside_a_cancelled_job_until_its_lease_ends(queue, options, is_retried):

@@ -105,6 +105,7 @@ def test_a_function_for_the_key_that_raises_is_the_jobs_failure(queue: Queue, ob
     assert failures(observer, queue)[0]["error_class"] == "KeyError"
 
 
+@pytest.mark.integration
 def test_fifty_blocked_jobs_at_the_head_starve_nobody(queue: Queue, observer: Engine) -> None:
     tries: Counter[int] = Counter()
     asked: list[int] = []

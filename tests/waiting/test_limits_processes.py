@@ -8,7 +8,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -23,6 +22,7 @@ from tests.support.internals import registry_of, tables_of
 from tests.support.rows import keys_in
 from tests.support.servers import Database
 from tests.support.startup import python_path
+from tests.support.startup.preloaded import start_python
 from tests.support.workers import eventually, jobs
 from tests.waiting import limits_app
 from tests.waiting.limits_app import BURST, LIMIT, RATE
@@ -49,9 +49,7 @@ class Fleet:
 
     def start(self, **options: Any) -> subprocess.Popen[bytes]:
         told = {"LIMITS_URL": self._url, "LIMITS_FOLDER": str(self.folder), "LIMITS_OPTIONS": json.dumps(options)}
-        process = subprocess.Popen(
-            [sys.executable, ROOT / "tests/waiting/limits_app.py"], env=os.environ | told | {"PYTHONPATH": python_path(ROOT)}
-        )
+        process = start_python(ROOT / "tests/waiting/limits_app.py", env=os.environ | told | {"PYTHONPATH": python_path(ROOT)})
         self._processes.append(process)
         return process
 
@@ -170,7 +168,7 @@ def test_what_a_dead_or_frozen_worker_has_taken_is_free_when_its_lease_ends(flee
     (first,) = fleet.push(job)
     eventually(lambda: (fleet.folder / f"came-{first}").exists(), "the first has started")
     # In our transaction it has none: a frozen process that had locked SQLite's file would stop everybody.
-    (second,) = fleet.push(job, before_commit=lambda: struck.send_signal(blow))
+    (second,) = fleet.push(job, before_commit=lambda: strike(struck, blow))
     other = fleet.start(lease=1.5)
     came = eventually(lambda: (fleet.folder / f"came-{second}").exists() and lease_of(fleet, first), "the second has started")
     assert came in ("ended", "gone")
@@ -186,6 +184,13 @@ def test_what_a_dead_or_frozen_worker_has_taken_is_free_when_its_lease_ends(flee
     other.send_signal(signal.SIGTERM)
     assert other.wait(LONG) == 0
     assert not [key for key in keys_in(fleet.observer, fleet.queue) if not key.endswith("/line")]
+
+
+def strike(process, blow):
+    """A signal takes effect later, and until then a thread could still take SQLite's lock."""
+    process.send_signal(blow)
+    if blow is signal.SIGSTOP:
+        eventually(lambda: all("State:\tT" in file.read_text() for file in Path(f"/proc/{process.pid}/task").glob("*/status")))
 
 
 def lease_of(fleet: Fleet, id: int) -> str:

@@ -195,6 +195,7 @@ def test_a_job_that_is_cancelled_while_it_ends_lets_the_next_one_run(queue: Queu
     assert seen == [1, 2, 3]
 
 
+@pytest.mark.integration
 def test_workers_run_no_two_jobs_of_a_key_at_once(queue: Queue, engine: Engine) -> None:
     running: dict[str, int] = defaultdict(int)
     order: dict[str, list[int]] = defaultdict(list)

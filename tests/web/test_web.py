@@ -180,6 +180,7 @@ def test_retry_all_takes_only_the_group(page: Page, queue: Queue) -> None:
     ]
 
 
+@pytest.mark.integration
 def test_odd_addresses_and_forms_get_an_answer(queue: Queue, observer: Engine) -> None:
     client = TestClient(dashboard(queue, authorize=lambda request: "ann"))
     queue.job(name="a")(lambda: None)

@@ -185,6 +185,7 @@ def every_size(queue: Queue, observer: Engine, sizes: range, prefix: str) -> Non
         queue.stats()
 
 
+@pytest.mark.integration
 def test_what_is_remembered_of_statements_does_not_grow_with_what_they_are_about(queue: Queue, observer: Engine) -> None:
     every_size(queue, observer, range(1, 8), "early")
     cached, built = statements_cached(queue), statements_built(queue)
@@ -206,6 +207,7 @@ def test_many_sizes_of_a_push_are_one_statement(queue: Queue, engine: Engine) ->
     assert sizes[-1] == sizes[2]
 
 
+@pytest.mark.integration
 def test_nothing_is_left_of_a_queue_that_nobody_uses_any_more(queue: Queue, database: Database, closed_engines: set[Engine]) -> None:
     """Tests make a queue each: with all that was built for thousands of them the garbage collector would be busy for good."""
 

@@ -163,6 +163,7 @@ def test_pushes_and_commits_of_others_go_on_while_handlers_run(queue: Queue, dat
     hasty.dispose()
 
 
+@pytest.mark.integration
 @pytest.mark.every_database
 def test_handlers_that_hold_every_connection_of_the_application(queue: Queue, database: Database) -> None:
     """The queue has a pool of its own: leases are renewed, and outcomes written, all the same."""

@@ -18,10 +18,10 @@ from sqlqueue import Delivery, JobContext, Queue, UnusableDatabase, Worker, curr
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import eventually, push, work_off_in_threads, working
 
-pytestmark = [pytest.mark.any_database, pytest.mark.integration]
+pytestmark = [pytest.mark.any_database, pytest.mark.integration, pytest.mark.no_reuse]
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture
 def thawed() -> Iterator[None]:
     """Without what conftest.py has frozen."""
     gc.unfreeze()
@@ -30,7 +30,7 @@ def thawed() -> Iterator[None]:
 
 
 @pytest.fixture
-def frozen(queue: Queue) -> list[int]:
+def frozen(queue: Queue, thawed: None) -> list[int]:
     """How many objects the collector leaves alone while a job runs."""
     seen: list[int] = []
     queue.job(name="look")(lambda: seen.append(gc.get_freeze_count()))
@@ -60,7 +60,7 @@ def test_a_worker_beside_a_program_freezes_nothing(queue: Queue, frozen: list[in
     assert gc.get_freeze_count() == 0
 
 
-def test_a_worker_that_fails_thaws_too(tmp_path: Path) -> None:
+def test_a_worker_that_fails_thaws_too(tmp_path: Path, thawed: None) -> None:
     with pytest.raises(UnusableDatabase):
         Worker(Queue(f"sqlite:///{tmp_path}/without-tables.db"), wait_for_database=0).run()
     assert gc.get_freeze_count() == 0

@@ -361,6 +361,7 @@ def test_a_row_that_a_stranger_has_locked_costs_no_other_row_its_lease(queue: Qu
     assert worker.counts == {"done": 2}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("trouble", "at", "number"),
     [

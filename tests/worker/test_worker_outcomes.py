@@ -191,6 +191,7 @@ def test_releases_between_the_attempts_are_not_counted(queue: Queue, observer: E
     assert [row["attempts"] for row in failures(observer, queue)] == [2]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("policy", "least", "most"),
     [

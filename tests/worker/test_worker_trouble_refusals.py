@@ -327,7 +327,8 @@ def test_a_producer_needs_the_privileges_that_the_manual_names(plain: Queue, obs
     for table in administrator.tables:
         administrator.take("SELECT, INSERT, UPDATE, DELETE", table)
     manual = (Path(__file__).parents[2] / "docs/operations/migrations.md").read_text()
-    for table, privileges in re.findall(r"^\| `(\w+)` \| ([A-Z, ]+)", manual, re.MULTILINE):
+    rows = "\n".join(re.findall(r"^\| (?:pushes|unique keys) .+", manual, re.MULTILINE))
+    for privileges, table in re.findall(r"([A-Z, ]+) on `(\w+)`", rows):
         administrator.give(privileges, table)
     job = plain.job(name="job")(lambda n: None)
     with plain.begin() as session:

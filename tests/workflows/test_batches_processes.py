@@ -4,7 +4,6 @@ Batches whose last members end at the same moment, in several processes or in tr
 
 from __future__ import annotations
 
-import multiprocessing
 import time
 from concurrent.futures import ProcessPoolExecutor
 
@@ -15,6 +14,7 @@ from sqlalchemy.orm import Session, sessionmaker
 from sqlqueue import JobContext, Queue, batch
 from tests.support.producers import complete_together
 from tests.support.servers import Database
+from tests.support.startup.preloaded import process_context
 from tests.support.workers import ends, work_off_in_threads
 
 PROCESSES, ROUNDS, PACE = 4, 40, 0.05
@@ -31,7 +31,7 @@ def test_last_members_that_end_at_the_same_moment_call_back_once(queue: Queue, d
             for number in range(ROUNDS)
         ]
     start = time.time() + 3
-    with ProcessPoolExecutor(PROCESSES, mp_context=multiprocessing.get_context("spawn")) as pool:
+    with ProcessPoolExecutor(PROCESSES, mp_context=process_context()) as pool:
         running = [pool.submit(complete_together, database.url, start, PACE, ROUNDS) for _ in range(PROCESSES)]
         assert [future.result() for future in running] == [ROUNDS] * PROCESSES
     callbacks = queue.claim("default", limit=1000)
