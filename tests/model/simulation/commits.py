@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 RESOLUTION = 0.002
 """SQLite's clock counts milliseconds, and delays are rounded up."""
 HAND_BACK_DELAY = 5.0
+LOCKED_KEY_DELAY = 2.0
 FREE_DELAY = 1.0
 """Until a job that could not start is due again, more or less a quarter."""
 UP_TO = "released within"
@@ -144,7 +145,10 @@ class Commit:
             return
         is_leased = row.reserved_until is not None and not row.reserved_token.endswith("-returned")
         if lease is not None and is_leased and row.reserved_token == lease.token:
-            self._renew(lease, row)
+            if self.process is not lease.worker and row == before._replace(available_at=row.available_at):
+                self._postpone(lease, row)
+            else:
+                self._renew(lease, row)
             job.row = row
             return
         attempts = row.attempts - is_leased
@@ -160,6 +164,15 @@ class Commit:
         if is_leased:
             self._claim(job, row, is_reclaim=job.is_abandoned)
         self._keep(job, row)
+
+    def _postpone(self, lease: Lease, row: Row) -> None:
+        """A claim that finds a key of an abandoned job locked leaves the job for later."""
+        assert self.thread.name == "claim", f"C7 {self.process} has changed {lease}"
+        assert lease.until <= self.now, f"C7 {self.process} has postponed {lease.job} within {lease}"
+        assert lease.job.gates or row.unique_key is not None, f"I4 {lease.job} is postponed, and has no key that could be locked"
+        assert row.available_at <= self.now + LOCKED_KEY_DELAY + RESOLUTION, f"I4 {lease.job} is postponed for too long: {row}"
+        self._check_expiry(lease)
+        self._note("postponed", lease.job)
 
     def _renew(self, lease: Lease, row: Row) -> None:
         assert self.process is lease.worker, f"C7 {self.process} has changed {lease}"
