@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from .._database import database_of
 from .._database.controls import RESTART, list_controls, set_control
-from .._database.dialects.id_counters import highest, highest_references, last_id, raise_last_id
+from .._database.id_counters import highest, highest_references, last_id, raise_last_id
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import existing_columns, has_v3, require_v2, require_v3

@@ -13,7 +13,7 @@ from sqlalchemy.exc import DBAPIError
 from .._database import ClaimFilter, ErrorKind, database_of, first_line, kind_of
 from .._database.dialects.access_rules import find_exposed_tables, find_hidden_tables
 from .._database.dialects.citus import find_managed_tables, find_unsafe_commits
-from .._database.dialects.id_counters import find_low_counters
+from .._database.id_counters import find_low_counters
 from .._database.schema import Tables
 from .leases import Lease, lease_due
 

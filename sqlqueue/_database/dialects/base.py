@@ -273,6 +273,12 @@ class Database(ABC):
         """
         return nullcontext()
 
+    def avoiding_sorts(self, connection: sa.Connection) -> AbstractContextManager[None]:
+        """
+        Inside the block, take an order from its index also where the table was empty when its statistics were taken.
+        """
+        return nullcontext()
+
     def has_strict_snapshots(self, connection: sa.Connection) -> bool:
         """
         Whether changing a row fails in this transaction if another one has changed it since.

@@ -124,6 +124,9 @@ class PostgreSQL(Database):
         # Not enable_seqscan, whose penalty starts the JIT compiler where a scan is needed.
         return self._with(connection, "seq_page_cost", "100") if self.remembers_reads(connection) else nullcontext()
 
+    def avoiding_sorts(self, connection: sa.Connection) -> AbstractContextManager[None]:
+        return self._with(connection, "enable_sort", "off")
+
     def without_waiting(self, connection: sa.Connection) -> AbstractContextManager[None]:
         return self._with(connection, "lock_timeout", "20ms")  # 0 would turn it off
 

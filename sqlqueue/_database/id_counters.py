@@ -9,9 +9,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..schema import EARLIEST, INNODB, Instant, Tables
-from ..versions import has_v2
-from .base import table_name
+from .connections.engines import database_of
+from .dialects.base import table_name
+from .schema import EARLIEST, INNODB, Instant, Tables
+from .versions import has_v2
 
 __all__ = ["find_low_counters", "highest", "highest_references", "last_id", "raise_last_id"]
 
@@ -32,7 +33,8 @@ def highest_references(connection: sa.Connection, tables: Tables) -> dict[sa.Tab
         tables.jobs: [tables.jobs.c.id, *(table.c.id for table in ended)],
         tables.batches: [tables.batches.c.id, *(table.c.batch_id for table in ended)],
     }
-    return {table: max(highest(connection, column) for column in columns) for table, columns in references.items()}
+    with database_of(connection.dialect).avoiding_sorts(connection):
+        return {table: max(highest(connection, column) for column in columns) for table, columns in references.items()}
 
 
 def find_low_counters(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
@@ -59,7 +61,8 @@ def find_low_counters(connection: sa.Connection, tables: Tables) -> Iterator[tup
 
 
 def highest(connection: sa.Connection, column: sa.Column[Any]) -> int:
-    value = connection.scalar(sa.select(sa.func.max(column)))
+    # For max(), PostgreSQL may read a whole index.
+    value = connection.scalar(sa.select(column).where(column.is_not(None)).order_by(column.desc()).limit(1))
     return value if isinstance(value, int) else 0  # on SQLite a damaged row can hold anything
 
 
