@@ -191,5 +191,5 @@ class _Rewriter:
         """
         if not (row.unique_key.startswith(KEYED_PREFIX) or self._registry.is_sensitive(row.name)):
             return str(row.unique_key)
-        current, former = self._registry.unique_keys(row.name, row.payload)
-        return current[0] if row.unique_key in former or row.unique_key.startswith(KEYED_PREFIX) else str(row.unique_key)
+        spellings = self._registry.unique_keys(row.name, row.payload)
+        return spellings.locked[0] if row.unique_key in spellings.read or row.unique_key.startswith(KEYED_PREFIX) else str(row.unique_key)

@@ -16,7 +16,7 @@ from .context import JobContext
 from .options import NO_PUSH_OPTIONS, HandlerOptions, Key, PushOptions, PushOptionValues, check_text
 from .own_headers import CHECKPOINT_HEADER, FAILURE_HEADER, without_own_headers
 from .signature import Signature
-from .stored_keys import stored_key
+from .stored_keys import Spellings, stored_key
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -52,7 +52,7 @@ class Routes(Protocol):
 
     def push_options(self, name: str, given: PushOptions, /) -> PushOptions: ...
     def is_sensitive(self, name: str, /) -> bool: ...
-    def unique_keys(self, name: str, payload: str, /) -> tuple[list[str], list[str]]: ...
+    def unique_keys(self, name: str, payload: str, /) -> Spellings: ...
 
 
 class Enqueuer(Protocol):
@@ -165,15 +165,15 @@ class BoundJob(Pushable):
         """
         The unique key as it is stored. For `unique=True` it is made of the arguments: equal arguments have the same key.
         """
-        return self.spellings()[0][0] if self.options.unique else None
+        return self.spellings().locked[0] if self.options.unique else None
 
-    def spellings(self) -> tuple[list[str], list[str]]:
+    def spellings(self) -> Spellings:
         """
-        Those of its unique key that pushes write, and those that an earlier job may hold. Not part of the API.
+        Those of its unique key. Not part of the API.
         """
         if (unique := self.options.unique) is True:
             return self.pusher.registry.unique_keys(self.name, self.payload)
-        return [stored_key(unique, self.name)] if unique else [], []
+        return Spellings([stored_key(unique, self.name)] if unique else [])
 
 
 class Job(Generic[P, R_co]):

@@ -9,6 +9,7 @@ import uuid
 from .._arguments.serialization import to_json
 from .chunked import ITEM
 from .job import BoundJob
+from .stored_keys import Spellings
 
 __all__ = ["NO_ID", "BoundMessage"]
 
@@ -26,7 +27,7 @@ class BoundMessage(BoundJob):
     def for_push(self) -> BoundJob:
         return BoundMessage(self.name, self._payload_with(str(uuid.uuid4())), self.options, self.pusher)
 
-    def spellings(self) -> tuple[list[str], list[str]]:
+    def spellings(self) -> Spellings:
         # For unique=True, equal messages must have equal keys.
         return BoundJob(self.name, self._payload_with(NO_ID), self.options, self.pusher).spellings()
 

@@ -23,7 +23,7 @@ from .job import Job
 from .middleware import is_async_layer
 from .options import DEFAULT_BACKOFF, JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
 from .signature import UnresolvedAnnotations
-from .stored_keys import stored_key
+from .stored_keys import Spellings, stored_key
 
 __all__ = ["Registry", "check_event"]
 
@@ -207,9 +207,9 @@ class Registry:
         except (UnknownJob, RegistrationError):
             return arguments_key(payload, lambda name: None, {})
 
-    def unique_keys(self, name: str, payload: str, /) -> tuple[list[str], list[str]]:
+    def unique_keys(self, name: str, payload: str, /) -> Spellings:
         """
-        The stored spellings of the key of `unique=True`: those that pushes write, ours first, and those that an earlier job may hold.
+        The stored spellings of the key of `unique=True`. That of a job that may be sensitive is never written plain.
 
         Raises:
             MissingKey: the payload is that of a stored schedule, and this process cannot decrypt it.
@@ -218,8 +218,13 @@ class Registry:
         if is_secret:
             payload = to_json(self.keyring.decrypt(from_json(payload)))
         plain, literal = (stored_key(key, name) for key in (self.arguments_key(name, payload), literal_arguments_key(payload)))
-        former, keyed = [literal] if literal != plain else [], self.keyring.keyed(plain)
-        return (keyed, [plain, *former]) if keyed and (is_secret or self.is_sensitive(name)) else ([plain], former + keyed)
+        former = [literal, *self.keyring.keyed(literal)] if literal != plain else []
+        if not (keyed := self.keyring.keyed(plain)):
+            return Spellings([plain], former)
+        if self.is_sensitive(name):
+            return Spellings(keyed, [plain, *former])
+        # A process without the job's code has encrypted it, and one with the code has not. They meet at the keyed spellings.
+        return Spellings(keyed, [plain, *former], rival=plain) if is_secret else Spellings([plain, *keyed], [plain, *former])
 
     def is_sensitive(self, name: str) -> bool:
         """

@@ -6,11 +6,14 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from .options import Key, check_text
 
 __all__ = [
     "PLAIN_KEY",
+    "Spellings",
     "fair_key_in",
     "fair_prefix",
     "former_once_key",
@@ -24,6 +27,19 @@ __all__ = [
 
 KEY_LENGTH = 190
 PLAIN_KEY = re.compile(r"[!-~]{1,190}")
+
+
+class Spellings(NamedTuple):
+    """
+    The texts under which a job's unique key may be stored.
+    """
+
+    locked: Sequence[str]
+    """A push locks these, and writes the first if none is taken. Only a lock finds what an open transaction has written."""
+    read: Sequence[str] = ()
+    """If one of these is taken, it is used instead, and no other is locked."""
+    rival: str | None = None
+    """A concurrent push may write this one while it holds one of our locks."""
 
 
 def stored_key(unique: str | Key, name: str) -> str:

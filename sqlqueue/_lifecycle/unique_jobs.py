@@ -14,8 +14,20 @@ from .._database import channel_of, database_of, insert_with_key, wake_row_of
 from .._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
 from .._database.versions import missing_job_columns
 from .._jobs.job import BoundJob, Pushed
+from .._jobs.stored_keys import Spellings
 from .._jobs.workflows import STANDALONE, Membership
-from .._unique.taking import KeyOwner, KeyPolicy, find_owner, is_taken, own_keys, policy_columns, policy_values, reserve_keys, transfer_key
+from .._unique.taking import (
+    KeyOwner,
+    KeyPolicy,
+    find_owner,
+    is_taken,
+    own_keys,
+    policy_columns,
+    policy_values,
+    reserve_keys,
+    taken_by_now,
+    transfer_key,
+)
 from .._waiting.turns import note_moved
 from .late_claims import was_claimed_meanwhile
 from .rows import RowKind, insert_job, new_row, row_values
@@ -59,24 +71,24 @@ def choose_keys(connection: sa.Connection, tables: Tables, jobs: Mapping[int, Bo
     written. Also returns those of them that are free and that only one of the jobs asks for.
     """
     spellings = {index: _spellings_to_lock(connection, tables, job) for index, job in jobs.items()}
-    wanted = [key for keys in spellings.values() for key in keys]
-    if len(wanted) <= 1:
+    wanted = [key for one in spellings.values() for key in one.locked]
+    rivals = {index: one.rival for index, one in spellings.items() if one.rival is not None}
+    if len(wanted) <= 1 and not rivals:
         return dict(zip(jobs, wanted, strict=True)), set()
-    replacing = {key for index, job in jobs.items() if job.options.on_conflict == "replace" for key in spellings[index]}
+    replacing = {key for index, job in jobs.items() if job.options.on_conflict == "replace" for key in spellings[index].locked}
     free = reserve_keys(connection, tables, set(wanted), replacing)
-    chosen = {index: next((key for key in keys if key not in free), keys[0]) for index, keys in spellings.items()}
+    chosen = {index: next((key for key in one.locked if key not in free), one.locked[0]) for index, one in spellings.items()}
+    rivals = {index: key for index, key in rivals.items() if chosen[index] in free}
+    taken = taken_by_now(connection, tables, rivals.values())
+    chosen |= {index: key for index, key in rivals.items() if key in taken}
     uses = Counter(chosen.values())
     own_keys(connection, tables, [(key, None, UNUSED) for key in sorted(free - uses.keys())])
     return chosen, {key for key in free if uses[key] == 1}
 
 
-def _spellings_to_lock(connection: sa.Connection, tables: Tables, job: BoundJob) -> list[str]:
-    """
-    During a rotation an open transaction may have written the spelling of any encryption key, and only a lock finds that. Former
-    spellings are only read: to write one from before encryption would reveal it.
-    """
-    current, former = job.spellings()
-    return next(([key] for key in former if is_taken(connection, tables, key)), current)
+def _spellings_to_lock(connection: sa.Connection, tables: Tables, job: BoundJob) -> Spellings:
+    spellings = job.spellings()
+    return next((Spellings([key]) for key in spellings.read if is_taken(connection, tables, key)), spellings)
 
 
 def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, owner: KeyOwner) -> Pushed:

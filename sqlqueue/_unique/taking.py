@@ -14,6 +14,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import after, database_of, in_groups, microseconds, now
+from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
 from .._database.schema import Query, Tables, built_once
 from .._jobs.options import PushOptions
 from ..errors import LockTimeout
@@ -34,6 +35,7 @@ __all__ = [
     "reserve_keys",
     "take_back_key",
     "take_once",
+    "taken_by_now",
     "transfer_key",
 ]
 
@@ -181,6 +183,19 @@ def is_taken(connection: sa.Connection, tables: Tables, key: str) -> bool:
     """
     database_of(connection.dialect).lock_for_writing(connection, tables)
     return connection.execute(_taken(tables), {"taken": key}).first() is not None
+
+
+def taken_by_now(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> set[str]:
+    """
+    Those of the keys that are taken, also by a transaction that the caller's snapshot is too old to show. None is locked or written.
+    """
+
+    def read(connection: sa.Connection) -> set[str]:
+        return {key for key in keys if is_taken(connection, tables, key)}
+
+    if keys and (has_old_snapshot(connection) or database_of(connection.dialect).has_strict_snapshots(connection)):
+        return read_fresh(connection, read) or set()
+    return read(connection)
 
 
 def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int | None) -> bool:

@@ -12,6 +12,7 @@ import sys
 import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from types import ModuleType
 from typing import Annotated, Any
@@ -31,7 +32,7 @@ from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
 from tests.cli.test_cli import refused, run
 from tests.support.encryption import dump, key
-from tests.support.internals import own_database
+from tests.support.internals import own_database, sweep_keys
 from tests.support.rows import before_each, holding, lock_of
 from tests.support.workers import PATIENCE, change, failures, jobs, make_due, work_off
 
@@ -562,6 +563,64 @@ def test_a_duplicate_is_found_in_an_open_transaction_with_another_first_key(app,
             assert is_locking.wait(PATIENCE)
         session.commit()
         assert second.result(PATIENCE) == Pushed(id, created=False)
+
+
+@pytest.fixture
+def by_name(engine):
+    """Pushes in a process that has the keys and no code."""
+    with Queue(engine, encryption_keys=[NEW, OLD]) as bare:
+        yield lambda session, name="public", **arguments: bare.push_named(session, name, {"user": 7, **arguments}, unique=True)
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+@pytest.mark.parametrize("name", ["public", "send"])
+@pytest.mark.parametrize("order", [1, -1], ids=["code first", "name first"])
+def test_overlapping_pushes_with_and_without_the_code_make_one_job(app, engine, by_name, name, order):
+    job, is_locking = getattr(app(OLD, NEW), name).options(unique=True), threading.Event()
+    first, second = [lambda session: job.push(session, 7), lambda session: by_name(session, name)][::order]
+
+    def push_second():
+        with Session(engine) as session, session.begin():
+            return second(session)
+
+    with ThreadPoolExecutor(1) as pool, Session(engine) as session:
+        id = first(session).id
+        with before_each(engine, "INSERT", lambda connection: is_locking.set()):
+            pushed = pool.submit(push_second)
+            assert is_locking.wait(PATIENCE)
+        session.commit()
+        assert pushed.result(PATIENCE) == Pushed(id, created=False)
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_a_push_by_name_makes_no_duplicate_of_a_job_that_is_newer_than_its_snapshot(app, engine, observer, by_name):
+    one = app(NEW)
+    with Session(engine.execution_options(isolation_level="REPEATABLE READ")) as session:
+        session.execute(sa.text("SELECT count(*) FROM sqlqueue_keys"))
+        one.push(one.public.options(unique=True).bind(7))
+        sweep_keys(one.queue)
+        with suppress(sa.exc.OperationalError):  # PostgreSQL reports a serialization failure, as for any such duplicate
+            by_name(session)
+            session.commit()
+    assert len(jobs(observer, one.queue)) == 1
+
+
+@pytest.mark.databases("postgresql")
+def test_duplicates_of_a_job_without_secrets_do_not_wait_for_each_other(app, engine):
+    job = app(NEW).public.options(unique=True)
+    with Session(engine) as first, Session(engine) as second:
+        id = job.push(first, 7).id
+        first.commit()
+        second.execute(sa.text("SET LOCAL lock_timeout = '1s'"))
+        assert [job.push(session, 7) for session in (first, second)] == [Pushed(id, created=False)] * 2
+
+
+@once
+def test_a_job_that_was_pushed_by_name_with_a_default_value_is_found(app, engine, by_name):
+    with Session(engine) as session, session.begin():
+        id = by_name(session, "send", token="").id
+    one = app(NEW)
+    assert one.push(one.send.options(unique=True).bind(7, "")) == Pushed(id, created=False)
 
 
 # --- reencrypt

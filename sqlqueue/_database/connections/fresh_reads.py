@@ -1,0 +1,49 @@
+"""
+Reads current rows beside a caller's transaction whose snapshot is older. Only another connection can do that without locking them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import TypeVar
+
+import sqlalchemy as sa
+
+from .. import DATABASE_ERRORS, database_of
+from .async_engines import pool_capacity
+
+__all__ = ["has_old_snapshot", "read_fresh"]
+
+T = TypeVar("T")
+
+
+def has_old_snapshot(connection: sa.Connection) -> bool:
+    """
+    Whether this is InnoDB above READ COMMITTED, where plain reads show older rows than locks and writes meet.
+    """
+    level = connection.get_execution_options().get("isolation_level") or connection.default_isolation_level
+    return database_of(connection.dialect).has_old_snapshots and not str(level).upper().startswith("READ")
+
+
+def read_fresh(connection: sa.Connection, read: Callable[[sa.Connection], T]) -> T | None:
+    """
+    Call a function with a second connection. Returns None if that fails.
+    """
+    schemas = connection.get_execution_options().get("schema_translate_map")
+    with suppress(*DATABASE_ERRORS, connection.dialect.loaded_dbapi.Error), _second_connection(connection.engine) as other:
+        other.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")  # at SERIALIZABLE it could wait for the caller
+        return read(other.execution_options(schema_translate_map=schemas))
+    return None
+
+
+@contextmanager
+def _second_connection(engine: sa.Engine) -> Iterator[sa.Connection]:
+    """
+    From a copy of the pool if that has no room: its holders could all be waiting here.
+    """
+    pool, capacity = engine.pool, pool_capacity(engine)
+    with ExitStack() as cleanup:
+        if not isinstance(pool, sa.QueuePool) or (capacity is not None and pool.checkedout() >= capacity):
+            cleanup.callback((pool := pool.recreate()).dispose)
+        yield cleanup.enter_context(sa.Connection(engine, pool.connect()))
