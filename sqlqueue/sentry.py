@@ -31,7 +31,6 @@ from ._telemetry.logs import JOB_FIELDS, fields_of
 __all__ = ["SqlQueueIntegration"]
 
 ORIGIN = "auto.queue.sqlqueue"
-FLUSH_SECONDS = 2.0
 HOLDS_ARGUMENTS = re.compile(r"(jobs|batches|schedules)\b")  # the ends of our tables' names
 # What these packages call is given payloads: SQLAlchemy, drivers, the application's listeners. Others call handlers.
 PASSES_ARGUMENTS = re.compile(r"sqlqueue\._(admin|arguments|consumer|database|lifecycle|producer|schedules|workflows)\.")
@@ -110,7 +109,7 @@ class _Tracer:
         return True
 
     def flush(self) -> None:
-        sentry_sdk.flush(FLUSH_SECONDS)
+        sentry_sdk.flush(tracing.FLUSH_SECONDS)
 
 
 def _integration() -> Any:

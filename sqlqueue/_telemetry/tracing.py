@@ -15,9 +15,9 @@ from .._jobs.failure import shortened
 from .._jobs.outcomes import Outcome
 from .logs import fields_of
 
-__all__ = ["RunTrace", "Tracer", "flush_before_exit", "report_failure", "tracer", "untraced"]
+__all__ = ["FLUSH_SECONDS", "RunTrace", "Tracer", "flush_before_exit", "report_failure", "tracer", "untraced"]
 
-EXIT_FLUSH_SECONDS = 2.0
+FLUSH_SECONDS = 2.0
 
 
 class Tracer(Protocol):
@@ -100,4 +100,4 @@ def flush_before_exit() -> None:
     """
     if (sdk := sys.modules.get("sentry_sdk")) is not None:
         with suppress(Exception):
-            sdk.flush(EXIT_FLUSH_SECONDS)
+            sdk.flush(FLUSH_SECONDS)
