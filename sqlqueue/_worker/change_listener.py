@@ -15,6 +15,7 @@ from .._consumer.requests import ClaimRequest
 from .._database import CannotListen, Listener, database_of, first_line
 from .._database.connections.pools import outside_the_pool
 from .._database.queue_database import QueueDatabase
+from .._database.shared_sessions import shares_sessions
 from .._jobs.delivery import Delivery
 from .._telemetry.logs import log
 from .outages import OutageMonitor
@@ -58,9 +59,7 @@ class ChangeListener:
         try:
             with self._outages.asking("listen"), self._database.deadline():
                 if self._watch is None:
-                    engine, tables = self._database.engine, self._database.tables
-                    with outside_the_pool():
-                        self._watch = database_of(engine.dialect).listen(engine, tables, self._settings.queues, self.wakeup.socket)
+                    self._watch = self._open(self.wakeup)
                 if self._watch is None:  # where only polls help, they always will
                     self._retry_at = math.inf
                 self._register(is_idle=True)
@@ -70,6 +69,14 @@ class ChangeListener:
         except Exception as error:  # also the driver's own, and those of the operating system: jobs are found without it
             self._lose(error)
         return self.is_listening
+
+    def _open(self, wakeup: SocketWakeup) -> Listener | None:
+        engine, tables, force = self._database.engine, self._database.tables, self._settings.force_listen
+        if force and shares_sessions(self._database):
+            log.warning("looking for new jobs at intervals: --force-listen is ignored, as the pooler shares the server's sessions")
+            return None
+        with outside_the_pool():
+            return database_of(engine.dialect).listen(engine, tables, self._settings.queues, wakeup.socket, force)
 
     def stop_listening(self) -> None:
         try:

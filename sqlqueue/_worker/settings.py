@@ -35,6 +35,7 @@ class Settings:
     shutdown_timeout: float | None
     poll_max: float | None
     notify: bool
+    force_listen: bool
     exit_on_stuck: bool
     isolated: bool
     max_child_memory: int | None

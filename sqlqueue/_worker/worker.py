@@ -80,6 +80,8 @@ class Worker:
         poll_max: the longest pause between two polls of empty queues, in seconds. The pauses are short after a job, and end when the next
             known job is due.
         notify: end a pause when a job is pushed: in this process, and on PostgreSQL and SQLite in any. False to only poll.
+        force_listen: on PostgreSQL, listen for pushes also through a proxy that looks like a pooler. Only for one that gives each
+            connection its own session of the server, such as PgBouncer in session mode.
         exit_on_stuck: stop when a handler does not react to its timeout for 30 s. Other jobs finish first. The stuck job has used an
             attempt, and runs again when its lease ends. In the main thread, `run()` also ends the process with exit code 1 when a
             handler has held the GIL for longer than the lease.
@@ -107,15 +109,18 @@ class Worker:
         shutdown_timeout: float | timedelta | None = None,
         poll_max: float | timedelta | None = None,
         notify: bool = True,
+        force_listen: bool = False,
         async_concurrency: int | None = None,
         exit_on_stuck: bool = False,
         isolated: bool = False,
         max_child_memory: int | None = None,
         queue_factory: Callable[[], Queue] | None = None,
     ) -> None:
-        for option, value in (("notify", notify), ("exit_on_stuck", exit_on_stuck), ("isolated", isolated)):
+        for option, value in (("notify", notify), ("force_listen", force_listen), ("exit_on_stuck", exit_on_stuck), ("isolated", isolated)):
             if type(value) is not bool:
                 raise OptionError(f"{option} must be True or False")
+        if force_listen and not notify:
+            raise OptionError("force_listen and notify=False contradict each other")
         self.queue = queue
         self.queues: tuple[str, ...] = check_queues(queues)
         self.weights: Mapping[str, int] = check_weights(queues)
@@ -132,6 +137,7 @@ class Worker:
             None if poll_max is None else seconds(poll_max, "poll_max", minimum=SHORTEST_POLL, maximum=LONGEST_POLL)
         )
         self.notify = notify
+        self.force_listen = force_listen
         self.exit_on_stuck = exit_on_stuck
         self.isolated = isolated
         self.max_child_memory: int | None = None if max_child_memory is None else check_integer(max_child_memory, "max_child_memory")

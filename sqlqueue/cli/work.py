@@ -113,6 +113,7 @@ def _set_log_format(context: click.Context, option: click.Parameter, value: str)
 @click.option("--shutdown-timeout", type=DURATION, help="How long running jobs may take to finish after a signal.")
 @click.option("--poll-max", type=DURATION, help="The longest interval between polls of empty queues.")
 @click.option("--notify/--no-notify", default=True, help="Let pushes wake the worker, or only poll.  [default: notify]")
+@click.option("--force-listen", is_flag=True, help="Listen for pushes through a PostgreSQL proxy that keeps sessions.")
 @click.option("--exit-on-stuck", is_flag=True, help="Exit 1 when a job ignores its timeout, or holds the GIL for longer than the lease.")
 @click.option("--verbose", "-v", is_flag=True, help="Log a line for each job.")
 @click.option(

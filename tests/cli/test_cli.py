@@ -698,6 +698,7 @@ def test_a_dialect_goes_with_sql(directory: Path) -> None:
         (("--max-time", "-1"), "max_time must be between"),
         (("--poll-max", "0"), "poll_max must be between"),
         (("--once", "--max-jobs", "3"), "--once and --max-jobs"),
+        (("--force-listen", "--no-notify"), "force_listen and notify=False contradict each other"),
         (("--import", "nowhere.jobs"), "imports: there is no module nowhere"),
     ],
 )

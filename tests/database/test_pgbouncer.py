@@ -420,7 +420,7 @@ def test_a_worker_does_not_listen_where_it_would_hear_nothing(
     caplog.set_level("INFO", "sqlqueue")
     queue = through()
     with working(queue):
-        eventually(lambda: "a pooler stands before the server" in caplog.text)
+        eventually(lambda: "--force-listen" in caplog.text)
         push(queue, "note")
         eventually(lambda: queue.size("default") == 0)
     assert state_left(one)["channels"] == 0

@@ -26,6 +26,7 @@ import time
 from collections import Counter, deque
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 
 from sqlalchemy import make_url
 
@@ -37,6 +38,7 @@ DROP_EVERYTHING = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0)
 # PostgreSQL's messages that prepare and run a named statement of psycopg or asyncpg.
 PARSE = re.compile(rb"P\0...(_pg3_\d+|__asyncpg_\w+)\0([^\0]*)\0", re.DOTALL)
 BIND = re.compile(rb"B\0...\w*\0(_pg3_\d+|__asyncpg_\w+)\0", re.DOTALL)
+BACKEND_KEY = re.compile(rb"(?<=K\0\0\0\x0c)....(?=....Z\0\0\0\x05I)", re.DOTALL)  # the process id at the end of a login
 
 
 def drop_packets(one, dropping):
@@ -72,7 +74,7 @@ class Stream:
     def ended(self):
         return self.exhausted and not self.waiting
 
-    def read(self, delay=0):
+    def read(self, delay=0, rewrite=bytes):
         try:
             data = self.source.recv(1 << 18)
         except BlockingIOError:
@@ -80,7 +82,7 @@ class Stream:
         except OSError:
             data = b""
         self.exhausted = not data
-        self.waiting.append((time.monotonic() + delay, data))
+        self.waiting.append((time.monotonic() + delay, rewrite(data)))
         return data
 
     def write(self):
@@ -166,9 +168,14 @@ def as_pattern(pattern):
 
 
 class Network:
-    """The proxy before the server of a URL, in one thread. `url` leads through it, and `delay` is added to each answer, in seconds."""
+    """
+    The proxy before the server of a URL, in one thread. `url` leads through it, and `delay` is added to each answer, in seconds.
 
-    def __init__(self, url):
+    With `own_cancel_key` it gives PostgreSQL's clients a made-up process id at their login.
+    """
+
+    def __init__(self, url, own_cancel_key=False):
+        self._rewrite = partial(BACKEND_KEY.sub, b"\x7fkey") if own_cancel_key else bytes
         url = make_url(url)
         self._server = (url.host, url.port or (5432 if url.get_backend_name() == "postgresql" else 3306))
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
@@ -303,7 +310,7 @@ class Network:
         if requests.source.fileno() in ready and not (requests.held or requests.exhausted) and (data := requests.read()):
             self._spring_trap(connection, connection._spelled_out(data))
         if answers.source.fileno() in ready and not (answers.held or answers.exhausted):
-            answers.read(self.delay)
+            answers.read(self.delay, self._rewrite)
         requests.write()
         answers.write()
         if requests.ended and answers.ended:

@@ -309,6 +309,8 @@ def test_max_memory(queue: Queue) -> None:
         {"poll_max": 0},
         {"poll_max": "often"},
         {"notify": 1},
+        {"force_listen": 1},
+        {"force_listen": True, "notify": False},
     ],
 )
 def test_options_are_checked(options: dict[str, Any]) -> None:

@@ -208,9 +208,12 @@ class Database(ABC):
         Let the transaction that SQLAlchemy has begun exist for the database, too, so that a savepoint is a part of it.
         """
 
-    def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket) -> Listener | None:
+    def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
         """
         Open a listener for new jobs. Returns None if the database has nothing like that.
+
+        Args:
+            force: also behind what looks like a pooler.
         """
         return None
 

@@ -11,7 +11,7 @@ import hashlib
 import selectors
 import socket
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import sqlalchemy as sa
@@ -19,7 +19,7 @@ from sqlalchemy.engine import Engine
 
 from ..expressions import after
 from ..schema import Tables
-from .base import CannotListen, ListenerLost
+from .base import ListenerLost
 
 __all__ = ["HEARTBEAT_VALID", "NotificationListener", "channel_of", "queue_list", "wake_row_of", "wake_sleepers"]
 
@@ -89,7 +89,9 @@ class NotificationListener:
     Listens to notifications. Each names a queue, or a queue and a priority.
     """
 
-    def __init__(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket) -> None:
+    def __init__(
+        self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, set_up: Callable[[sa.Connection], None]
+    ) -> None:
         self._queues = frozenset(queues)
         self._wakeup = wakeup
         self._heard = False
@@ -101,8 +103,7 @@ class NotificationListener:
         self._driver = driver
         try:
             self.connection.detach()  # it stays open for long, and the pool may have no other one
-            if self.connection.info.get("sqlqueue_pooled"):
-                raise CannotListen("a pooler stands before the server, and gives each transaction to another of its sessions")
+            set_up(self.connection)
             self._driver.add_notify_handler(lambda note: self._hear(note.payload))  # what arrives while a statement runs
             self._driver.prepare_threshold = 0  # the few statements on this connection are sent again and again
             self.connection.exec_driver_sql("SET default_transaction_isolation = 'read committed'")  # autocommit has no BEGIN to say so

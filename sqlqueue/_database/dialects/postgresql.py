@@ -32,6 +32,7 @@ from ..versions import has_v3, serves_older_releases
 from .base import (
     CONNECT_TIMEOUT,
     LOCK_WAIT,
+    CannotListen,
     Connect,
     Database,
     FairShare,
@@ -100,8 +101,8 @@ class PostgreSQL(Database):
         event.listen(engine, "connect", _set_up)
         event.listen(engine, "begin", _set_up_transaction)
 
-    def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket) -> Listener | None:
-        return NotificationListener(engine, tables, queues, wakeup)
+    def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
+        return NotificationListener(engine, tables, queues, wakeup, lambda connection: _set_up_listener(connection, force))
 
     def writing(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """
@@ -468,6 +469,15 @@ def prepare_nothing_behind_a_pooler(connection: Any, record: Any) -> None:
 def _set_up_transaction(connection: sa.Connection) -> None:
     if connection.info.get(POOLED) and connection.get_execution_options().get("isolation_level") != "AUTOCOMMIT":
         connection.exec_driver_sql(_setting(is_local=True))
+
+
+def _set_up_listener(connection: sa.Connection, force: bool) -> None:
+    if connection.info.get(POOLED):
+        if not force:
+            raise CannotListen(
+                "connections go through a pooler or proxy. If it gives each its own session, pass --force-listen or force_listen=True"
+            )
+        connection.exec_driver_sql(_setting(is_local=False))  # it claims in autocommit, where no transaction brings the settings
 
 
 def _setting(*, is_local: bool) -> str:

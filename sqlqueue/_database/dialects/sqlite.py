@@ -74,7 +74,7 @@ class SQLite(Database):
         if not _driver(connection).in_transaction:
             connection.exec_driver_sql("BEGIN")
 
-    def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket) -> Listener | None:
+    def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
         with engine.connect().execution_options(**{READS: True}) as connection:
             file = next(row[2] for row in connection.exec_driver_sql("PRAGMA database_list") if row[1] == "main")
         return FileListener(file, wakeup)

@@ -1,0 +1,34 @@
+"""
+Catches a pooler in transaction mode before a worker is forced to listen through it, and leaves its settings to other clients.
+"""
+
+from __future__ import annotations
+
+import sqlalchemy as sa
+
+from .connections.pools import outside_the_pool
+from .queue_database import QueueDatabase
+
+__all__ = ["shares_sessions"]
+
+
+def shares_sessions(database: QueueDatabase) -> bool:
+    """
+    Whether one connection is seen in two sessions of PostgreSQL, or two in one. False proves nothing: a pooler may do so at any time.
+    """
+    if database.engine.dialect.name != "postgresql":
+        return False
+    with database.deadline(), outside_the_pool():  # the pool may have only one connection
+        probe = database.engine.connect()
+    with probe:
+        probe.detach()
+        with database.deadline(probe):
+            first = _session_of(probe)
+            probe.rollback()
+            second = _session_of(probe)
+            probe.rollback()
+        return first != second or database.read(_session_of) == second
+
+
+def _session_of(connection: sa.Connection) -> int:
+    return int(connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one())
