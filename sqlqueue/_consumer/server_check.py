@@ -12,7 +12,7 @@ from sqlalchemy.exc import DBAPIError
 
 from .._database import ClaimFilter, ErrorKind, database_of, first_line, kind_of
 from .._database.dialects.access_rules import find_exposed_tables, find_hidden_tables
-from .._database.dialects.citus import find_managed_tables, find_unsafe_commits
+from .._database.dialects.citus import find_managed_tables, find_missing_identity, find_unsafe_commits
 from .._database.id_counters import find_low_counters
 from .._database.schema import Tables
 from .leases import Lease, lease_due
@@ -51,8 +51,7 @@ def find_risks(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str,
     """
     Yield what may lose, strand or expose work although jobs run, and what to do about it.
     """
-    if (risk := find_unsafe_commits(connection, tables)) is not None:
-        yield risk
+    yield from filter(None, (find_unsafe_commits(connection, tables), find_missing_identity(connection, tables)))
     yield from find_hidden_tables(connection, [table for table in tables.all if table is not tables.jobs])
     yield from find_exposed_tables(connection, tables)
     yield from find_low_counters(connection, tables)

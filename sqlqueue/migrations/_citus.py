@@ -36,6 +36,12 @@ class Layout(NamedTuple):
     tables: list[str]
     """Those of `WRITTEN_BY_CALLERS` that exist, with their prefix."""
     is_protected: bool
+    lacks_identity: bool
+    """The empty table has no replica identity, as in release 0.4. Once it is published, the trigger's DELETE fails."""
+
+    @property
+    def is_complete(self) -> bool:
+        return self.is_protected and not self.lacks_identity
 
 
 def has_citus(connection: sa.Connection) -> bool:
@@ -60,7 +66,9 @@ def _read_layout(connection: sa.Connection, prefix: str, schema: str | None) -> 
             EXISTS (SELECT FROM pg_dist_node WHERE groupid = 0), EXISTS (SELECT FROM pg_dist_node WHERE groupid <> 0),
             array_agg(CAST(relname AS text) ORDER BY relname <> :jobs, relname),
             bool_and(EXISTS (SELECT FROM pg_trigger WHERE tgrelid = pg_class.oid AND tgname = :name AND tgenabled IN ('O', 'A')))
-                AND EXISTS (SELECT FROM pg_dist_partition WHERE logicalrelid = to_regclass(:empty) AND partmethod = 'n' AND repmodel <> 't')
+                AND EXISTS (SELECT FROM pg_dist_partition WHERE logicalrelid = to_regclass(:empty)
+                    AND partmethod = 'n' AND repmodel <> 't'),
+            EXISTS (SELECT FROM pg_class WHERE oid = to_regclass(:empty) AND relreplident <> 'f')
         FROM pg_class WHERE oid IN (SELECT to_regclass(name) FROM unnest(CAST(:tables AS text[])) AS name)"""
     values = {
         "jobs": f"{prefix}jobs",
@@ -68,8 +76,8 @@ def _read_layout(connection: sa.Connection, prefix: str, schema: str | None) -> 
         "empty": _quoted(connection, schema, f"{prefix}{NAME}"),
         "tables": [_quoted(connection, schema, f"{prefix}{name}") for name in WRITTEN_BY_CALLERS],
     }
-    is_coordinator, knows_coordinator, has_data_nodes, tables, is_protected = connection.execute(sa.text(query), values).one()
-    return Layout(is_coordinator, knows_coordinator, has_data_nodes, tables or [], bool(is_protected))
+    layout = Layout(*connection.execute(sa.text(query), values).one())
+    return layout._replace(tables=layout.tables or [], is_protected=bool(layout.is_protected))
 
 
 def upgrade(op: Any, prefix: str, schema: str | None) -> None:
@@ -96,7 +104,7 @@ def render_triggers(connection: sa.Connection, prefix: str, schema: str | None) 
         return ""
     schema = _schema_of_jobs(connection, prefix, schema) or schema or connection.scalar(sa.text("SELECT current_schema()"))
     layout, tables = _read_layout(connection, prefix, schema), [f"{prefix}{name}" for name in WRITTEN_BY_CALLERS]
-    if not (layout.is_coordinator and layout.knows_coordinator) or (layout.is_protected and len(layout.tables) == len(tables)):
+    if not (layout.is_coordinator and layout.knows_coordinator) or (layout.is_complete and len(layout.tables) == len(tables)):
         return ""
     steps = f"SET lock_timeout = '{POSTGRESQL_WAIT}'", _installation(connection, prefix, schema, tables), "SET lock_timeout = DEFAULT"
     return "".join(f"\n{step};\n" for step in steps)
@@ -117,6 +125,7 @@ def _installation(connection: sa.Connection, prefix: str, schema: str | None, ta
     return f"""DO $install$ DECLARE propagates text := current_setting('citus.enable_ddl_propagation'); BEGIN
             {_removal(name)}
             CREATE TABLE {name} ();
+            ALTER TABLE {name} REPLICA IDENTITY FULL;
             PERFORM citus_add_local_table_to_metadata($name${name}$name$);
             SET LOCAL citus.enable_ddl_propagation = off;
             CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$ BEGIN
@@ -157,7 +166,7 @@ def unprotected_tables(connection: sa.Connection, prefix: str, schema: str | Non
     The tables that `add_triggers` would change.
     """
     layout = find_layout(connection, prefix, schema)
-    return layout.tables if layout and layout.is_coordinator and layout.knows_coordinator and not layout.is_protected else []
+    return layout.tables if layout and layout.is_coordinator and layout.knows_coordinator and not layout.is_complete else []
 
 
 def _schema_of_jobs(connection: sa.Connection, prefix: str, schema: str | None) -> str | None:

@@ -6,13 +6,14 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
-from ...migrations._citus import find_layout, has_citus
+from ...migrations._citus import NAME, find_layout, has_citus
 from ..schema import Tables
 from .base import table_name
 
-__all__ = ["find_managed_tables", "find_unsafe_commits"]
+__all__ = ["find_managed_tables", "find_missing_identity", "find_unsafe_commits"]
 
 AT_RISK = "a crash of Citus can lose a job whose transaction has committed, or repeat the writes of a transactional handler"
+MIGRATE = "run «sqlqueue migrate», also in an Alembic project"
 
 
 def find_managed_tables(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
@@ -47,8 +48,19 @@ def find_unsafe_commits(connection: sa.Connection, tables: Tables) -> tuple[str,
         fix = "run: SELECT citus_set_coordinator_host('its host', its port); then «sqlqueue migrate»"
         return f"the coordinator is not in pg_dist_node, so the tables cannot take part in two-phase commits: {AT_RISK}", fix
     if not layout.is_protected:
-        return f"the tables lack the triggers for two-phase commits: {AT_RISK}", "run «sqlqueue migrate», also in an Alembic project"
+        return f"the tables lack the triggers for two-phase commits: {AT_RISK}", MIGRATE
     if connection.scalar(sa.text("SELECT current_setting('citus.recover_2pc_interval')")) == "-1":
         problem = "Citus does not recover two-phase commits: after a crash a job can run while the rows of its transaction stay invisible"
         return problem, "reset citus.recover_2pc_interval"
     return None
+
+
+def find_missing_identity(connection: sa.Connection, tables: Tables) -> tuple[str, str] | None:
+    """
+    Also without data nodes, as the triggers fire all the same.
+    """
+    prefix = tables.jobs.name.removesuffix("jobs")
+    layout = find_layout(connection, prefix, connection.schema_for_object(tables.jobs))
+    if layout is None or not (layout.is_protected and layout.lacks_identity):
+        return None
+    return f"{prefix}{NAME} has no replica identity: in a publication, such as one for all tables, it makes every push fail", MIGRATE
