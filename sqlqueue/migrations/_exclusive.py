@@ -15,6 +15,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from ._locking import PATIENCE
+from ._transaction import HAS_OWN_LOCK
 
 PAUSE = 0.2
 NOT_SUPPORTED = 1235  # GET_LOCK, by some versions of Galera
@@ -59,7 +60,7 @@ def _beside(holder: sa.Connection) -> sa.Connection:
     # This statement also ends the snapshot of the last one, which the build would wait for.
     holder.exec_driver_sql("SET LOCAL idle_in_transaction_session_timeout = 0")
     holder.detach()  # the pool may allow only one connection
-    return holder.engine.connect().execution_options(isolation_level="READ COMMITTED")
+    return holder.engine.connect().execution_options(isolation_level="READ COMMITTED", **{HAS_OWN_LOCK: True})
 
 
 def _lock_file(connection: sa.Connection, *, may_wait: bool) -> bool:

@@ -4,6 +4,7 @@ Changes PostgreSQL's indexes without blocking reads or writes. Each change can b
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -11,11 +12,13 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..errors import UnusableDatabase
-from . import _locking
+from . import _locking, _transaction
 
 IS_NEW = """
     SELECT pg_relation_size(relation) = 0 FROM pg_locks
     WHERE pid = pg_backend_pid() AND relation = to_regclass(:table) AND mode = 'AccessExclusiveLock'"""
+
+_logger = logging.getLogger("sqlqueue")
 
 
 @contextmanager
@@ -31,9 +34,24 @@ def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexe
             yield concurrent
     elif (connection := op.get_bind()).in_nested_transaction() or connection.scalar(sa.text(IS_NEW), {"table": blocking.table}):
         yield blocking
+    elif _transaction.is_under_lock(op):
+        yield _in_transaction(op, table, schema, "the migration seems to run under a lock")
     else:
-        with _autocommit(connection), _waiting_for_transactions(connection):
-            yield concurrent
+        schema = _transaction.find_schema(connection, blocking.table)  # the commit may change the search_path
+        settings = _transaction.commit_for_settings(connection)
+        if settings.keys() & _transaction.ROLES:
+            _transaction.set_locally(connection, settings)
+            yield _in_transaction(op, table, schema, "the role is set only for the transaction")
+        else:
+            with _autocommit(connection), _waiting_for_transactions(connection):
+                yield Indexes(op, table, schema, " CONCURRENTLY")
+            _transaction.set_locally(connection, settings)
+
+
+def _in_transaction(op: Any, table: str, schema: str | None, reason: str) -> Indexes:
+    _logger.warning("%s, so %s is locked while its indexes are built; «sqlqueue migrate» builds them concurrently", reason, table)
+    _locking.alter_in_use(op, [table], schema, lambda: None)  # takes the lock without a long wait, during which pushes would queue
+    return Indexes(op, table, schema, "")
 
 
 @contextmanager
