@@ -15,6 +15,7 @@ import sqlalchemy as sa
 from ..errors import OptionError
 from . import _citus, _journal, v0, v1, v2, v3
 from ._resumable import Resumable
+from ._script import operations_for
 
 __all__ = ["VERSION", "downgrade", "find_version", "record_version", "recorded_version", "upgrade"]
 
@@ -43,11 +44,11 @@ def upgrade(
         found = find_version(op.get_bind(), prefix, schema)
         after, unversioned, is_new = found or 0, found == 0, not sa.inspect(op.get_bind()).has_table(f"{prefix}jobs", schema)
     assumed = [f"{prefix}{name}" for name in (*v0.TABLES, *v0.INDEXES)] if unversioned else []
-    resumable = Resumable(op, schema, assumed, is_unused=unversioned or is_new)
+    resumable = operations_for(op, prefix, schema, assumed, start=after, end=version, is_unused=unversioned or is_new)
     for number, step in enumerate(_steps(after, version), after + 1):
         if number > 1:
             step.upgrade(resumable, prefix, schema)
-            op.execute(_change_version(number, prefix, schema))
+            resumable.record(number, _change_version(number, prefix, schema))
         elif unversioned:
             _upgrade_unversioned(resumable, prefix, schema)
         else:
@@ -84,19 +85,21 @@ def downgrade(
     """
     if not op.get_context().as_sql:
         (_citus.fire_triggers if after else _citus.drop_triggers)(op.get_bind(), prefix, schema)
-    resumable = Resumable(op, schema, is_unused=not after)
+    resumable = operations_for(op, prefix, schema, start=version, end=after, is_unused=not after)
     # Releases for older tables cannot read the journal.
-    if (after or unversioned) and after < 3 <= version and resumable.may_have_column(f"{prefix}turns", "job_id"):
-        if not op.get_context().as_sql:
-            _journal.restore_rows(op.get_bind(), prefix, schema)
+    has_journal = (after or unversioned) and after < 3 <= version and resumable.may_have_column(f"{prefix}turns", "job_id")
+    if has_journal and not op.get_context().as_sql:
+        _journal.restore_rows(op.get_bind(), prefix, schema)
         _journal.drop_journal(op.execute, prefix, schema)
     for step in reversed(_steps(1 if unversioned else after, version)):
         step.downgrade(resumable, prefix, schema)
+    if has_journal and op.get_context().as_sql:  # in the transaction that records the version
+        _journal.drop_journal(op.execute, prefix, schema)
     if unversioned:
         v0.downgrade(resumable, prefix, schema)
         op.execute(_forget_version(prefix, schema))
     elif after:
-        op.execute(_change_version(after, prefix, schema))
+        resumable.record(after, _change_version(after, prefix, schema))
 
 
 def _steps(after: int, version: int) -> tuple[Any, ...]:

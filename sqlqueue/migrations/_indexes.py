@@ -13,6 +13,7 @@ import sqlalchemy as sa
 
 from ..errors import UnusableDatabase
 from . import _locking, _transaction
+from ._script import ScriptedIndexes
 
 IS_NEW = """
     SELECT pg_relation_size(relation) = 0 FROM pg_locks
@@ -22,16 +23,16 @@ _logger = logging.getLogger("sqlqueue")
 
 
 @contextmanager
-def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexes]:
+def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexes | ScriptedIndexes]:
     """
     Commits the migration's transaction, since CONCURRENTLY cannot run in one. That is not needed for a table that nobody else can use.
     """
-    context, blocking, concurrent = op.get_context(), Indexes(op, table, schema, ""), Indexes(op, table, schema, " CONCURRENTLY")
+    context, blocking = op.get_context(), Indexes(op, table, schema, "")
     if op.is_unused:
         yield blocking
     elif context.as_sql:
         with context.autocommit_block():
-            yield concurrent
+            yield ScriptedIndexes(op, table)
     elif (connection := op.get_bind()).in_nested_transaction() or connection.scalar(sa.text(IS_NEW), {"table": blocking.table}):
         yield blocking
     elif _transaction.is_under_lock(op):

@@ -71,6 +71,9 @@ class Resumable:
         else:
             self._op.drop_column(table, column, schema=self._schema)
 
+    def record(self, version: int, update: sa.Update) -> None:
+        self._op.execute(update)
+
     def has_columns(self, tables: Sequence[str], column: str) -> bool:
         return not self._is_offline and all(column in self._columns(table) for table in tables)
 
