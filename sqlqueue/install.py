@@ -8,6 +8,7 @@ import ast
 import contextlib
 import io
 from argparse import Namespace
+from collections.abc import Callable
 from dataclasses import dataclass
 from importlib.util import cache_from_source
 from pathlib import Path
@@ -23,14 +24,16 @@ from alembic.util import CommandError, rev_id
 from . import migrations
 from ._database import OFFLINE_URLS, schema_of
 from ._database.connections.addresses import is_same_address
+from ._database.defects import Defect, find_defects
 from ._database.schema import Tables, build_tables
+from ._database.table_repair import repair_tables
 from ._database.versions import table_version
 from ._deprecated import Operations, RevisionAsPath, create_tables, render_ddl, render_operations, tables_exist
 from ._queue import Queue, parts_of
 from .errors import OptionError, SqlQueueError, UnusableDatabase
 from .migrations._exclusive import exclusive_transaction
 
-__all__ = ["InstallError", "Revision", "migrate", "render_sql", "write_revision"]
+__all__ = ["InstallError", "Revision", "migrate", "render_sql", "repair", "write_revision"]
 __all__ += ["AlreadyInstalled", "Operations", "create_tables", "render_ddl", "render_operations", "tables_exist"]  # deprecated
 
 
@@ -58,7 +61,7 @@ def migrate(engine: sa.Engine, tables: Queue | Tables) -> int:
     """
     Bring the tables of a queue to the newest version. Returns the version that they had before, 0 if they are new or had none.
 
-    If another process is migrating them, it waits for that one.
+    It also repairs missing columns, and missing or invalid indexes. If another process is migrating the tables, it waits for that one.
 
     Raises:
         InstallError: another table has the name of one of them.
@@ -66,19 +69,30 @@ def migrate(engine: sa.Engine, tables: Queue | Tables) -> int:
     return apply_steps(engine, parts_of(tables).database.tables if isinstance(tables, Queue) else tables)[0]
 
 
-def apply_steps(engine: sa.Engine, tables: Tables) -> tuple[int, bool]:
+def apply_steps(engine: sa.Engine, tables: Tables) -> tuple[int, bool, list[Defect]]:
     """
-    Returns what `migrate` returns, and whether the tables are new.
+    Returns what `migrate` returns, whether the tables are new, and what it has repaired.
     """
     prefix, schema = _names(tables)[0], schema_of(engine, tables.jobs)
     with exclusive_transaction(engine, prefix, schema) as connection:
-        context = MigrationContext.configure(connection, opts={"target_metadata": tables.metadata})
+        op = operations.Operations(MigrationContext.configure(connection, opts={"target_metadata": tables.metadata}))
         before, is_new = migrations.recorded_version(connection, prefix, schema) or 0, table_version(connection, tables) is None
         try:
-            migrations.upgrade(operations.Operations(context), migrations.VERSION, prefix=prefix, schema=schema)
+            repaired = _repair(op, tables) if before else []
+            migrations.upgrade(op, migrations.VERSION, prefix=prefix, schema=schema)
+            if not (before or is_new):  # only now is it certain that the tables are ours
+                repaired = _repair(op, tables)
         except UnusableDatabase as error:
             raise InstallError(str(error)) from None
-    return before, is_new
+    return before, is_new, repaired
+
+
+def _repair(op: Any, tables: Tables) -> list[Defect]:
+    connection = op.get_bind()
+    version = table_version(connection, tables) or 0
+    defects = find_defects(connection, tables, version)
+    repair_tables(op, tables, connection.schema_for_object(tables.jobs), version, defects)
+    return defects
 
 
 def render_sql(tables: Queue | Tables, dialect: str, *, after: int = 0, unversioned: bool = False) -> str:
@@ -89,24 +103,27 @@ def render_sql(tables: Queue | Tables, dialect: str, *, after: int = 0, unversio
         after: the version that the tables have already.
         unversioned: they are those of release 0.1.
     """
+    return render_script(tables, dialect, after=after, unversioned=unversioned, defects=[])
+
+
+def render_script(given: Queue | Tables, dialect: str, *, after: int, unversioned: bool, defects: list[Defect]) -> str:
+    """
+    `render_sql` with the repair of what was found in a database.
+    """
     if dialect not in OFFLINE_URLS:
         raise OptionError(f"dialect must be one of {', '.join(OFFLINE_URLS)}, got {dialect!r}")
-    tables = _tables(tables)
-    script = io.StringIO()
+    tables, script = _tables(given), io.StringIO()
+    prefix, schema = _names(tables)
     options = {"as_sql": True, "literal_binds": True, "output_buffer": script, "target_metadata": tables.metadata}
-    options["transactional_ddl"] = False  # the script has no BEGIN and COMMIT
-    _upgrade(
-        MigrationContext.configure(dialect=sa.make_url(OFFLINE_URLS[dialect]).get_dialect()(), opts=options), tables, after, unversioned
-    )
+    # psql goes on after an error, but not within a transaction. The script for new tables leaves that to its caller.
+    options["transactional_ddl"] = dialect == "postgresql" and bool(unversioned or defects or 0 < after < migrations.VERSION)
+    context = MigrationContext.configure(dialect=sa.make_url(OFFLINE_URLS[dialect]).get_dialect()(), opts=options)
+    with context.begin_transaction():
+        op = operations.Operations(context)
+        repair_tables(op, tables, schema, after, defects)
+        migrations.upgrade(op, migrations.VERSION, after=after, unversioned=unversioned, prefix=prefix, schema=schema)
     lines = (line.rstrip().expandtabs(4) for line in script.getvalue().strip().splitlines())
     return "\n".join(lines) + "\n"
-
-
-def _upgrade(context: MigrationContext, tables: Tables, after: int, unversioned: bool) -> None:
-    prefix, schema = _names(tables)
-    migrations.upgrade(
-        operations.Operations(context), migrations.VERSION, after=after, unversioned=unversioned, prefix=prefix, schema=schema
-    )
 
 
 def _tables(given: Queue | Tables) -> Tables:
@@ -162,12 +179,31 @@ def write_revision(tables: Queue | Tables, directory: Path, *, head: str | None 
     Raises:
         InstallError: there is no Alembic project, or Alembic cannot use it.
     """
+    return _in_project(directory, lambda config: _write(tables, config, head))
+
+
+def write_repair(queue: Queue, directory: Path, *, head: str | None) -> Revision:
+    """
+    `write_revision` for a revision that calls `repair`, unless that is the project's last one.
+    """
+    return _in_project(directory, lambda config: _write(queue, config, head, repairs=True))
+
+
+def repair(op: Any, *, prefix: str = "sqlqueue_", schema: str | None = None) -> None:
+    """
+    In a revision: add the columns and build the indexes that the tables lack. Does nothing with `--sql`, which does not ask the database.
+    """
+    if not op.get_context().as_sql:
+        _repair(op, build_tables(None, prefix=prefix, schema=schema))
+
+
+def _in_project(directory: Path, write: Callable[[Config], Revision]) -> Revision:
     directory = directory.resolve()
     if not directory.is_dir():
         raise InstallError(f"no such directory: {directory}")
     try:
         with contextlib.chdir(directory):  # relative paths in alembic.ini start there
-            return _write(tables, _find_config(directory), head)
+            return write(_find_config(directory))
     except SqlQueueError:
         raise
     except Exception as error:  # of Alembic, of the project's files, or of the code in its revisions
@@ -218,7 +254,7 @@ def _find_config(directory: Path) -> Config:
     )
 
 
-def _write(given: Queue | Tables, config: Config, head: str | None) -> Revision:
+def _write(given: Queue | Tables, config: Config, head: str | None, *, repairs: bool = False) -> Revision:
     tables, script = _tables(given), ScriptDirectory.from_config(config)
     env = Path(script.dir, "env.py")
     # The env.py of Flask-Migrate asks Flask for the database. Flask-Alembic has no env.py.
@@ -226,9 +262,13 @@ def _write(given: Queue | Tables, config: Config, head: str | None) -> Revision:
 
     versions = {Path(revision.path): _version_in(Path(revision.path), tables) for revision in script.walk_revisions()}
     after = max((version for version in versions.values() if version is not None), default=None)
-    if after is not None and after >= migrations.VERSION:
+    if after is not None and after >= migrations.VERSION and not repairs:
         return Revision(next(path for path, version in versions.items() if version == after), program, is_new=False)
     heads = script.get_heads()
+    repair_call = f"install.repair(op{_name_arguments(tables)})"
+    for last in script.get_revisions("heads") if repairs else ():
+        if repair_call.encode() in Path(last.path).read_bytes().replace(b'"', b"'"):  # a formatter may have changed the quotes
+            return Revision(Path(last.path), program, is_new=False)
     if not head and len(heads) > 1:
         raise InstallError(f"the project has {len(heads)} heads: {', '.join(heads)}; choose one with --head")
 
@@ -236,7 +276,7 @@ def _write(given: Queue | Tables, config: Config, head: str | None) -> Revision:
     template = Path(script.dir, "script.py.mako").read_text(encoding="utf-8")
     databases = _databases_to_fill(given, config, arguments) if "_upgrades" in template else []
     calls: dict[str, Any] = {
-        f"{database}{way}s": f"migrations.{way}({arguments})"
+        f"{database}{way}s": {"upgrade": repair_call, "downgrade": "pass"}[way] if repairs else f"migrations.{way}({arguments})"
         for database in ("", *(f"{name}_" for name in databases))
         for way in ("upgrade", "downgrade")
     }
@@ -245,10 +285,10 @@ def _write(given: Queue | Tables, config: Config, head: str | None) -> Revision:
     script.file_template += "" if is_unique else "_%(rev)s"
     written = script.generate_revision(
         rev_id(),
-        f"{tables.jobs.fullname.removesuffix('jobs')}tables version {migrations.VERSION}",
+        f"{tables.jobs.fullname.removesuffix('jobs')}tables {'repair' if repairs else f'version {migrations.VERSION}'}",
         head=head or "head",
         config=config,  # Alembic's template for several databases needs it
-        imports="from sqlqueue import migrations",
+        imports=f"from sqlqueue import {'install' if repairs else 'migrations'}",
         **calls,
     )
     assert isinstance(written, Script)
@@ -275,10 +315,14 @@ def revision_arguments(tables: Tables, after: int | None) -> str:
     """
     What a revision passes to `migrations.upgrade`, if earlier ones have brought the tables to the version `after`.
     """
-    prefix, schema = _names(tables)
     arguments = f"op, version={migrations.VERSION}"
     arguments += "" if after is None else f", after={after}" if after else ", unversioned=True"
-    arguments += f", prefix={prefix!r}" if prefix != "sqlqueue_" else ""
+    return arguments + _name_arguments(tables)
+
+
+def _name_arguments(tables: Tables) -> str:
+    prefix, schema = _names(tables)
+    arguments = f", prefix={prefix!r}" if prefix != "sqlqueue_" else ""
     return arguments + (f", schema={schema!r}" if schema is not None else "")
 
 

@@ -17,6 +17,7 @@ from .._admin.same_tables import check_shard_is_distinct, marked
 from .._consumer.server_check import find_obstacle, find_risks
 from .._database import DATABASE_ERRORS, consumer_engine, database_label, kind_of
 from .._database.connections.addresses import Likeness
+from .._database.defects import HOW_TO_REPAIR, find_defects
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.shards import leads_elsewhere
@@ -168,6 +169,8 @@ def _check_tables(connection: sa.Connection, tables: Tables) -> str:
     version = table_version(connection, tables)
     if version == 0:  # also after an interrupted upgrade, when all columns may be there
         raise UnusableDatabase(f"the tables are of another version: that of release 0.1; stop all of its processes and {HOW_TO_MIGRATE}")
+    if defects := find_defects(connection, tables, version):
+        log.warning("%s: %s", "; ".join(map(str, defects)), HOW_TO_REPAIR)
     if version is not None and version < migrations.VERSION:
         log.warning("the tables have version %d, the next release needs %d: %s", version, migrations.VERSION, HOW_TO_MIGRATE)
     else:

@@ -13,7 +13,6 @@ from typing import Any
 
 import click
 import sqlalchemy as sa
-from sqlalchemy.schema import CreateIndex
 
 from .. import migrations
 from .._admin.missing_keys import count_waiting_for_keys, find_missing_keys
@@ -22,6 +21,7 @@ from .._consumer.server_check import find_obstacle, find_risks
 from .._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.connections.addresses import is_same_database
 from .._database.connections.limits import connection_limit
+from .._database.defects import HOW_TO_REPAIR, find_defects
 from .._database.schema import Tables
 from .._database.session_check import Note, examine_sessions
 from .._database.versions import HOW_TO_MIGRATE, table_version
@@ -86,13 +86,8 @@ def _examine(queue: Queue) -> Iterator[Finding]:
         elif version is not None and version < migrations.VERSION:
             yield f"the tables have version {version}, and this release needs {migrations.VERSION}", HOW_TO_MIGRATE
             return
-        known = {index["name"] for index in sa.inspect(connection).get_indexes(tables.jobs.name, schema=schema)}
-        if version in (1, 2):
-            known.add(tables.fair_index)  # the migration makes it
-        if missing := sorted((index for index in tables.jobs.indexes if index.name not in known), key=lambda index: str(index.name)):
-            for index in missing:
-                statement = " ".join(str(CreateIndex(index).compile(dialect=engine.dialect)).split())
-                yield f"the index {index.name} is missing, so claims read the whole table", f"run: {statement}"
+        if defects := find_defects(connection, tables, version):
+            yield from ((str(defect), HOW_TO_REPAIR) for defect in defects)
             return
         yield from find_risks(connection, tables)
         yield from database_of(engine.dialect).findings(connection, tables)

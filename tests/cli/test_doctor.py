@@ -22,6 +22,7 @@ from sqlqueue.cli import doctor
 from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
 from tests.cli.test_cli import done, run
+from tests.migrations.test_install import describe, run_script
 from tests.support.internals import tables_of
 from tests.support.rows import put
 from tests.support.servers import Database
@@ -62,19 +63,20 @@ def test_missing_and_old_tables_are_found(fresh_database: Database) -> None:
     assert "the tables have version 0, and this release needs 3" in findings(fresh_database)
 
 
-def test_a_missing_index_is_found_with_the_statement_that_creates_it(fresh_database: Database) -> None:
-    done("migrate", "--url", fresh_database.url)
-    engine = sa.create_engine(fresh_database.url)
-    on = " ON sqlqueue_jobs" if engine.dialect.name in ("mysql", "mariadb") else ""
-    with engine.begin() as connection:
-        connection.exec_driver_sql(f"DROP INDEX sqlqueue_jobs_ready{on}")
+@pytest.mark.every_database
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_missing_columns_and_indexes_are_found_and_migrate_repairs_them(fresh_database: Database, is_recorded: bool) -> None:
+    done("migrate", "--url", url := fresh_database.url)
+    before = [line for line in describe(url) if "jobs_ready" in line or "keys_expires_at" in line]
+    for table, index in (("jobs", "ready"), ("keys", "expires_at")):
+        run_script(url, f"DROP INDEX sqlqueue_{table}_{index}" + (f" ON sqlqueue_{table}" if url.startswith("mysql") else ""))
+    run_script(url, "ALTER TABLE sqlqueue_failed_jobs DROP COLUMN errors" + ("" if is_recorded else ";\nDELETE FROM sqlqueue_controls"))
     said = findings(fresh_database)
-    assert "the index sqlqueue_jobs_ready is missing" in said
-    statement = said.split("run: ")[1].splitlines()[0]
-    with engine.begin() as connection:
-        connection.exec_driver_sql(statement)
-    engine.dispose()
-    assert "is missing" not in run("doctor", "--url", fresh_database.url).output
+    for name in ("index sqlqueue_jobs_ready", "index sqlqueue_keys_expires_at", "column sqlqueue_failed_jobs.errors"):
+        assert f"the {name} is missing" in said
+    done("migrate", "--url", url)
+    assert "is missing" not in run("doctor", "--url", url).output
+    assert set(before) < set(describe(url))
 
 
 @pytest.mark.databases("postgresql")

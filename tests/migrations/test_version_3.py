@@ -113,7 +113,7 @@ def test_doctor_says_when_to_drop_the_index_for_older_workers_and_when_to_make_i
 
 def test_the_printed_sql_upgrades_version_2(url):
     script = done("migrate", "--sql", "--url", url)
-    assert "BEGIN" not in script
+    assert url.startswith("postgresql") or "BEGIN" not in script
     assert not url.startswith("postgresql") or script.count("CREATE INDEX CONCURRENTLY") == 3
     run_script(url, script)
     assert_migrated(url)

@@ -1,0 +1,90 @@
+"""
+Repairs what `find_defects` has found, with the same care for tables in use as a migration.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+import sqlalchemy as sa
+
+from ..errors import UnusableDatabase
+from ..migrations import VERSION, v2, v3
+from ..migrations._indexes import changing_indexes
+from ..migrations._locking import alter_in_use
+from ..migrations._resumable import Resumable
+from ..migrations._script import Script, operations_for
+from .defects import Defect
+from .schema import JOB_COLUMNS_SINCE_V3, Tables
+
+__all__ = ["repair_tables"]
+
+
+def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, defects: Sequence[Defect]) -> None:
+    """
+    Args:
+        op: Alembic's operations, on a connection or for a script.
+
+    Raises:
+        UnusableDatabase: a column is missing whose values are lost, or the tables were never free.
+    """
+    if not defects:
+        return
+    prefix = tables.jobs.name.removesuffix("jobs")
+    op = operations_for(op, prefix, schema, start=version, end=VERSION)
+    columns = [defect.table.c[defect.name] for defect in defects if defect.kind == "column"]
+    for column in (column for column in columns if not column.nullable):
+        raise UnusableDatabase(f"the column {column.table.name}.{column.name} is missing, and needs values: restore it from a backup")
+    if any(defect.kind == "table" for defect in defects):
+        v2.upgrade(op, prefix, schema)
+        columns += (tables.finished.c[name] for name in JOB_COLUMNS_SINCE_V3 if version >= 3)
+
+    def add_columns() -> None:
+        for column in columns:
+            op.add_column(column.table.name, sa.Column(column.name, column.type))
+
+    if columns:
+        alter_in_use(op, list(dict.fromkeys(column.table.name for column in columns)), schema, add_columns)
+    # The index of ready jobs comes after the others, since processes recognize version 3 by it. A leftover may serve claims until then.
+    for table in reversed(tables.all):
+        indexes = [defect for defect in defects if defect.kind == "index" and defect.table.name == table.name]
+        indexes.sort(key=lambda defect: (defect.state == "left over", defect.name == tables.ready_index))
+        if indexes and op.get_context().dialect.name == "postgresql":
+            _build_concurrently(op, tables, schema, version, indexes)
+        else:
+            for defect in indexes:
+                alter_in_use(op, [table.name], schema, partial(_build, op, _index_of(defect), schema))
+    if isinstance(op, Script):
+        op.run_checked()  # an upgrade that follows fails with it
+
+
+def _build_concurrently(op: Resumable, tables: Tables, schema: str | None, version: int, defects: Sequence[Defect]) -> None:
+    with changing_indexes(op, defects[0].table.name, schema) as indexes:
+        for defect in defects:
+            if defect.state == "left over":
+                indexes.drop(defect.name)
+            elif defect.name == tables.ready_index:
+                indexes.replace(defect.name, v3.READY, where="queue IS NOT NULL" if version >= 3 else None)
+            elif defect.name == f"{tables.jobs.name}_lanes":
+                indexes.create(defect.name, v3.LANES)
+            else:
+                names = [column.name for column in _index_of(defect).columns]
+                where = _condition(_index_of(defect), "postgresql")
+                indexes.create(defect.name, f"({', '.join(names)})" + (f" WHERE {where}" if where else ""))
+
+
+def _build(op: Resumable, index: sa.Index, schema: str | None) -> None:
+    assert index.table is not None
+    names, where = [column.name for column in index.columns], _condition(index, "sqlite")
+    op.create_index(str(index.name), index.table.name, names, schema=schema, sqlite_where=sa.text(where) if where else None)
+
+
+def _index_of(defect: Defect) -> sa.Index:
+    return next(index for index in defect.table.indexes if index.name == defect.name)
+
+
+def _condition(index: sa.Index, dialect: str) -> str | None:
+    where = index.dialect_options[dialect]["where"]
+    return None if where is None else str(where.compile(compile_kwargs={"include_table": False}))
