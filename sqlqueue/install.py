@@ -115,8 +115,9 @@ def render_script(given: Queue | Tables, dialect: str, *, after: int, unversione
     tables, script = _tables(given), io.StringIO()
     prefix, schema = _names(tables)
     options = {"as_sql": True, "literal_binds": True, "output_buffer": script, "target_metadata": tables.metadata}
-    # psql goes on after an error, but not within a transaction. The script for new tables leaves that to its caller.
-    options["transactional_ddl"] = dialect == "postgresql" and bool(unversioned or defects or 0 < after < migrations.VERSION)
+    # On PostgreSQL, Alembic adds BEGIN and COMMIT, between which an error undoes everything. New tables leave that to the caller.
+    if not (unversioned or defects or 0 < after < migrations.VERSION):
+        options["transactional_ddl"] = False
     context = MigrationContext.configure(dialect=sa.make_url(OFFLINE_URLS[dialect]).get_dialect()(), opts=options)
     with context.begin_transaction():
         op = operations.Operations(context)
