@@ -41,6 +41,13 @@ class Spellings(NamedTuple):
     rival: str | None = None
     """A concurrent push may write this one while it holds one of our locks."""
 
+    @property
+    def are_several(self) -> bool:
+        """
+        Whether a push may lock a spelling that it then leaves unused.
+        """
+        return len(self.locked) > 1 or self.rival is not None
+
 
 def stored_key(unique: str | Key, name: str) -> str:
     """

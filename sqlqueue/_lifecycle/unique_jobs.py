@@ -20,11 +20,11 @@ from .._unique.taking import (
     KeyOwner,
     KeyPolicy,
     find_owner,
-    is_taken,
     own_keys,
     policy_columns,
     policy_values,
     reserve_keys,
+    taken_among,
     taken_by_now,
     transfer_key,
 )
@@ -75,8 +75,9 @@ def choose_keys(connection: sa.Connection, tables: Tables, jobs: Mapping[int, Bo
     rivals = {index: one.rival for index, one in spellings.items() if one.rival is not None}
     if len(wanted) <= 1 and not rivals:
         return dict(zip(jobs, wanted, strict=True)), set()
-    replacing = {key for index, job in jobs.items() if job.options.on_conflict == "replace" for key in spellings[index].locked}
-    free = reserve_keys(connection, tables, set(wanted), replacing)
+    # On InnoDB, two pushes that shared the lock of an unused spelling would deadlock when they take it over.
+    alone = [one for index, one in spellings.items() if one.are_several or jobs[index].options.on_conflict == "replace"]
+    free = reserve_keys(connection, tables, set(wanted), {key for one in alone for key in one.locked})
     chosen = {index: next((key for key in one.locked if key not in free), one.locked[0]) for index, one in spellings.items()}
     rivals = {index: key for index, key in rivals.items() if chosen[index] in free}
     taken = taken_by_now(connection, tables, rivals.values())
@@ -87,8 +88,13 @@ def choose_keys(connection: sa.Connection, tables: Tables, jobs: Mapping[int, Bo
 
 
 def _spellings_to_lock(connection: sa.Connection, tables: Tables, job: BoundJob) -> Spellings:
+    """
+    Only the one that is taken, if a read finds one. So ordinary duplicates do not wait for each other.
+    """
     spellings = job.spellings()
-    return next((Spellings([key]) for key in spellings.read if is_taken(connection, tables, key)), spellings)
+    candidates = [*spellings.read, *(spellings.locked if spellings.are_several else ())]
+    taken = taken_among(connection, tables, candidates)
+    return next((Spellings([key]) for key in candidates if key in taken), spellings)
 
 
 def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, owner: KeyOwner) -> Pushed:

@@ -39,7 +39,7 @@ from .._lifecycle.enqueue import Written, enqueue
 from .._telemetry import tracing
 from .._telemetry.event_bus import Listeners
 from .._telemetry.logs import log
-from .._unique.taking import is_taken, take_once
+from .._unique.taking import take_once, taken_among
 from .._workflows.chains import check_stored_size
 from .._workflows.counts import Change, append_changes
 from .._workflows.nesting import check_may_add
@@ -337,7 +337,7 @@ class Pusher:
             return self._interceptors[-1].once(session, key, None if kept_for is None else kept_for / 1e6, self.shard)
         connection = self.connection(session, "once")  # the keys are where the jobs are
         with _writing(connection):
-            if (former := former_once_key(key)) is not None and is_taken(connection, self._tables, former):
+            if (former := former_once_key(key)) is not None and taken_among(connection, self._tables, [former]):
                 return False
             return take_once(connection, self._tables, stored, kept_for)
 

@@ -26,7 +26,6 @@ __all__ = [
     "KeyOwner",
     "KeyPolicy",
     "find_owner",
-    "is_taken",
     "is_unheld",
     "kept",
     "own_keys",
@@ -35,6 +34,7 @@ __all__ = [
     "reserve_keys",
     "take_back_key",
     "take_once",
+    "taken_among",
     "taken_by_now",
     "transfer_key",
 ]
@@ -177,25 +177,23 @@ def policy_values(policy: KeyPolicy) -> dict[str, Any]:
     return {"owner": policy.mark} | ({} if policy.kept_for is None else {"kept_for": policy.kept_for})
 
 
-def is_taken(connection: sa.Connection, tables: Tables, key: str) -> bool:
+def taken_among(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> set[str]:
     """
-    Whether a job or `Queue.once` holds a key, as far as a read without a row lock can tell.
+    Those of the keys that a job or `Queue.once` holds, as far as a read without a row lock can tell.
     """
+    if not keys:
+        return set()
     database_of(connection.dialect).lock_for_writing(connection, tables)
-    return connection.execute(_taken(tables), {"taken": key}).first() is not None
+    return {key for group in in_groups(list(keys)) for key in connection.scalars(_taken(tables), {"taken": group})}
 
 
 def taken_by_now(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> set[str]:
     """
     Those of the keys that are taken, also by a transaction that the caller's snapshot is too old to show. None is locked or written.
     """
-
-    def read(connection: sa.Connection) -> set[str]:
-        return {key for key in keys if is_taken(connection, tables, key)}
-
     if keys and (has_old_snapshot(connection) or database_of(connection.dialect).has_strict_snapshots(connection)):
-        return read_fresh(connection, read) or set()
-    return read(connection)
+        return read_fresh(connection, lambda other: taken_among(other, tables, keys)) or set()
+    return taken_among(connection, tables, keys)
 
 
 def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int | None) -> bool:
@@ -275,8 +273,9 @@ def _look(tables: Tables) -> Query:
 @built_once
 def _taken(tables: Tables) -> Query:
     keys = tables.keys.c
+    wanted = keys.key.in_(sa.bindparam("taken", expanding=True))
     for_ever = keys.job_id.is_(None) & keys.expires_at.is_(None)
-    return sa.select(keys.key).where(keys.key == sa.bindparam("taken"), for_ever | (keys.expires_at > now()) | ~is_unheld(tables))
+    return sa.select(keys.key).where(wanted, for_ever | (keys.expires_at > now()) | ~is_unheld(tables))
 
 
 @built_once

@@ -29,7 +29,7 @@ from .._jobs.stored_keys import stored_once_key
 from .._producer.pusher import Recipient
 from .._queue import Queue, parts_of
 from .._runs.held_job import HeldJob
-from .._unique.taking import is_taken
+from .._unique.taking import taken_among
 from ..errors import NotTransactional
 from ._commits import Commits
 from ._records import JobRun, Recorded
@@ -128,7 +128,7 @@ class _Inline:
 
     def once(self, session: object, key: str, expire_after: float | None, shard: str | None, /) -> bool:
         connection = parts_of(self._queue).pusher.connection(session, "once")
-        if self._uses_tables(session, connection) and is_taken(connection, self._tables, stored_once_key(key)):
+        if self._uses_tables(session, connection) and taken_among(connection, self._tables, [stored_once_key(key)]):
             return False
         if self._once_keys.get(key, -math.inf) > time.monotonic():
             return False

@@ -14,6 +14,7 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from types import ModuleType
 from typing import Annotated, Any
 from uuid import UUID
@@ -32,7 +33,7 @@ from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
 from tests.cli.test_cli import refused, run
 from tests.support.encryption import dump, key
-from tests.support.internals import own_database, sweep_keys
+from tests.support.internals import own_database, sweep_keys, tables_of
 from tests.support.rows import before_each, holding, lock_of
 from tests.support.workers import PATIENCE, change, failures, jobs, make_due, work_off
 
@@ -605,14 +606,36 @@ def test_a_push_by_name_makes_no_duplicate_of_a_job_that_is_newer_than_its_snaps
     assert len(jobs(observer, one.queue)) == 1
 
 
-@pytest.mark.databases("postgresql")
-def test_duplicates_of_a_job_without_secrets_do_not_wait_for_each_other(app, engine):
-    job = app(NEW).public.options(unique=True)
-    with Session(engine) as first, Session(engine) as second:
-        id = job.push(first, 7).id
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+@pytest.mark.parametrize("name", ["public", "send", "by name"])
+def test_duplicates_of_a_committed_job_do_not_wait_for_each_other(app, engine, by_name, name):
+    push = by_name if name == "by name" else partial(getattr(app(NEW, OLD), name).options(unique=True).push, user=7)
+    with ThreadPoolExecutor(1) as pool, Session(engine) as second, Session(engine) as first:
+        id = push(first).id
         first.commit()
-        second.execute(sa.text("SET LOCAL lock_timeout = '1s'"))
-        assert [job.push(session, 7) for session in (first, second)] == [Pushed(id, created=False)] * 2
+        assert [push(first), pool.submit(push, second).result(PATIENCE)] == [Pushed(id, created=False)] * 2
+
+
+@pytest.mark.databases("mysql", "mariadb")
+@pytest.mark.parametrize("name", ["public", "send", "by name"])
+def test_pushes_that_meet_at_an_unused_spelling_do_not_deadlock(app, engine, observer, by_name, name):
+    one = app(NEW, OLD)
+    push = by_name if name == "by name" else partial(getattr(one, name).options(unique=True).push, user=7)
+    with Session(engine) as session, session.begin():
+        push(session)
+    one.queue.drain()
+    # Two that each had a shared lock on its row, and went on to change it, would be a deadlock.
+    shared, keys = [], tables_of(one.queue).keys
+
+    def try_to_share(connection):
+        with observer.begin() as other:
+            shared.append(other.scalar(sa.select(keys.c.key).where(keys.c.key == unused).with_for_update(read=True, skip_locked=True)))
+
+    with observer.connect() as connection:
+        unused = connection.scalar(sa.select(sa.func.min(keys.c.key)))
+    with Session(engine) as session, before_each(engine, "UPDATE sqlqueue_keys", try_to_share):
+        assert push(session).created
+    assert set(shared) == {None}
 
 
 @once
