@@ -12,10 +12,15 @@ from typing import Any, ParamSpec, TypeVar
 from ..errors import JobTimeout
 from .timeouts import BUSY_PAUSE, Watch, frames_from, places
 
-__all__ = ["GreenletWatch", "threads_are_greenlets"]
+__all__ = ["GEVENT_LIMITS", "GreenletWatch", "threads_are_greenlets"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+GEVENT_LIMITS = (
+    "gevent has patched threading: while a handler computes or blocks in a C library, timeouts do not fire, leases are not renewed and no "
+    "other job runs",
+    "isolate such jobs, or do not call patch_all() in workers",
+)
 
 
 def threads_are_greenlets() -> bool:

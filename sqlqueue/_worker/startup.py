@@ -22,7 +22,7 @@ from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.shards import leads_elsewhere
 from .._database.versions import HOW_TO_MIGRATE, table_version
-from .._execution.gevent_timeouts import threads_are_greenlets
+from .._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
 from .._execution.handler_sessions import is_async_type
 from .._jobs.job import Job
 from .._jobs.options import NO_PUSH_OPTIONS
@@ -190,10 +190,7 @@ def _announce(settings: Settings, registry: Registry, label: str) -> None:
     else:
         log.info("%s", line)
     if threads_are_greenlets():
-        log.warning(
-            "gevent has patched threading: while a handler computes or blocks in a C library, timeouts do not fire, leases are not "
-            "renewed and no other job runs. Isolate such jobs, or do not call patch_all() in workers"
-        )
+        log.warning("%s; %s", *GEVENT_LIMITS)
     if strays := registry.stray_routes():
         names = ", ".join(strays)
         log.warning("queue.route() was given names that no job here has: %s; correct them, or import the modules of these jobs", names)

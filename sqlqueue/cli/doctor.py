@@ -25,6 +25,7 @@ from .._database.defects import HOW_TO_REPAIR, find_defects
 from .._database.schema import Tables
 from .._database.session_check import Note, examine_sessions
 from .._database.versions import HOW_TO_MIGRATE, table_version
+from .._execution.gevent_timeouts import GEVENT_LIMITS, threads_are_greenlets
 from .._queue import Queue, parts_of
 from .._schedules.declared_rows import find_conflicts
 from .._schedules.stored_rows import scheduled_jobs
@@ -239,6 +240,8 @@ def _examine_start(queue: Queue) -> Iterator[Finding]:
     parts = parts_of(queue)
     with user_code("imports"):
         parts.registry.load()
+    if threads_are_greenlets():
+        yield Note(*GEVENT_LIMITS)
     try:
         check_jobs(Worker(queue))
         with suppress(*DATABASE_ERRORS):  # named by the other checks

@@ -65,3 +65,10 @@ def test_jobs_that_overrun_their_timeout_are_settled_and_the_worker_ends(host):
     assert "2 done" in worker.log
     assert "the push has ended" in worker.log
     assert worker.log.count("gevent has patched") == 1
+
+
+def test_doctor_says_what_does_not_work(host):
+    (host.folder / "green.py").write_text(APP)
+    doctor = host.python("-m", "sqlqueue", "doctor", "--app", "green:queue")
+    doctor.wait()
+    assert "note: gevent has patched" in doctor.log
