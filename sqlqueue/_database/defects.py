@@ -11,7 +11,7 @@ from typing import Literal, NamedTuple
 import sqlalchemy as sa
 
 from .. import migrations
-from .schema import JOB_COLUMNS_SINCE_V2, JOB_COLUMNS_SINCE_V3, Tables
+from .schema import JOB_COLUMNS_SINCE_V2, JOB_COLUMNS_SINCE_V3, OWN_NAME, Tables
 
 __all__ = ["HOW_TO_REPAIR", "Defect", "find_defects"]
 
@@ -70,12 +70,14 @@ def find_defects(connection: sa.Connection, tables: Tables, version: int | None)
                 defects.append(Defect("table", table, table.name))
             continue
         defects += (Defect("column", table, name) for name in table.c.keys() if name not in later and ("column", name) not in found)  # noqa: SIM118
-        for name in sorted(str(index.name) for index in table.indexes if index.name not in later):
+        # A naming convention may have changed the names. Migrations do not always follow it, so such indexes cannot be judged.
+        names = sorted(name for index in table.indexes if (name := str(index.name)) == index.info.get(OWN_NAME))
+        for name in (name for name in names if name not in later):
             if (index := found.get(("index", name))) is None:
                 defects.append(Defect("index", table, name))
             elif index.is_valid is False:
                 defects.append(Defect("index", table, name, "invalid"))
-        if is_postgresql and table is tables.jobs:
+        if is_postgresql and tables.ready_index in names:
             defects += _examine_replacement(tables, version, {name: one for (kind, name), one in found.items() if kind == "index"})
     return defects
 

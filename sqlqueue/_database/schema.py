@@ -34,6 +34,7 @@ __all__ = [
     "JOB_COLUMNS_SINCE_V3",
     "LATEST",
     "NAME_LENGTH",
+    "OWN_NAME",
     "POSTGRESQL_STORAGE",
     "QUEUE_LENGTH",
     "Instant",
@@ -59,6 +60,8 @@ NAME_LENGTH = 190  # what older InnoDB can index in utf8mb4; ours are ASCII, yet
 QUEUE_LENGTH = 80
 TOKEN_LENGTH = 64
 FAIR_KEY_LENGTH = QUEUE_LENGTH + len("/-100/") + NAME_LENGTH
+OWN_NAME = "sqlqueue_name"
+"""In the `info` of an index: its name before any naming convention."""
 JOB_COLUMNS_SINCE_V2 = ("errors", "checkpoint")
 """Of jobs and failed jobs. Ask `has_v2` before naming them in a statement."""
 JOB_COLUMNS_SINCE_V3 = ("fair_key",)
@@ -374,7 +377,7 @@ def _table(
         partial: dict[str, Any] = {} if rare is None else dict.fromkeys(("postgresql_where", "sqlite_where"), rare.is_not(None))
         if index_columns is READY_COLUMNS:  # true for all rows, but statements by id do not imply it: see version 3 of the tables
             partial = {"postgresql_where": table.c.queue.is_not(None)}
-        sa.Index(index_name, *(table.c[column] for column in index_columns), **partial)
+        sa.Index(index_name, *(table.c[column] for column in index_columns), info={OWN_NAME: index_name}, **partial)
     return table
 
 

@@ -271,6 +271,29 @@ def test_a_script_does_not_upgrade_what_it_could_not_repair(url):
     assert version_of(url) == 2
 
 
+def test_a_failed_repair_keeps_a_leftover_that_is_the_only_claim_index(url):
+    migrate(connect(url), Queue())
+    psql(url, "DROP INDEX sqlqueue_jobs_lanes; ALTER INDEX sqlqueue_jobs_ready RENAME TO sqlqueue_jobs_ready_new")
+    fail(url, script := done("migrate", "--sql", "--url", url), SNAPSHOT)
+    assert ask(url, "SELECT to_regclass('sqlqueue_jobs_ready_new') IS NOT NULL")
+    assert psql(url, script) == []
+    assert_migrated(url)
+
+
+@pytest.mark.parametrize("version", [2, None])
+def test_indexes_that_a_naming_convention_has_renamed_are_no_defects(fresh_database, version):
+    metadata, engine = sa.MetaData(naming_convention={"ix": "ix_%(constraint_name)s"}), connect(fresh_database.url)
+    queue = Queue(metadata=metadata)
+    with engine.begin() as connection:
+        if version is None:
+            metadata.create_all(connection)
+        else:
+            migrations.upgrade(Operations(MigrationContext.configure(connection, opts={"target_metadata": metadata})), version)
+    migrate(engine, queue)
+    assert version_of(fresh_database.url) == 3
+    assert ask(fresh_database.url, "SELECT to_regclass('sqlqueue_jobs_lanes') IS NOT NULL") == (version == 2)
+
+
 def test_a_column_that_needs_values_is_not_added(url):
     psql(url, "ALTER TABLE sqlqueue_jobs DROP COLUMN payload")
     with pytest.raises(InstallError, match=r"sqlqueue_jobs\.payload is missing.*backup"):
