@@ -224,7 +224,7 @@ class Registry:
         if self.is_sensitive(name):
             return Spellings(keyed, [plain, *former])
         # A process without the job's code has encrypted it, and one with the code has not. They meet at the keyed spellings.
-        return Spellings(keyed, [plain, *former], rival=plain) if is_secret else Spellings([plain, *keyed], former)
+        return Spellings(keyed, [plain, *former], rivals=[plain]) if is_secret else Spellings([plain, *keyed], former)
 
     def is_sensitive(self, name: str) -> bool:
         """

@@ -38,15 +38,8 @@ class Spellings(NamedTuple):
     """A push locks these, and writes the first if none is taken. Only a lock finds what an open transaction has written."""
     read: Sequence[str] = ()
     """If one of these is taken, it is used instead, and no other is locked."""
-    rival: str | None = None
-    """A concurrent push may write this one while it holds one of our locks."""
-
-    @property
-    def are_several(self) -> bool:
-        """
-        Whether a push may lock a spelling that it then leaves unused.
-        """
-        return len(self.locked) > 1 or self.rival is not None
+    rivals: Sequence[str] = ()
+    """These are read after the locks were found free, since another push may have taken one by then."""
 
 
 def stored_key(unique: str | Key, name: str) -> str:

@@ -70,31 +70,41 @@ def choose_keys(connection: sa.Connection, tables: Tables, jobs: Mapping[int, Bo
     The key of each unique job: the spelling that is taken, or else the present one. Several keys are all locked before the first job is
     written. Also returns those of them that are free and that only one of the jobs asks for.
     """
-    spellings = {index: _spellings_to_lock(connection, tables, job) for index, job in jobs.items()}
+    spellings: dict[int, Spellings] = {}
+    contested: set[str] = set()  # spellings that may be left unused
+    for index, job in jobs.items():
+        possible = job.spellings()
+        spellings[index] = _taken_spelling(connection, tables, possible) or possible
+        if spellings[index] is possible and _are_several(possible):
+            contested.update(possible.locked)
     wanted = [key for one in spellings.values() for key in one.locked]
-    rivals = {index: one.rival for index, one in spellings.items() if one.rival is not None}
-    if len(wanted) <= 1 and not rivals:
+    if len(wanted) <= 1 and not any(one.rivals for one in spellings.values()):
         return dict(zip(jobs, wanted, strict=True)), set()
-    # On InnoDB, two pushes that shared the lock of an unused spelling would deadlock when they take it over.
-    alone = [one for index, one in spellings.items() if one.are_several or jobs[index].options.on_conflict == "replace"]
-    free = reserve_keys(connection, tables, set(wanted), {key for one in alone for key in one.locked})
+    replacing = {key for index, job in jobs.items() if job.options.on_conflict == "replace" for key in spellings[index].locked}
+    # Pushes that meet at an unused spelling all change its row. They would deadlock after shared locks, or in another order.
+    free = reserve_keys(connection, tables, set(wanted), replacing | contested, one_by_one=bool(contested))
     chosen = {index: next((key for key in one.locked if key not in free), one.locked[0]) for index, one in spellings.items()}
-    rivals = {index: key for index, key in rivals.items() if chosen[index] in free}
-    taken = taken_by_now(connection, tables, rivals.values())
-    chosen |= {index: key for index, key in rivals.items() if key in taken}
+    rivals = [(index, key) for index, one in spellings.items() if chosen[index] in free for key in one.rivals]
+    taken = taken_by_now(connection, tables, {key for _, key in rivals})
+    chosen |= {index: key for index, key in rivals if key in taken}
     uses = Counter(chosen.values())
     own_keys(connection, tables, [(key, None, UNUSED) for key in sorted(free - uses.keys())])
     return chosen, {key for key in free if uses[key] == 1}
 
 
-def _spellings_to_lock(connection: sa.Connection, tables: Tables, job: BoundJob) -> Spellings:
+def _taken_spelling(connection: sa.Connection, tables: Tables, spellings: Spellings) -> Spellings | None:
     """
-    Only the one that is taken, if a read finds one. So ordinary duplicates do not wait for each other.
+    If a read finds one that is taken, only that one is locked. So ordinary duplicates do not wait for each other.
     """
-    spellings = job.spellings()
-    candidates = [*spellings.read, *(spellings.locked if spellings.are_several else ())]
-    taken = taken_among(connection, tables, candidates)
-    return next((Spellings([key]) for key in candidates if key in taken), spellings)
+    current = [*spellings.locked, *spellings.rivals] if _are_several(spellings) else []
+    taken = taken_among(connection, tables, {*spellings.read, *current})
+    if (key := next((key for key in (*spellings.read, *current) if key in taken), None)) is None:
+        return None
+    return Spellings([key], rivals=[other for other in current if other != key])  # its job may have ended since
+
+
+def _are_several(spellings: Spellings) -> bool:
+    return len(spellings.locked) + len(spellings.rivals) > 1
 
 
 def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, owner: KeyOwner) -> Pushed:

@@ -110,12 +110,17 @@ def _try_key(connection: sa.Connection, tables: Tables, key: str, *, replacing: 
     return KeyOwner(key) if taken else None
 
 
-def reserve_keys(connection: sa.Connection, tables: Tables, keys: Collection[str], replacing: Container[str] = ()) -> set[str]:
+def reserve_keys(
+    connection: sa.Connection, tables: Tables, keys: Collection[str], replacing: Container[str] = (), *, one_by_one: bool = False
+) -> set[str]:
     """
     `find_owner` for many keys, in sorted order, so that two such transactions cannot deadlock. Returns those that were free.
+
+    Args:
+        one_by_one: do not insert the new keys first, which would take them before existing ones that sort earlier.
     """
     free: set[str] = set()
-    for group in in_groups(sorted(keys)):
+    for group in () if one_by_one else in_groups(sorted(keys)):
         free |= database_of(connection.dialect).insert_new_keys(connection, tables.keys, group)
     for key in sorted(set(keys) - free):
         if not find_owner(connection, tables, key, replacing=key in replacing).alive:

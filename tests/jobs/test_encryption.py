@@ -638,6 +638,41 @@ def test_pushes_that_meet_at_an_unused_spelling_do_not_deadlock(app, engine, obs
     assert set(shared) == {None}
 
 
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_a_duplicate_is_found_that_was_pushed_by_name_after_the_job_that_was_seen_had_ended(app, engine, by_name):
+    one, later = app(NEW), []
+    job = one.public.options(unique=True)
+    id = one.push(job.bind(7)).id
+
+    def overtake(connection):
+        if not later:
+            later.append(None)
+            with Session(engine) as other, other.begin():
+                one.queue.delete(other, id)
+            with Session(engine) as other, other.begin():
+                later.append(by_name(other).id)
+
+    with Session(engine) as session, before_each(engine, "INSERT", overtake):
+        assert job.push(session, 7) == Pushed(later[1], created=False)
+
+
+@pytest.mark.databases("postgresql")
+def test_a_push_that_waits_for_an_unused_spelling_has_taken_no_other(app, engine, observer):
+    one = app(NEW)
+    job, keys, taken = one.public.options(unique=True).bind(7), tables_of(one.queue).keys, []
+    one.push(job)
+    one.queue.drain()
+
+    def take_the_other(connection):  # as a push would that has the unused one
+        with observer.connect().execution_options(isolation_level="READ COMMITTED") as other:
+            other.exec_driver_sql("SET LOCAL lock_timeout = '10ms'")
+            taken.append(other.execute(sa.insert(keys).values(key=job.key)))
+
+    with Session(engine) as session, before_each(engine, "FOR UPDATE", take_the_other):
+        assert job.push(session).created
+    assert taken
+
+
 @once
 def test_a_job_that_was_pushed_by_name_with_a_default_value_is_found(app, engine, by_name):
     with Session(engine) as session, session.begin():
