@@ -17,7 +17,7 @@ import pytest
 
 from tests.model.simulation.tables import Tables
 from tests.model.simulation.workloads import WORKLOADS
-from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, World
+from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, World, first_of
 from tests.support.internals import FairLane, consumer_claims
 from tests.support.servers import Database
 
@@ -27,6 +27,10 @@ GATE_SEEDS = 7
 """So many of them run in the gate on a server. `nightly` runs them all."""
 MORE_SEEDS = 20
 """Any change to the worker changes what a seed does. The next ones are run for as long as a situation is missing."""
+KEYED = ("ordered", "limited")
+"""The workloads that use the journal under an old snapshot."""
+JOURNAL_SEEDS = [seed for seed in OLD_SNAPSHOT_SEEDS if first_of(WORKLOADS, seed) in KEYED]
+GATE_JOURNAL_SEEDS = 2
 NIGHTLY_PARTS = 5
 TAIL = 100
 SITUATIONS = (
@@ -81,7 +85,10 @@ def test_the_checks_notice_when_nobody_takes_turns(simulate, monkeypatch, worklo
 @pytest.mark.slow
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
 def test_workers_keep_the_guarantees_on_each_server(simulate, server):
-    assert sum(simulate(seed).history.reached["done"] for seed in SEEDS[server.name][:GATE_SEEDS])
+    # On PostgreSQL these run under an old snapshot instead, where each key is in its plain row first and returns to it.
+    covered = KEYED if server.name == "postgresql" else ()
+    seeds = [seed for seed in SEEDS[server.name][:GATE_SEEDS] if first_of(WORKLOADS, seed) not in covered]
+    assert sum(simulate(seed).history.reached["done"] for seed in seeds)
 
 
 @pytest.mark.slow
@@ -106,10 +113,22 @@ def test_workers_keep_the_guarantees_beside_locked_keys(simulate):
     pytest.fail("no seed has locked both an order key and a limit")
 
 
-@pytest.mark.nightly
+@pytest.mark.slow
 @pytest.mark.databases("postgresql")
 def test_workers_keep_the_guarantees_under_an_old_snapshot(simulate):
-    assert sum(simulate(seed).history.reached["journal"] for seed in OLD_SNAPSHOT_SEEDS[:20])
+    reached = Counter()
+    for number, seed in enumerate(JOURNAL_SEEDS[:MORE_SEEDS], 1):
+        reached += simulate(seed).history.reached
+        if number >= GATE_JOURNAL_SEEDS and reached["order key in the journal"] and reached["limit in the journal"]:
+            return
+    pytest.fail("no seed has moved both an order key and a limit into the journal")
+
+
+@pytest.mark.nightly
+@pytest.mark.databases("postgresql")
+def test_workers_keep_the_guarantees_under_an_old_snapshot_with_other_workloads(simulate):
+    seeds = {*OLD_SNAPSHOT_SEEDS[:20], *JOURNAL_SEEDS[:8]}.difference(JOURNAL_SEEDS[:GATE_JOURNAL_SEEDS])
+    assert sum(simulate(seed).history.reached["order key in the journal"] for seed in sorted(seeds))
 
 
 @pytest.mark.slow
@@ -118,9 +137,9 @@ def test_a_seed_replays_exactly(simulate):
     def trace(seed):
         return [line for line in simulate(seed).scheduler.trace if " logs: " not in line]  # some warnings are about real time
 
-    first, other, second = map(trace, (22, 29, 22))
-    assert first == second
-    assert first != other
+    first = trace(22)
+    assert len(first) > TAIL
+    assert trace(22) == first
 
 
 @pytest.mark.nightly

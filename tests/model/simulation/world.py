@@ -28,7 +28,7 @@ from tests.model.simulation.tables import Tables
 from tests.model.simulation.wakeups import Notifications
 from tests.model.simulation.workers import Worker
 from tests.model.simulation.workloads import WORKLOADS
-from tests.support.internals import database_of, faults, relay_sender, relay_throttle, shorten_lock_waits, snapshots, transactions
+from tests.support.internals import database_of, faults, journal, relay_sender, relay_throttle, shorten_lock_waits, snapshots, transactions
 
 SECONDS = 6.0
 """For which work is pushed, and faults strike."""
@@ -42,6 +42,11 @@ LOCKED_KEY_SEEDS = range(3000, 4000)
 """And every eighth of the new seeds. SQLite has no row locks."""
 
 
+def first_of(names: Collection[str], seed: int) -> str | None:
+    """The workload, operator or fault that a seed is sure to have."""
+    return [*names, None][seed % (len(names) + 1)]
+
+
 class World:
     def __init__(self, tables: Tables, seed: int) -> None:
         self.tables = tables
@@ -53,7 +58,7 @@ class World:
 
         def some(names: Collection[str], *more: int) -> list[str]:
             """A few, which then meet often (swarm testing). Consecutive seeds go through all, and through none."""
-            first = [*names, None][seed % (len(names) + 1)]
+            first = first_of(names, seed)
             return [] if first is None else [first, *random.sample(list(names), random.choice(more))]
 
         self.workloads = some(WORKLOADS, 1, 2, 3) or list(WORKLOADS)
@@ -168,7 +173,8 @@ class World:
             self.scheduler.sleep(AUDIT_EVERY)
             audits.audit(self)
             if self._has_old_snapshot:
-                self.history.reached["journal"] += any(row.key.startswith("journal:") for row in self.tables.all_of("keys"))
+                for situation, table in (("order key in the journal", "turns"), ("limit in the journal", "keys")):
+                    self.history.reached[situation] += any(row.job_id == journal.FORWARDED for row in self.tables.all_of(table))
             if number % 10 == 0 and self.scheduler.now < 2 * SECONDS:
                 audits.check_batches(self)
             if number % 5 == 0 and self.keys is not None:
