@@ -31,8 +31,6 @@ from .wakeups import Wakeup
 
 __all__ = ["Slots"]
 
-MAX_SAMPLE_SECONDS = 10.0  # longer jobs count as that long
-
 Waiting: TypeAlias = tuple[list[HeldJob], float]
 """A single job or a chunk, and the time by which it has to start."""
 
@@ -213,8 +211,7 @@ class Slots:
             if self._listeners.kinds:
                 self._listeners.emit_attempted(held.delivery, self._settings.name, outcome, held.took)
                 busy_for = self._clock() - held.started  # or slow listeners would make it prefetch and return the backlog over and over
-            sample = min(busy_for * (share or 1.0), MAX_SAMPLE_SECONDS)
-            self._run_seconds += sample
+            self._run_seconds += busy_for * (share or 1.0)
             self._runs += 1
         if self._in_flight.end(held, outcome):
             if outcome.committed and not held.delivery.has_followers and share is None:  # listeners must not block an event loop
