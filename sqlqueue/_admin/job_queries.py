@@ -11,7 +11,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._consumer.leases import Lane, find_lanes, in_lane
+from .._consumer.lanes import Lane, find_lanes, in_lane
 from .._database import by_primary_key, by_ready_index, now
 from .._database.schema import FAR, Query, Tables
 from .._runs.held_job import Progress

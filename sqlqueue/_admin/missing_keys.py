@@ -10,7 +10,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._consumer.leases import find_lanes, in_lane
+from .._consumer.lanes import find_lanes, in_lane
 from .._database import by_ready_index
 from .._database.schema import Tables
 from .._jobs.faults import MISSING_KEY

@@ -18,7 +18,7 @@ import sqlalchemy as sa
 
 from .._arguments.json_codecs import JSON
 from .._arguments.serialization import from_json, without_reserved
-from .._consumer.leases import find_lanes, in_lane
+from .._consumer.lanes import find_lanes, in_lane
 from .._database import by_primary_key, by_ready_index, now
 from .._database.connections.transactions import Run
 from .._database.schema import Query, Tables

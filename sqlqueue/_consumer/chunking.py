@@ -5,25 +5,47 @@ Puts the jobs of chunked handlers together at their claim.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Sequence
-from dataclasses import dataclass, field
-from functools import cached_property
+from collections.abc import Callable, Container, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from operator import attrgetter
-from typing import Any
 
 from .._arguments.serialization import from_json
+from .._database import ClaimFilter
+from .._database.dialects.claim_filter import SMALL
 from .._jobs.chunked import significant_headers
 from .._lifecycle.transition import Transition
-from .._waiting.lines import read_line, read_lines
+from .._waiting.gate import keys_of
 from ..errors import ArgumentError
-from .leases import Lane
-from .requests import ClaimRequest
+from .lanes import Lane
+from .requests import MAX_JOBS_PER_CLAIM, ClaimRequest
 from .screening import Candidate
 
-__all__ = ["MAX_CHUNK_BYTES", "Chunker"]
+__all__ = ["Chunker", "fill_filters"]
 
 MAX_CHUNK_BYTES = 4 * 2**20
+
+
+def fill_filters(
+    request: ClaimRequest, candidates: Sequence[Candidate], start: int, wanted: ClaimFilter, *, has_lookahead: bool
+) -> Iterator[ClaimFilter]:
+    """
+    The filters that fill a chunk for each chunked job among the candidates from `start` on, as far as one claim may.
+
+    Args:
+        candidates: of the claim. They grow between two filters.
+        has_lookahead: jobs that can be blocked probably are, so they get no chunk.
+    """
+    sizes = request.chunk_sizes
+    leading = [one.row for one in candidates[start:] if one.row.name in sizes and not (has_lookahead and one.delivery.is_gated)]
+    for name, count in Counter(row.name for row in leading).items():
+        # The filter admits more jobs like these. Otherwise each claim would search the whole backlog in vain.
+        largest = max(len(str(row.payload).encode()) for row in leading if row.name == name)
+        max_bytes = max(SMALL, 1 << largest.bit_length())
+        size = sizes[name] if max_bytes == SMALL else min(sizes[name], max(MAX_CHUNK_BYTES // max_bytes, 1))
+        room = min(MAX_JOBS_PER_CLAIM, request.max_jobs) - len(candidates) + count
+        if (more := (min(count, room // size) * size or room) - count) > 0:
+            yield replace(wanted, limit=more, name=name, max_bytes=max_bytes)
 
 
 @dataclass(slots=True)
@@ -46,7 +68,7 @@ class _Chunk:
 
 class Chunker:
     """
-    Of one claim.
+    Groups one claim's jobs into chunks.
 
     Args:
         candidates: what it has leased so far.
@@ -77,7 +99,7 @@ class Chunker:
 
     def add(self, one: Candidate, *, starts_at_once: bool, room: int, decided: Container[int]) -> list[Candidate]:
         """
-        Put a job into a chunk, and with it those that follow it in its order key. Returns them all.
+        Put a job into a chunk, and with it those that follow it at its gate. Returns them all.
 
         Args:
             starts_at_once: a new chunk would.
@@ -92,26 +114,18 @@ class Chunker:
         chunk = self._open[delivery.name, delivery.queue]
         chunk.add(one)
         added = [one]
-        if delivery.ordered_by is not None and (count := min(chunk.jobs_left, (delivery.findings.max_call or room) - 1, room - 1)) > 0:
+        if delivery.is_gated and (count := min(chunk.jobs_left, (delivery.findings.max_call or room) - 1, room - 1)) > 0:
             for id in takewhile(lambda id: id not in decided, self._lease_followers(one, count, chunk.bytes_left)):
                 follower = self._leased.get(id)
                 # One that is locked elsewhere, or has been replaced meanwhile, ends the run.
-                if follower is None or _kind(follower.delivery) != _kind(delivery) or not chunk.fits(follower):
+                if follower is None or _kind(follower.delivery) != _kind(delivery) or keys_of(follower.delivery) != keys_of(delivery):
+                    break
+                if not chunk.fits(follower):
                     break
                 chunk.add(follower)
                 added.append(follower)
         self.joined.update(member.id for member in added)
         return added
-
-    @cached_property
-    def _leased_lines(self) -> dict[str, list[int]]:
-        """
-        Of keys without parked jobs, only what the claim has leased anyway travels along. One statement shows that nothing lies between.
-        """
-        transition = self._transition
-        leased = Counter(one.row.ordered_by for one in self._leased.values() if one.row.name in self._request.chunk_sizes)
-        lines: dict[str, list[int]] = {key: [] for key in leased if key is not None and not transition.admission.had_waiters(key)}
-        return lines | read_lines(transition.connection, transition.tables, {key for key in lines if leased[key] > 1}, max(self._leased))
 
     def _ends_run(self, first: Candidate, headers: str | None, batch: int | None) -> bool:
         """
@@ -131,24 +145,17 @@ class Chunker:
         Returns the ids of the jobs that directly follow this one, as far as they have its name and its lane.
         """
         delivery, ids = one.delivery, list[int]()
-        key = str(delivery.ordered_by)
-        if key in self._leased_lines:
-            others = [id for id in self._leased_lines[key] if id != one.id][:count]
-            rows = (self._leased[id].row for id in takewhile(self._leased.__contains__, others))
-            return [row.id for row in takewhile(lambda row: not self._ends_run(one, row.headers, row.batch_id), rows)]
-        kind: tuple[Any, ...] = (delivery.name, delivery.queue, delivery.priority)
-        line = read_line(self._transition.connection, self._transition.tables, key, self._transition.admission.floor(key), count + 1)
-        for row in [row for row in line if row[0] != one.id][:count]:
-            bytes_left -= row[4]
-            if row[1:4] != kind or bytes_left < 0 or self._ends_run(one, row[5], row[6]):
+        for row in self._transition.admission.followers(delivery, count):
+            bytes_left -= row.size
+            if _kind(row) != _kind(delivery) or bytes_left < 0 or self._ends_run(one, row.headers, row.batch_id):
                 break
-            ids.append(row[0])
+            ids.append(row.id)
         if missing := [id for id in ids if id not in self._leased]:
             self._leased |= {other.id: other for other in self._lease(Lane(delivery.queue, delivery.priority), missing)}
         return ids
 
 
-_kind = attrgetter("name", "queue", "priority", "ordered_by")
+_kind = attrgetter("name", "queue", "priority")
 
 
 def _runs_alone(one: Candidate) -> bool:

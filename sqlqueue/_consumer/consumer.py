@@ -9,13 +9,16 @@ import re
 import socket
 import time
 from collections.abc import Callable
+from functools import partial
 
 from .._database.queue_database import QueueDatabase
 from .._jobs.registry import Registry
+from .._lifecycle.transition import Transition
 from .._telemetry.event_bus import Listeners
 from .._waiting.locked_keys import LockedKeys
+from .._waiting.snapshots import SnapshotWatch
+from .finding.finder import Finder
 from .job_source import JobSource
-from .lanes import LaneCache
 from .outcome_writer import OutcomeWriter
 from .repairs import Repairs
 
@@ -24,7 +27,7 @@ __all__ = ["Consumer", "host_name"]
 
 class Consumer:
     """
-    Wires the parts around one lane cache.
+    Wires the parts around what one consumer remembers.
 
     Args:
         clock: monotonic, in seconds.
@@ -33,11 +36,13 @@ class Consumer:
     def __init__(
         self, database: QueueDatabase, registry: Registry, listeners: Listeners, clock: Callable[[], float] = time.monotonic
     ) -> None:
-        self.lanes = lanes = LaneCache(database.tables, registry.held_queues, clock)
+        self.finder = finder = Finder(database, registry.held_queues, clock)
         self.locked = locked = LockedKeys(database, clock)
-        self.repairs = repairs = Repairs(database, lanes, locked)
-        self.writer = OutcomeWriter(database, registry, listeners, clock, lanes, locked, repairs)
-        self.source = JobSource(database, registry, listeners, clock, lanes, locked, repairs, self.writer)
+        self.watch = watch = SnapshotWatch()
+        transition = partial(Transition, tables=database.tables, registry=registry, locked=locked, watch=watch)
+        self.repairs = repairs = Repairs(database, finder, locked, watch)
+        self.writer = OutcomeWriter(database, transition, listeners, clock, finder, locked, repairs)
+        self.source = JobSource(database, transition, listeners, clock, finder, locked, repairs, self.writer)
 
 
 def host_name() -> str:

@@ -18,7 +18,8 @@ from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
 from .._jobs.own_headers import take_own_headers
 from ..errors import ArgumentError
-from .leases import ClaimedRow, Lane, Lease
+from .lanes import Lane
+from .leases import ClaimedRow, Lease
 
 __all__ = ["Quarantine", "checked_headers", "judge", "quarantine_of"]
 

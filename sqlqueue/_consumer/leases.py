@@ -1,13 +1,12 @@
 """
-Leases: find the lanes, lease due jobs, renew leases, give them back.
+Leases: take due jobs, renew their leases, and undo them.
 """
 
 from __future__ import annotations
 
-import math
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import asdict, replace
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
@@ -19,104 +18,22 @@ from .._database.expressions import microseconds
 from .._database.schema import EARLIEST, FAR, Query, Tables, built_once, in_utc
 from .._database.versions import has_fair_keys
 from .._runs.held_job import Progress
+from .lanes import find_lanes, in_lane
 
 __all__ = [
     "NO_NOTES",
     "ClaimedRow",
-    "Lane",
     "Lease",
     "Notes",
-    "find_lanes",
-    "first_due",
     "has_leases",
-    "in_lane",
     "lease_due",
     "lease_end",
     "lock_leases",
     "look_at_leases",
     "lost_leases",
-    "put_back",
     "renew",
+    "undo_lease",
 ]
-
-MAX_QUEUES_IN_STATEMENT = 100
-
-
-# --- lanes ----------------------------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, slots=True)
-class Lane:
-    """
-    The jobs of one queue and one priority: one range of the index, by due time.
-    """
-
-    queue: str
-    priority: int
-    first: Any = EARLIEST
-    """When its first row may be claimed, as the driver reads a moment."""
-    due_in: float = 0.0
-    """Seconds from the search until then. Not above 0 if it may be claimed now."""
-    rank: int = 0
-    """The place of its queue among those that were named."""
-    searched: datetime = EARLIEST
-    """When it was found, by the database's clock."""
-
-    @property
-    def precedence(self) -> tuple[int, float]:
-        """
-        The lowest comes first: queues as named, then higher priorities.
-        """
-        # A row that was written by hand may have a text there, where columns take anything.
-        return self.rank, -self.priority if isinstance(self.priority, int) else math.inf
-
-
-def find_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> list[Lane]:
-    """
-    Find the lanes of these queues, or of all if none is named. In order of precedence: queues as named, then higher priorities, then
-    the lane whose first row has been due for longest.
-    """
-    ranks = {name: place for place, name in enumerate(queues)}
-    lanes = []
-    # Each named queue is a branch of a UNION, and SQLite allows 500. Of many it is also faster to find all lanes.
-    named = queues if len(queues) <= MAX_QUEUES_IN_STATEMENT else ()
-    for queue, priority, next_at, moment in database_of(connection.dialect).find_lanes(connection, tables, named):
-        if queues and not named and queue not in ranks:
-            continue
-        searched = in_utc(moment)
-        first, due_in = next_at, (in_utc(next_at) - searched).total_seconds()
-        if due_in > 0 and isinstance(moment, str) and _sorts_before(next_at, moment):
-            first, due_in = "", 0.0  # or this damaged row would hide the due jobs behind it
-        lanes.append(Lane(queue, priority, first, due_in, ranks.get(queue, 0), searched))
-    return sorted(lanes, key=lambda lane: (lane.precedence, lane.first))
-
-
-def _sorts_before(stored: str, timestamp: str) -> bool:
-    """
-    Compare as SQLite does, which keeps timestamps as text and sorts numbers before any text.
-    """
-    try:
-        float(stored)
-    except ValueError:
-        return stored <= timestamp
-    return True
-
-
-def in_lane(tables: Tables, lane: Lane) -> tuple[sa.ColumnElement[bool], ...]:
-    """
-    The conditions for a row to be in a lane.
-    """
-    return tables.jobs.c.queue == lane.queue, tables.jobs.c.priority == lane.priority
-
-
-def first_due(connection: sa.Connection, tables: Tables, lane: Lane, skip: Collection[int]) -> int | None:
-    """
-    The id of the lane's first due job that is not in `skip`. A lock on a row does not hide it.
-    """
-    jobs = tables.jobs.c
-    query = sa.select(jobs.id).where(*in_lane(tables, lane), jobs.available_at <= now(), jobs.id.not_in(skip))
-    id: int | None = connection.scalar(by_ready_index(query.order_by(jobs.available_at, jobs.id).limit(1), tables))
-    return id
 
 
 # --- claiming -------------------------------------------------------------------------------------------------------------
@@ -137,7 +54,7 @@ class Lease(NamedTuple):
 
 class ClaimedRow(NamedTuple):
     """
-    A row as a claim has found it. Moments are as the driver reads them.
+    A row as a claim has found it. Timestamps are as the driver reads them.
     """
 
     id: int
@@ -176,7 +93,7 @@ def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: C
     wanted = replace(wanted, reads_keys=has_fair_keys(connection, tables))
     if wanted.after is not None:
         due, id = wanted.after
-        # A row that was read as the earliest moment may have an earlier one, or none at all.
+        # A row that was read as the earliest timestamp may have an earlier one, or none at all.
         after = None if in_utc(due) == EARLIEST else (database.stored_moment(due) if isinstance(due, datetime) else due, id)
         wanted = replace(wanted, after=after)
     reach = microseconds(lease.seconds * (1 + database.lease_grace))
@@ -184,9 +101,9 @@ def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: C
     return list(map(ClaimedRow._make, database.lease_due(connection, tables, values, wanted)))
 
 
-def put_back(connection: sa.Connection, tables: Tables, rows: Iterable[tuple[ClaimedRow, datetime | None]]) -> None:
+def undo_lease(connection: sa.Connection, tables: Tables, rows: Iterable[ClaimedRow], due: datetime | None = None) -> None:
     """
-    Undo the lease of rows that this claim has taken. They are due at the given moment, or when they were.
+    Undo the lease of rows that this claim has taken. They are due at the given time, or when they were.
     """
     before = [
         {
@@ -197,7 +114,7 @@ def put_back(connection: sa.Connection, tables: Tables, rows: Iterable[tuple[Cla
             "reserved_token": row.reserved_token,
             "available_at": due or in_utc(row.due),
         }
-        for row, due in rows
+        for row in rows
     ]
     connection.execute(sa.update(tables.jobs).where(tables.jobs.c.id == sa.bindparam("row")), before)
 

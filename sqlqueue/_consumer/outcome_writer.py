@@ -14,14 +14,13 @@ from .._database import MAX_IDS_PER_STATEMENT
 from .._database.errors import may_be_of_one_row
 from .._database.queue_database import QueueDatabase
 from .._jobs.outcomes import RETURNED
-from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp, Transition
 from .._telemetry.event_bus import Listeners
+from .._waiting.gate import gated
 from .._waiting.locked_keys import LockedKeys
 from .claims import Claim
-from .fairness import Fairness
-from .lanes import LaneCache
-from .leases import Lane
+from .finding.finder import Finder
+from .lanes import Lane
 from .repairs import Repairs
 from .requests import ClaimRequest
 from .settlements import Results, Settlement, settle
@@ -39,15 +38,14 @@ class OutcomeWriter:
     """
 
     _database: QueueDatabase
-    _registry: Registry
+    _transition: Callable[[sa.Connection], Transition]
     _listeners: Listeners
     _clock: Callable[[], float]
-    _lanes: LaneCache
+    _finder: Finder
     _locked: LockedKeys
     _repairs: Repairs
 
     def __post_init__(self) -> None:
-        self._tables = self._database.tables
         self._lost_claims: list[tuple[float, list[Settlement]]] = self._database.lost_claims
         """Claims whose COMMIT got no answer: until when to try, and what returns their jobs."""
         self._maybe_applied: dict[tuple[int, str], None] = {}
@@ -89,15 +87,14 @@ class OutcomeWriter:
 
         def write(connection: sa.Connection) -> tuple[Results, FollowUp]:
             repeated = {one.id for one, _ in group if (one.id, one.token) in maybe_applied} if maybe_applied else frozenset()
-            transition = Transition(connection, self._tables, self._registry, locked=self._locked)
+            transition = self._transition(connection)
             results = settle(transition, group, worker, repeated=repeated, is_last_try=is_last_try)
             if handover is not None:
-                claims.append(claim := Claim(transition, handover, self._clock, Fairness(self._tables, self._clock)))
+                claims.append(claim := Claim(transition, handover, self._clock))
                 # Only within the lanes of the settled jobs: the worker serves these, and no priority is overtaken.
-                lanes = sorted({(one.queue, one.priority) for one, _ in group if one.is_gated})
-                claim.take_successors(self._lanes.open([Lane(*lane) for lane in lanes]))
-                claim.admit()
-                results.successors = claim.deliveries
+                lanes = sorted({(one.queue, one.priority) for one in gated([one for one, _ in group])})
+                claim.take_successors(self._finder.open([Lane(*lane) for lane in lanes]))
+                results.successors = claim.admitted.deliveries
             return results, transition.finish()
 
         try:
@@ -107,7 +104,7 @@ class OutcomeWriter:
                 raise
             return self._settle(group, worker, is_last_try=is_last_try, handover=None)  # a successor may be the cause
         if handover is not None:
-            claims[-1].report(self._listeners)
+            claims[-1].screening.report(self._listeners)
         results.batches = work.batches
         results.has_woken = self._repairs.follow_up(replace(work, batches=set(), has_woken=work.has_woken or results.has_woken))
         for one, _ in group if maybe_applied else ():
@@ -119,9 +116,11 @@ class OutcomeWriter:
         """
         A claim may have been committed. Nobody would run its jobs, and when their leases end they would count as abandoned.
         """
-        self._lost_claims.append((self._clock() + LOST_CLAIM_TIME, [Settlement(delivery, RETURNED) for delivery in claim.deliveries]))
+        self._lost_claims.append(
+            (self._clock() + LOST_CLAIM_TIME, [Settlement(delivery, RETURNED) for delivery in claim.admitted.deliveries])
+        )
 
-    def give_back(self) -> None:
+    def return_lost_claims(self) -> None:
         """
         Return the jobs of claims whose COMMIT got no answer, if it was applied.
         """

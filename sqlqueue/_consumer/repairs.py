@@ -4,7 +4,7 @@ Follows up on commits, and repairs what nobody has followed up.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from contextlib import suppress
 
 from .._database import DATABASE_ERRORS, database_of
@@ -12,8 +12,8 @@ from .._database.queue_database import QueueDatabase
 from .._lifecycle.follow_up import Stall, find_stalls, follow_up, repair_of
 from .._lifecycle.transition import FollowUp
 from .._waiting.locked_keys import LockedKeys
-from .._waiting.snapshots import watch_of
-from .lanes import LaneCache
+from .._waiting.snapshots import SnapshotWatch
+from .finding.finder import Finder
 
 __all__ = ["Repairs"]
 
@@ -23,21 +23,21 @@ class Repairs:
     Passes turns and slots on, and folds batches, in transactions of their own.
     """
 
-    def __init__(self, database: QueueDatabase, lanes: LaneCache, locked: LockedKeys) -> None:
+    def __init__(self, database: QueueDatabase, finder: Finder, locked: LockedKeys, watch: SnapshotWatch) -> None:
         self._database = database
         self._tables = database.tables
-        self._lanes = lanes
+        self._finder = finder
+        self._watch = watch
         self._locked = locked
 
     def follow_up(self, work: FollowUp) -> bool:
         """
         Returns whether more jobs may be due now. Errors are logged.
         """
-        if work.unparked and database_of(self._database.engine.dialect).walks_dead_rows:
-            for job in work.unparked:
-                self._lanes.rewind(job.queue, job.priority, job.due_at)
-        if has_changed := follow_up(self._locked, self._tables, work):
-            self._lanes.invalidate()
+        if work.unparked:
+            self._finder.note_unparked(work.unparked)
+        if has_changed := follow_up(self._locked, self._watch, self._tables, work):
+            self._finder.invalidate()
         return has_changed
 
     def find_stalls(self) -> set[Stall]:
@@ -45,22 +45,21 @@ class Repairs:
         Not those of locked keys: a repair would be in vain, and the next one would come later and later.
         """
         self._locked.recheck()
-        stalls = self._database.read(lambda connection: find_stalls(connection, self._tables))
+        stalls = self._database.read(lambda connection: find_stalls(connection, self._tables, self._watch))
         return {stall for stall in stalls if (stall.kind, stall.key) not in self._locked.keys}
 
     def watch(self) -> set[Stall]:
         """
         `find_stalls` for a worker, which calls it every second. While order keys or limits are in use, it also looks for an old snapshot.
         """
-        stalls, engine = self.find_stalls(), self._database.engine
-        watch = watch_of(engine, self._tables)
+        stalls, engine, watch = self.find_stalls(), self._database.engine, self._watch
         was_on = watch.is_on
         if database_of(engine.dialect).walks_dead_rows and (stalls or was_on or watch.has_seen_keys):
             with suppress(*DATABASE_ERRORS):  # the role may be denied the server's views. The repair has to go on, and the journal ends
-                watch.look(self._database.write, self._tables)
+                watch.sample(self._database.write, self._tables)
         return self.find_stalls() if watch.is_on and not was_on else stalls  # forwarded rows have counted as stalls
 
-    def repair(self, stalls: Iterable[Stall] | None = None) -> bool:
+    def repair(self, stalls: Collection[Stall] | None = None) -> bool:
         """
         End these stalls, or all. Returns whether more jobs may be due now.
         """

@@ -8,14 +8,30 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, field
+from types import MappingProxyType
+from typing import NamedTuple
 
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure
-from .fairness import KeyLoad
 from .judging import Quarantine
 from .leases import ClaimedRow
 
-__all__ = ["ClaimRequest"]
+__all__ = ["MAX_JOBS_PER_CLAIM", "MAX_ROWS_PER_STATEMENT", "ClaimRequest", "KeyLoad"]
+
+MAX_JOBS_PER_CLAIM = 1000
+MAX_ROWS_PER_STATEMENT = 999  # MariaDB turns a longer list of ids into a table, and scans all jobs for it
+
+
+class KeyLoad(NamedTuple):
+    """
+    What a worker knows about fair keys, as they are stored. Jobs without one count under the prefix of their lane.
+    """
+
+    held: Counter[str]
+    """The jobs that run or wait for a slot."""
+    seconds: Mapping[str, float] = MappingProxyType({})
+    """How long their jobs take."""
+    slots: int = 1
 
 
 @dataclass(frozen=True, slots=True)

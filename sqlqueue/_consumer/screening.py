@@ -1,5 +1,5 @@
 """
-Screens leased rows: those that must not run are failed, skipped or put back, and the others become candidates.
+The third stage of a claim: leased rows that must not run are failed, skipped or put back, and the others become candidates.
 """
 
 from __future__ import annotations
@@ -7,9 +7,11 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
+from .._database import ClaimFilter
 from .._database.schema import in_utc
 from .._finished.attempts import WORKER_LOST, append_errors
 from .._jobs.delivery import Delivery
@@ -23,20 +25,21 @@ from .._telemetry.event_bus import Listeners
 from .._telemetry.logs import log, log_ended
 from .._telemetry.tracing import report_failure
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
-from .._waiting.locked_keys import RECHECK, LockedKeys
+from .._waiting.gate import keys_of
+from .._waiting.locked_keys import RECHECK
 from .._workflows.nesting import stopped_batches
 from ..errors import ArgumentError
 from ..events import JobFailed
 from .judging import Quarantine, checked_headers, judge, quarantine_of
-from .leases import ClaimedRow, Lane, Lease, put_back
+from .lanes import Lane
+from .leases import ClaimedRow, Lease, undo_lease
 from .requests import ClaimRequest
 
-__all__ = ["Candidate", "Screening", "report"]
+__all__ = ["Candidate", "Screening"]
 
 
 Rejected = list[tuple[str, ClaimedRow, Failure]]
 """Jobs that were moved to the failed table: queue, row and reason."""
-BLOCKED_PAUSE = 1.0
 
 
 class Candidate(NamedTuple):
@@ -53,38 +56,57 @@ class Candidate(NamedTuple):
 
 class Screening:
     """
-    Of all rows of one claim.
+    Filters the rows that one claim has leased.
     """
 
     def __init__(self, transition: Transition, request: ClaimRequest) -> None:
-        self.rejected: Rejected = []
-        self.skipped: list[ClaimedRow] = []
-        """Jobs whose batch has been cancelled or stopped."""
-        self.postponed: list[int] = []
-        """Jobs that were put back for a moment. They may be due again before this claim ends."""
-        self.quarantine = request.quarantine
-        self.has_quarantined = False
-        """An abandoned job was put back, because another one runs."""
+        self.candidates: list[Candidate] = []
+        self.skip = list(request.skip)
+        """The ids of jobs to leave. Those that were put back for a moment may be due again before this claim ends."""
         self.has_locked_keys = False
+        self._rejected: Rejected = []
+        self._skipped: list[ClaimedRow] = []
+        """Jobs whose batch has been cancelled or stopped."""
+        self._quarantine = request.quarantine
+        self.takes_no_abandoned = request.quarantine is Quarantine.LAST_ATTEMPT
+        """More abandoned jobs would only be put back."""
         self._transition = transition
         self._connection, self._tables = transition.connection, transition.tables
         self._request = request
 
     @property
-    def takes_no_abandoned(self) -> bool:
+    def has_removed(self) -> bool:
+        return bool(self._rejected or self._skipped)
+
+    def narrow(self, wanted: ClaimFilter) -> ClaimFilter:
         """
-        More abandoned jobs would only be put back.
+        Keep the rows that would only be put back out of a filter.
         """
-        return self.has_quarantined or self.quarantine is Quarantine.LAST_ATTEMPT
+        never_rerun = wanted.never_rerun or self._request.never_rerun
+        return replace(wanted, skip=self.skip, fresh_only=self.takes_no_abandoned, never_rerun=never_rerun)
 
     def screen(self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease) -> list[Candidate]:
+        """
+        Add the jobs that may run to `candidates`, and return them.
+        """
         if not rows:
             return []
         now = in_utc(rows[0].now)
         rows = self._skip_stopped(lane, self._renew_own(rows, now), now)
-        candidates = self._postpone_locked_keys(self._judge(lane, rows, lease, now), now)
-        locked = self._transition.admission.locked
-        return self._postpone_blocked(candidates, locked, now) if locked is not None and locked.keys else candidates
+        candidates, failures, quarantined = self._judge(lane, rows, lease, now)
+        if len(candidates) < len(rows) or self._quarantine:
+            self._set_aside(lane, rows, lease, failures, quarantined)
+        candidates = self._postpone_locked_keys(candidates, now)
+        if self._transition.admission.locked_keys:
+            candidates = self._postpone_blocked(candidates, now)
+        self.candidates += candidates
+        return candidates
+
+    def runnable(self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease) -> list[Candidate]:
+        """
+        `screen` without a write, for fresh rows that have no unique key and no batch. The caller has to put the others back.
+        """
+        return self._judge(lane, rows, lease, in_utc(rows[0].now))[0] if rows else []
 
     def _renew_own(self, rows: Sequence[ClaimedRow], now: datetime) -> Sequence[ClaimedRow]:
         """
@@ -110,39 +132,52 @@ class Screening:
             if row.batch_id in stops and stops[row.batch_id].skips_row(row.attempts, row.last_error, row.headers)
         }
         staying = self._remove([ending_of(row, lane.priority) for row in members.values()], rows, now)
-        self.skipped += [row for row in members.values() if row.id not in staying]
+        self._skipped += [row for row in members.values() if row.id not in staying]
         return [row for row in rows if row.id not in members]
 
-    def _judge(self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease, now: datetime) -> list[Candidate]:
-        candidates: list[Candidate] = []
-        failures: list[tuple[ClaimedRow, Failure]] = []
-        quarantined: set[int] = set()
-        precedence = lane.precedence
+    def _judge(
+        self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease, now: datetime
+    ) -> tuple[list[Candidate], list[tuple[ClaimedRow, Failure]], list[ClaimedRow]]:
+        """
+        Sort rows into those that may run, those that fail, and abandoned ones that must not run beside another.
+        """
+        candidates, failures, quarantined, precedence = [], [], [], lane.precedence
         for row in rows:
-            verdict = judge(row, lane, lease, now=now, quarantine=self.quarantine, never_rerun=self._request.never_rerun)
+            verdict = judge(row, lane, lease, now=now, quarantine=self._quarantine, never_rerun=self._request.never_rerun)
             if isinstance(verdict, Delivery):
                 candidates.append(Candidate(precedence, row.due, row.id, verdict, row))
                 if verdict.reclaimed_from is not None:
-                    self.quarantine = max(self.quarantine, quarantine_of([verdict]))
+                    self._quarantine = max(self._quarantine, quarantine_of([verdict]))
             elif verdict is None:
-                put_back(self._connection, self._tables, [(row, None)])
-                quarantined.add(row.id)
-                self.has_quarantined = True
+                quarantined.append(row)
             else:
                 failures.append((row, verdict))
-        self._record_deaths([row for row in rows if row.reserved_until is not None and row.id not in quarantined])
-        if failures:
-            endings = [
-                ending_of(row, lane.priority, failure, row.reserved_by if failure.reason is Reason.WORKER_LOST else lease.worker)
-                for row, failure in failures
-            ]
-            staying = self._remove(endings, rows, now)
-            self.rejected += [(lane.queue, row, failure) for row, failure in failures if row.id not in staying]
-        return candidates
+        self.takes_no_abandoned |= bool(quarantined) or self._quarantine is Quarantine.LAST_ATTEMPT
+        return candidates, failures, quarantined
 
-    def _record_deaths(self, abandoned: Sequence[ClaimedRow]) -> None:
+    def _set_aside(
+        self,
+        lane: Lane,
+        rows: Sequence[ClaimedRow],
+        lease: Lease,
+        failures: Sequence[tuple[ClaimedRow, Failure]],
+        quarantined: list[ClaimedRow],
+    ) -> None:
+        """
+        Put back the quarantined rows, record the deaths of the other rows' workers, and fail jobs.
+        """
+        if quarantined:
+            undo_lease(self._connection, self._tables, quarantined)
+        ids = {row.id for row in quarantined}
+        abandoned = (row for row in rows if row.reserved_until is not None and row.id not in ids)
         intact = (row for row in abandoned if type(row.attempts) is int and type(row.reserved_by) is str)
         append_errors(self._connection, self._tables, {row.id: (row.attempts, row.reserved_by, WORKER_LOST) for row in intact})
+        endings = [
+            ending_of(row, lane.priority, failure, row.reserved_by if failure.reason is Reason.WORKER_LOST else lease.worker)
+            for row, failure in failures
+        ]
+        staying = self._remove(endings, rows, in_utc(rows[0].now))
+        self._rejected += [(lane.queue, row, failure) for row, failure in failures if row.id not in staying]
 
     def _postpone_locked_keys(self, candidates: list[Candidate], now: datetime) -> list[Candidate]:
         """
@@ -157,13 +192,14 @@ class Screening:
         self.has_locked_keys |= bool(locked)
         return [one for one in candidates if one.id not in locked]
 
-    def _postpone_blocked(self, candidates: list[Candidate], locked: LockedKeys, now: datetime) -> list[Candidate]:
+    def _postpone_blocked(self, candidates: list[Candidate], now: datetime) -> list[Candidate]:
         """
         A job cannot even be parked while another transaction holds its order key or its limit.
         """
         if self._request.find_limits is not None:
             self._request.find_limits([one.delivery for one in candidates])
-        blocked = {one.id: one.row for one in candidates if locked.blocks(one.delivery)}
+        locked = self._transition.admission.locked_keys
+        blocked = {one.id: one.row for one in candidates if not locked.isdisjoint(keys_of(one.delivery))}
         self._postpone(list(blocked.values()), now + timedelta(seconds=RECHECK))
         self.has_locked_keys |= bool(blocked)
         return [one for one in candidates if one.id not in blocked]
@@ -173,30 +209,31 @@ class Screening:
         Returns the ids of the jobs that stay for a moment, because a duplicate push holds their key.
         """
         staying = self._transition.remove(endings)
-        self._postpone([row for row in rows if row.id in staying], now + timedelta(seconds=BLOCKED_PAUSE))
+        self._postpone([row for row in rows if row.id in staying], now + timedelta(seconds=LOCKED_KEY_PAUSE))
         return staying
 
     def _postpone(self, rows: Sequence[ClaimedRow], until: datetime) -> None:
         if rows:
-            put_back(self._connection, self._tables, [(row, until) for row in rows])
-            self.postponed += [row.id for row in rows]
+            undo_lease(self._connection, self._tables, rows, until)
+            self.skip += [row.id for row in rows]
 
-
-def report(listeners: Listeners, screening: Screening, worker: str) -> None:
-    """
-    Log and emit what a claim has moved to the failed table or skipped, once that is committed.
-    """
-    for batch, number in Counter(row.batch_id for row in screening.skipped).items():
-        log.info("%d jobs of batch %s are skipped: it was cancelled, or stopped after a failure", number, batch)
-    for queue, row, failure in screening.rejected:
-        job = {"job_id": row.id, "job_name": row.name, "queue": queue, "attempt": row.attempts}
-        log_ended(logging.ERROR, "failed", f": {one_line(failure.message)}", job)
-        report_failure(job, Outcome(Status.FAILED, failure=failure))
-        if JobFailed in listeners.kinds:
-            try:
-                headers = {} if row.headers is None else without_own_headers(checked_headers(row.headers))
-            except ArgumentError:
-                headers = {}
-            about: dict[str, Any] = {"id": row.id, "name": row.name, "queue": queue, "headers": headers, "worker": worker}
-            about |= {"attempt": row.attempts, "max_attempts": row.max_attempts, "reason": failure.reason}
-            listeners.emit(JobFailed, failure=failure, **about)
+    def report(self, listeners: Listeners) -> None:
+        """
+        Count, log and emit the jobs that were failed or skipped, once that is committed.
+        """
+        if self._rejected and self._request.count_failed is not None:
+            self._request.count_failed(self._rejected)
+        for batch, number in Counter(row.batch_id for row in self._skipped).items():
+            log.info("%d jobs of batch %s are skipped: it was cancelled, or stopped after a failure", number, batch)
+        for queue, row, failure in self._rejected:
+            job = {"job_id": row.id, "job_name": row.name, "queue": queue, "attempt": row.attempts}
+            log_ended(logging.ERROR, "failed", f": {one_line(failure.message)}", job)
+            report_failure(job, Outcome(Status.FAILED, failure=failure))
+            if JobFailed in listeners.kinds:
+                try:
+                    headers = {} if row.headers is None else without_own_headers(checked_headers(row.headers))
+                except ArgumentError:
+                    headers = {}
+                about: dict[str, Any] = {"id": row.id, "name": row.name, "queue": queue, "headers": headers, "worker": self._request.worker}
+                about |= {"attempt": row.attempts, "max_attempts": row.max_attempts, "reason": failure.reason}
+                listeners.emit(JobFailed, failure=failure, **about)

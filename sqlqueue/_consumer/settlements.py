@@ -23,8 +23,9 @@ from .._jobs.outcomes import Outcome, Status
 from .._lifecycle.failed_rows import failed_tokens
 from .._lifecycle.findings import store_findings
 from .._lifecycle.transition import Transition, needs_row
-from .._waiting.admission import Admission, Keys
+from .._waiting.admission import Admission
 from .._waiting.cancelled import end_cancelled_leases
+from .._waiting.gate import gated, keys_of
 from .leases import lock_leases, look_at_leases
 
 __all__ = ["Results", "Settlement", "settle"]
@@ -104,7 +105,8 @@ def settle(
     results.has_released = any(one.outcome.status is not Status.RETURNED for one in staying)
     if len(results.settled) < len(group):
         _end_cancelled(transition, _sort_out_rest(connection, tables, group, results, repeated))
-    _give_up_slots(admission, staying)
+    if staying:
+        _give_up_slots(admission, staying)
     return results
 
 
@@ -144,26 +146,19 @@ def _give_up_slots(admission: Admission, staying: Sequence[Settlement]) -> None:
     """
     Free the slots of jobs that stay, and park those that found no slot when they started.
     """
-    blocked, locked = [], () if admission.locked is None else admission.locked.keys
-    for delivery, outcome in staying:
-        admission.settled(delivery, keeps_turn=True)
-        limit = delivery.blocked_by
-        if limit is not None and outcome.status is Status.RELEASED and not outcome.delay and ("limit", limit.key) not in locked:
-            blocked.append((delivery, limit))
-    if blocked:
-        admission.lock(limits=[limit for _, limit in blocked])
-        for delivery, limit in blocked:
-            admission.park_if_full(delivery, limit)
+    for delivery, _ in staying:
+        admission.settled(delivery, stays=True)
+    at_once = [delivery for delivery, outcome in staying if outcome.status is Status.RELEASED and not outcome.delay]
+    admission.park_refused([(one, one.blocked_by) for one in at_once if one.blocked_by is not None])
 
 
 def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> None:
     """
     These deliveries have no row any more. If they were cancelled, they have kept their turns and slots until now.
     """
-    if gated := [one for one in deliveries if one.is_gated]:
-        end_cancelled_leases(transition.connection, transition.tables, [(one.id, one.token) for one in gated])
-        order = {one.ordered_by for one in gated if one.ordered_by is not None}
-        transition.admission.recheck(Keys(order, {limit.key for one in gated for limit in one.limits}))
+    if holders := gated(deliveries):
+        end_cancelled_leases(transition.connection, transition.tables, [(one.id, one.token) for one in holders])
+        transition.admission.recheck(key for one in holders for key in keys_of(one))
 
 
 def _sort_out_rest(

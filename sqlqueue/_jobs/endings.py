@@ -34,7 +34,7 @@ class Ending(NamedTuple):
     """What to record instead of the row's own count, which a claim has raised."""
     ordered_by: str | None = None
     waited_for: str | None = None
-    """The key of the limit for which it is parked or was woken."""
+    """`reserved_by` of a row without a lease, which may name what it is parked for."""
     priority: int = 0
 
     @staticmethod

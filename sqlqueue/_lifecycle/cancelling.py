@@ -17,7 +17,6 @@ from .._jobs.failure import Failure, Reason
 from .._jobs.outcomes import Status
 from .._runs.held_job import CANCELLED
 from .._waiting.cancelled import keep_lease
-from .._waiting.limit_rows import limit_waited_for
 from ..errors import LockTimeout
 from .transition import Transition
 
@@ -38,7 +37,7 @@ def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: s
         worker=worker,
         attempts=row.attempts,
         ordered_by=row.ordered_by,
-        waited_for=limit_waited_for(row.reserved_by, row.reserved_until),
+        waited_for=row.reserved_by if row.reserved_until is None else None,
         priority=priority,
     )
 

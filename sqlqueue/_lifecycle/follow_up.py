@@ -7,22 +7,20 @@ such stalls every second, so they cost a delay and never a job.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, first_line
+from .._database import first_line
 from .._database.schema import Query, Tables, built_once
 from .._telemetry.logs import log
 from .._waiting.admission import Admission
-from .._waiting.cancelled import cancelled_leases
-from .._waiting.limit_rows import limits_in_use
-from .._waiting.limits import stalled_limits
-from .._waiting.locked_keys import Kind, LockedKeys
-from .._waiting.turns import stalled_turns
+from .._waiting.gates import GATES, stalled_keys
+from .._waiting.locked_keys import BATCH, LockedKeys
+from .._waiting.snapshots import SnapshotWatch
 from .._workflows.counts import unfolded_batches
 from .batches import fold_batch
 from .transition import FollowUp
@@ -35,26 +33,26 @@ class Stall(NamedTuple):
     Something that waits although it need not. A busy queue shows these for a moment all the time.
     """
 
-    kind: Kind
+    kind: str
     key: Any
     state: int
     """Changes when it makes progress."""
 
 
-def follow_up(locked: LockedKeys, tables: Tables, work: FollowUp) -> bool:
+def follow_up(locked: LockedKeys, watch: SnapshotWatch, tables: Tables, work: FollowUp) -> bool:
     """
     Do it in short transactions. Errors are logged. Returns whether more jobs may be due now.
     """
 
     def hand_on(connection: sa.Connection) -> bool:
-        admission = Admission(connection, tables, locked)
+        admission = Admission(connection, tables, locked, watch)
         admission.recheck(work.keys)
-        return bool(admission.flush(work.wake_at_least)[0])
+        return bool(admission.flush(is_repair=work.is_repair)[0])
 
     def fold(connection: sa.Connection, id: int) -> int | None:
-        if ("batch", id) in locked.keys:
+        if (BATCH, id) in locked.keys:
             return None
-        with locked.locking(connection, "batch", [id]):
+        with locked.locking(connection, BATCH, [id]):
             return fold_batch(connection, tables, id)
 
     has_changed = work.has_woken
@@ -72,33 +70,21 @@ def follow_up(locked: LockedKeys, tables: Tables, work: FollowUp) -> bool:
     return has_changed
 
 
-def find_stalls(connection: sa.Connection, tables: Tables) -> set[Stall]:
+def find_stalls(connection: sa.Connection, tables: Tables, watch: SnapshotWatch) -> set[Stall]:
     """
     Takes no locks, and only one statement if no job waits for another.
     """
-    has_turns, has_limits, has_changes = connection.execute(_in_use(tables)).one()
-    cancelled = cancelled_leases(connection, tables) if has_turns or has_limits else set()
-    found: set[Stall] = set()
-    if has_turns:
-        found.update(Stall("turn", *one) for one in stalled_turns(connection, tables, cancelled).items())
-    if has_limits:
-        found.update(Stall("limit", *one) for one in stalled_limits(connection, tables, cancelled).items())
-    if has_changes:
-        found.update(Stall("batch", *one) for one in unfolded_batches(connection, tables).items())
-    return found
+    *gates_in_use, has_changes = connection.execute(_in_use(tables)).one()
+    found = {Stall(*key, state) for key, state in stalled_keys(connection, tables, watch, gates_in_use).items()}
+    return found | {Stall(BATCH, *one) for one in unfolded_batches(connection, tables).items()} if has_changes else found
 
 
-def repair_of(stalls: Iterable[Stall]) -> FollowUp:
+def repair_of(stalls: Collection[Stall]) -> FollowUp:
     """
     What ends these stalls.
     """
-    work = FollowUp()
-    by_kind: dict[str, set[Any]] = {"turn": work.keys.order, "limit": work.keys.limits, "batch": work.batches}
-    for stall in stalls:
-        by_kind[stall.kind].add(stall.key)
-    # The first waiters of a limit may be in a queue that nobody works on, so many are woken. Those that find no slot are parked again.
-    work.wake_at_least = MAX_IDS_PER_STATEMENT // max(len(work.keys.limits), 1)
-    return work
+    batches, keys = {one.key for one in stalls if one.kind == BATCH}, {(one.kind, one.key) for one in stalls if one.kind != BATCH}
+    return FollowUp(batches, keys, is_repair=True)
 
 
 @contextmanager
@@ -111,4 +97,4 @@ def _logging_errors() -> Iterator[None]:
 
 @built_once
 def _in_use(tables: Tables) -> Query:
-    return sa.select(sa.select(tables.turns.c.key).exists(), limits_in_use(tables).exists(), sa.select(tables.batch_changes.c.id).exists())
+    return sa.select(*(gate.in_use(tables).exists() for gate in GATES.values()), sa.select(tables.batch_changes.c.id).exists())

@@ -55,12 +55,10 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) 
             connection.execute(sa.update(tables.keys).where(tables.keys.c.key == keys[old]).values(job_id=new))
     store_findings(connection, tables, {renumbered.get(row.id, row.id): NO_FINDINGS for row in rows if row.has_findings})
     connection.execute(database.delete_by_key(tables.failed), {"ids": [row.id for row in rows]})
-    if database.walks_dead_rows:  # an old id may lie below the floor of its order key
-        admission = Admission(connection, tables)
-        for row in rows:
-            if row.ordered_by is not None:
-                admission.retried(row.id, row.ordered_by)
-        admission.flush()
+    admission = Admission(connection, tables)
+    for row in rows:
+        admission.retried(row)
+    admission.flush()
     wake_workers(connection, tables, {row.queue for row in rows})
     return len(rows)
 

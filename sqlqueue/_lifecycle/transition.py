@@ -5,7 +5,7 @@ The one way out of the jobs table.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -21,8 +21,10 @@ from .._jobs.outcomes import DONE, Status
 from .._jobs.registry import Registry
 from .._jobs.workflows import Workflow
 from .._unique.freeing import FreedKeys, free_keys
-from .._waiting.admission import Admission, Keys
+from .._waiting.admission import Admission
+from .._waiting.gate import Key, gated
 from .._waiting.locked_keys import LockedKeys
+from .._waiting.snapshots import SnapshotWatch
 from .._workflows.chains import read_chains
 from .._workflows.counts import count_endings
 from .enqueue import enqueue
@@ -42,12 +44,11 @@ class FollowUp:
 
     batches: set[int] = field(default_factory=set)
     """To fold."""
-    keys: Keys = field(default_factory=Keys)
+    keys: set[Key] = field(default_factory=set)
     """Their next jobs were locked."""
     has_woken: bool = False
     """Some jobs are back at their old positions in the queue, or are new in a lane that may not be known."""
-    wake_at_least: int = 0
-    """So many waiters of each limit that has a free slot."""
+    is_repair: bool = False
     unparked: Sequence[sa.Row[Any]] = ()
     """The `queue`, `priority` and `due_at` of each."""
 
@@ -65,15 +66,22 @@ class Transition:
 
     Args:
         place: where to read the row, if it is about a single job. See `checked_place`.
-        locked: see `Admission`.
+        locked: like `watch`, see `Admission`.
     """
 
     def __init__(
-        self, connection: sa.Connection, tables: Tables, registry: Registry, place: str | None = None, locked: LockedKeys | None = None
+        self,
+        connection: sa.Connection,
+        tables: Tables,
+        registry: Registry,
+        place: str | None = None,
+        *,
+        locked: LockedKeys | None = None,
+        watch: SnapshotWatch | None = None,
     ) -> None:
         self.connection = connection
         self.tables = tables
-        self.admission = Admission(connection, tables, locked)
+        self.admission = Admission(connection, tables, locked, watch)
         self.registry = registry
         self.place = place
         self._batches: set[int] = set()
@@ -105,28 +113,26 @@ class Transition:
             self._account_for(leaving, links)
         return staying
 
-    def complete(self, deliveries: Iterable[Delivery]) -> set[int]:
+    def complete(self, deliveries: Sequence[Delivery]) -> set[int]:
         """
         A shortcut of `remove` for done jobs of whose rows nothing is needed: one statement locks and deletes them. Returns the ids of
         those that were still ours.
         """
         by_token: defaultdict[str, list[int]] = defaultdict(list)
-        entangled = []
         for delivery in deliveries:
             by_token[delivery.token].append(delivery.id)
-            if delivery.batch is not None or delivery.ordered_by is not None or delivery.limits:
-                entangled.append(delivery)
         deleted: set[int] = set()
         for token, ids in by_token.items():
             deleted.update(database_of(self.connection.dialect).complete(self.connection, self.tables, token, sorted(ids)))
-        self._account_for([Ending.of(delivery, DONE) for delivery in entangled if delivery.id in deleted], {})
+        entangled = {one.id: one for one in gated(deliveries) + [one for one in deliveries if one.batch is not None]}
+        self._account_for([Ending.of(delivery, DONE) for id, delivery in entangled.items() if id in deleted], {})
         return deleted
 
     def completed_by_handler(self, delivery: Delivery) -> None:
         """
         Do what the transaction of a transactional handler has left.
         """
-        self.admission.settled(delivery, keeps_turn=False)
+        self.admission.settled(delivery, stays=False)
         if delivery.batch is not None:
             self._batches.add(delivery.batch)
 
@@ -155,9 +161,9 @@ class Transition:
             self._batches.update(batch for batch, _ in members)
         for one in removed:
             if one.delivery is None:
-                self.admission.removed(one.id, ordered_by=one.ordered_by, waited_for=one.waited_for, priority=one.priority)
-            elif one.delivery.is_gated:
-                self.admission.settled(one.delivery, keeps_turn=False)
+                self.admission.removed(one)
+        for delivery in gated([one.delivery for one in removed if one.delivery is not None]):
+            self.admission.settled(delivery, stays=False)
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
         return free_keys(self.connection, self.tables, [one.id for one in endings])

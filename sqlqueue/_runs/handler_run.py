@@ -45,6 +45,8 @@ class Host(Protocol):
 
     store: Store | None = None
     """Where checkpoints and built-in middleware write."""
+    watch: Any = None
+    """The worker's `SnapshotWatch`, by which built-in middleware moves busy keys into the journal."""
     shard: str | None = None
     worker: str | None = None
     """The name of a real worker. The sessions of its jobs are marked with it."""

@@ -13,27 +13,24 @@ Release 0.2 uses the same slots and wakes the same waiters, so a limit holds dur
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, TypeGuard
 
 import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, now
-from .._database.schema import FAR, Query, Tables, built_once
-from .journal import FORWARDED, Journal, lease_runs
+from .._database.schema import Query, Tables, built_once
+from .journal import lease_runs
 from .parking import is_parked
 
 __all__ = [
     "HAS_WAITING",
-    "KIND",
     "LOCK",
     "SUFFIX_LENGTH",
     "has_lease",
     "has_lease_ended",
-    "limit_waited_for",
-    "limits_in_use",
+    "is_limit",
     "locking_limits",
     "rank_of",
-    "read_holders",
     "read_slots",
     "read_waiters",
     "waiter_key",
@@ -42,15 +39,14 @@ __all__ = [
 LOCK, HAS_WAITING = "/lock", "has-waiting"
 SUFFIX_LENGTH = 26  # the most characters that follow the key of a limit
 MAX_LISTED_SLOTS = 64
-KIND = "limit"  # in the journal
-KINDS = ("limit:", "overlap:")
+PREFIXES = ("limit:", "overlap:")
 
 
-def limit_waited_for(reserved_by: object, reserved_until: object) -> str | None:
+def is_limit(reserved_by: object) -> TypeGuard[str]:
     """
-    The key of the limit for which a row is parked or was woken.
+    Whether a row without a lease is parked for a limit, or was woken for one. This is its key then.
     """
-    return reserved_by if reserved_until is None and isinstance(reserved_by, str) and reserved_by.startswith(KINDS) else None
+    return isinstance(reserved_by, str) and reserved_by.startswith(PREFIXES)
 
 
 def waiter_key(limit: str, priority: object, id: int) -> str:
@@ -65,29 +61,12 @@ def rank_of(waiter: str) -> int:
     return int(waiter[-20:])
 
 
-def limits_in_use(tables: Tables) -> Query:
-    """
-    Their lock rows, found through the index: no other key expires as late.
-    """
-    keys = tables.keys.c
-    return sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id).where(keys.expires_at > FAR, keys.key.like(f"%{LOCK}"))
-
-
 def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool) -> Iterator[sa.Row[Any]]:
     """
     The slots of these limits. `lease_runs` is None if the holder has been settled or claimed again.
     """
     for keys in in_groups([key for limit, size in sizes.items() for key in _slot_keys(connection, tables, limit, size)]):
         yield from connection.execute(_slots(tables, database_of(connection.dialect), lock), {"ids": keys}).all()
-
-
-def read_holders(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int]) -> list[Any]:
-    """
-    `read_slots` without locks, and with the journal's entries in place of forwarded slots.
-    """
-    slots, journal = list(read_slots(connection, tables, sizes, lock=False)), Journal(connection, tables, KIND)
-    journal.read(slot.key for slot in slots if slot.job_id == FORWARDED)
-    return [journal[slot.key] if slot.job_id == FORWARDED else slot for slot in slots]
 
 
 def _slot_keys(connection: sa.Connection, tables: Tables, limit: str, size: int) -> list[str]:

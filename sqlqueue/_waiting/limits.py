@@ -5,37 +5,40 @@ Who holds the slots of a concurrency limit, and who is next. A slot is held for 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Set
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, lock_or_insert
-from .._database.schema import Tables
+from .._database import MAX_IDS_PER_STATEMENT, in_groups, lock_or_insert
+from .._database.schema import FAR, Query, Tables
 from .._jobs.delivery import Delivery, Limit
+from .._jobs.endings import Ending
+from .cancelled import cancelled_leases
 from .fair_waiters import waiters_in_turn
-from .journal import FORWARDED, IDLE, OWNER, Entry, Journal
+from .gate import LIMIT, Blocker, Gate
+from .journal import FORWARDED, IDLE, OWNER, Entry
 from .limit_rows import (
     HAS_WAITING,
-    KIND,
     LOCK,
+    has_lease,
     has_lease_ended,
-    limits_in_use,
+    is_limit,
     locking_limits,
     rank_of,
-    read_holders,
     read_slots,
     read_waiters,
     waiter_key,
 )
 from .parking import PARKED
-from .snapshots import watch_of
+from .snapshots import SnapshotWatch
 
-__all__ = ["Limits", "stalled_limits"]
+__all__ = ["Limits"]
 
+MAX_NAMED_HOLDERS = 5
 SLOT_COLUMNS = ("key", "job_id", "owner", "expires_at")
 
 
@@ -55,43 +58,45 @@ class _Usage:
     new_waiters: list[dict[str, Any]] = field(default_factory=list)
 
 
-class Limits:
+class Limits(Gate):
     """
-    The limits that one transaction has locked.
-
-    Args:
-        cancelled: returns the leases of cancelled jobs that may still run.
+    Lets so many jobs of a key run at once. A job holds no slot while it waits.
     """
 
-    def __init__(self, connection: sa.Connection, tables: Tables, cancelled: Callable[[], Set[tuple[int, str]]]) -> None:
-        self._connection = connection
-        self._tables = tables
-        self._database = database_of(connection.dialect)
-        self._cancelled = cancelled
+    kind = LIMIT
+
+    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None) -> None:
+        super().__init__(connection, tables, watch)
         self._usage: dict[str, _Usage] = {}
-        self._journal = Journal(connection, tables, KIND)
         self._obsolete: set[str] = set()
         """Rows to delete."""
         self._offered: dict[int, str] = {}
         """The rows of the waiters that `successors` has returned."""
         self._had_turn: dict[str, Delivery] = {}
+        """By shared limit, the last job with a fair key that has left a slot."""
 
-    def lock(self, sizes: Mapping[str, int], *, settled: Set[tuple[int, str]], exist: bool) -> None:
-        """
-        Lock limits, and free the slots whose leases are over.
+    def release(self, delivery: Delivery, *, stays: bool) -> Iterable[str]:
+        if delivery.fair_key is not None:
+            self._had_turn.update({limit.key: delivery for limit in delivery.limits if limit.is_shared})
+        return [limit.key for limit in delivery.limits]
 
-        Args:
-            sizes: by key. 0 if the caller does not know it.
-            settled: leases whose handlers have certainly ended.
-            exist: the limits are expected to be in use.
-        """
+    def remove(self, ending: Ending) -> Iterable[str]:
+        if not is_limit(ending.waited_for):
+            return ()
+        self._obsolete.add(waiter_key(ending.waited_for, ending.priority, ending.id))
+        return (ending.waited_for,)
+
+    def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
+        sizes = dict.fromkeys(left, 0)  # the size is not known
+        for limit in {limit for delivery in claimed for limit in delivery.limits}:
+            sizes[limit.key] = max(limit.size, sizes.get(limit.key, 0))
         new = [{"key": key + LOCK, "count": size, "expires_at": PARKED} for key, size in sizes.items() if key not in self._usage]
         widths = {}
         for row in lock_or_insert(self._connection, self._tables.keys, locking_limits(self._tables, self._database), new, exist=exist):
             key = row.key.removesuffix(LOCK)
             self._usage[key] = _Usage(row, sizes[key] or row.size, 0 if row.owner == HAS_WAITING else None)
             widths[key] = max(sizes[key], row.size)  # a deploy may have lowered it
-        cancelled = cache(self._cancelled)
+        cancelled = cache(partial(cancelled_leases, self._connection, self._tables))  # read after the jobs, whose absence they explain
         # Locked as well, because release 0.2 takes slots without locking the limit.
         slots = list(read_slots(self._connection, self._tables, widths, lock=True))
         self._journal.read(row.key for row in (*slots, *(self._usage[key].stored for key in widths)) if row.job_id == FORWARDED)
@@ -111,7 +116,7 @@ class Limits:
     def _choose_form(self, usage: _Usage) -> None:
         entry = self._journal[usage.stored.key] if usage.stored.job_id == FORWARDED else None
         was_lowered = max(usage.forwarded, default=0) >= usage.size
-        usage.forwards = watch_of(self._connection.engine, self._tables).forwards(usage.stored.key, entry) and not was_lowered
+        usage.forwards = self._watch.forwards(usage.stored.key, entry) and not was_lowered
         if entry is not None and usage.forwards:
             usage.floor = None if entry.owner is None else int(entry.owner)
 
@@ -122,39 +127,43 @@ class Limits:
             return (slot.job_id, slot.owner) in cancelled()
         return bool(slot.lease_runs) or not has_lease_ended(self._connection, self._tables, slot.job_id)
 
-    def is_full(self, limit: Limit) -> bool:
-        return len(self._usage[limit.key].holders) >= limit.size
+    def blocks(self, delivery: Delivery) -> bool:
+        for limit in delivery.limits:
+            if len((usage := self._usage[limit.key]).holders) >= limit.size:
+                usage.new_waiters.append({"key": waiter_key(limit.key, delivery.priority, delivery.id), "job_id": delivery.id})
+                self.blocked[limit.key].append(delivery.id)
+                return True
+        return False
 
-    def is_held_by(self, limit: Limit, delivery: Delivery) -> bool:
-        return (delivery.id, delivery.token) in self._usage[limit.key].holders.values()
+    def admit(self, delivery: Delivery) -> None:
+        for limit in delivery.limits:
+            usage = self._usage[limit.key]
+            number = next(number for number in range(limit.size) if number not in usage.holders)
+            usage.holders[number] = delivery.id, delivery.token
+            usage.size = max(usage.size, limit.size)
+            expires_at = usage.stored.now + timedelta(seconds=limit.expire_after)
+            usage.new_slots[number] = Entry(f"{limit.key}/{number}", delivery.id, delivery.token, expires_at)
 
-    def take_slot(self, limit: Limit, delivery: Delivery) -> None:
-        usage = self._usage[limit.key]
-        number = next(number for number in range(limit.size) if number not in usage.holders)
-        usage.holders[number] = delivery.id, delivery.token
-        usage.size = max(usage.size, limit.size)
-        expires_at = usage.stored.now + timedelta(seconds=limit.expire_after)
-        usage.new_slots[number] = Entry(f"{limit.key}/{number}", delivery.id, delivery.token, expires_at)
-
-    def add_waiter(self, key: str, delivery: Delivery) -> None:
-        self._usage[key].new_waiters.append({"key": waiter_key(key, delivery.priority, delivery.id), "job_id": delivery.id})
-
-    def remove_waiter(self, key: str, priority: int, id: int) -> None:
-        self._obsolete.add(waiter_key(key, priority, id))
-
-    def note_turn(self, ended: Delivery) -> None:
+    def acquire(self, delivery: Delivery, limit: Limit) -> bool:
         """
-        A job of a lane with fair keys has left its slots.
+        Take a slot for a running job whose claim could not know the key, as the whole transaction. Returns False if no slot is free, or the
+        lease has ended.
         """
-        self._had_turn.update({limit.key: ended for limit in ended.limits if limit.is_shared})
+        self.lock([wanting := replace(delivery, limits=(limit,))], set(), settled=set(), exist=False)
+        holders, lease = self._usage[limit.key].holders, (delivery.id, delivery.token)
+        # It holds one already if the answer to an earlier try was lost.
+        if lease not in holders.values() and len(holders) < limit.size and has_lease(self._connection, self._tables, *lease):
+            self.admit(wanting)
+        self.flush(set())
+        return lease in holders.values()
 
-    def successors(self, at_least: int = 0) -> dict[int, str]:
+    def successors(self, *, is_repair: bool = False) -> dict[int, str]:
         """
-        The first waiters of each limit, one for each free slot, with the keys of their limits.
+        The first waiters of each limit, one for each free slot.
 
-        Args:
-            at_least: so many of each limit that has a free slot.
+        A repair wakes many, because the first may be in a queue that nobody works on. Those that find no slot are parked again.
         """
+        at_least = MAX_IDS_PER_STATEMENT // len(self._usage) if is_repair and self._usage else 0
         found: dict[int, str] = {}
         for key, usage in self._usage.items():
             if usage.floor is not None and (free := usage.size - len(usage.holders)) > 0:
@@ -189,11 +198,7 @@ class Limits:
                 return ids
             page, after = min(4 * page, MAX_IDS_PER_STATEMENT), rows[-1].key
 
-    def flush(self, woken: Iterable[int]) -> None:
-        """
-        Args:
-            woken: the successors that were leased or unparked.
-        """
+    def flush(self, woken: Set[int]) -> None:
         table = self._tables.keys
         self._obsolete.update(self._offered[id] for id in woken if id in self._offered)
         changed, slots = [], []
@@ -244,26 +249,61 @@ class Limits:
             self._journal.drop(slot.key)
         return [slot for number, slot in (forwarded | usage.new_slots).items() if number in usage.holders]
 
+    @staticmethod
+    def in_use(tables: Tables) -> Query:
+        """
+        The lock rows, found through the index: no other key expires as late.
+        """
+        keys = tables.keys.c
+        return sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id).where(
+            keys.expires_at > FAR, keys.key.like(f"%{LOCK}")
+        )
 
-def stalled_limits(connection: sa.Connection, tables: Tables, cancelled: Set[tuple[int, str]]) -> dict[str, int]:
-    """
-    The limits that have waiters and a free slot, or nobody at all, each with its first waiter's id or 0. Also forwarded ones that are
-    due to be restored. Takes no locks.
-    """
-    limits = {row.key.removesuffix(LOCK): row for row in connection.execute(limits_in_use(tables))}
-    journal, is_on = Journal(connection, tables, KIND), watch_of(connection.engine, tables).is_on
-    forwarded = [key for key, row in limits.items() if row.job_id == FORWARDED]
-    journal.read(key + LOCK for key in forwarded if is_on)
-    idle = [key for key in forwarded if not is_on or journal[key + LOCK].is_idle]
-    floors = {key: journal[key + LOCK].owner for key in set(forwarded).difference(idle)}
-    limits = {key: row for key, row in limits.items() if row.job_id != FORWARDED or floors.get(key) is not None}
-    held = Counter(
-        slot.key.rpartition("/")[0]
-        for slot in read_holders(connection, tables, {key: row.size for key, row in limits.items()})
-        if not slot.has_expired and (slot.lease_runs or (slot.job_id, slot.owner) in cancelled)
-    )
-    stalled = [key for key, row in limits.items() if held[key] < (row.size if row.owner == HAS_WAITING else 1)]
-    found = dict.fromkeys(idle[:MAX_IDS_PER_STATEMENT], FORWARDED)
-    for key in stalled[:MAX_IDS_PER_STATEMENT]:
-        found[key] = next((row.job_id for row in read_waiters(connection, tables, key, 1, floor=int(floors.get(key) or 0))), 0)
-    return found
+    @staticmethod
+    def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
+        return tables.keys, [{"key": key + LOCK} for key in sorted(keys)]
+
+    def stalls(self, cancelled: Set[tuple[int, str]]) -> dict[str, int]:
+        """
+        The limits that have waiters and a free slot, or nobody at all, and forwarded ones that are due to be restored.
+        """
+        connection, tables, journal, is_on = self._connection, self._tables, self._journal, self._watch.is_on
+        limits = {row.key.removesuffix(LOCK): row for row in connection.execute(self.in_use(tables))}
+        forwarded = [key for key, row in limits.items() if row.job_id == FORWARDED]
+        journal.read(key + LOCK for key in forwarded if is_on)
+        idle = [key for key in forwarded if not is_on or journal[key + LOCK].is_idle]
+        floors = {key: journal[key + LOCK].owner for key in set(forwarded).difference(idle)}
+        limits = {key: row for key, row in limits.items() if row.job_id != FORWARDED or floors.get(key) is not None}
+        held = Counter(
+            slot.key.rpartition("/")[0]
+            for slot in self._read_holders({key: row.size for key, row in limits.items()})
+            if not slot.has_expired and (slot.lease_runs or (slot.job_id, slot.owner) in cancelled)
+        )
+        stalled = [key for key, row in limits.items() if held[key] < (row.size if row.owner == HAS_WAITING else 1)]
+        found = dict.fromkeys(idle[:MAX_IDS_PER_STATEMENT], FORWARDED)
+        for key in stalled[:MAX_IDS_PER_STATEMENT]:
+            found[key] = next((row.job_id for row in read_waiters(connection, tables, key, 1, floor=int(floors.get(key) or 0))), 0)
+        return found
+
+    def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
+        if not (is_parked and is_limit(limit := row["reserved_by"])):
+            return None
+        size = self._connection.scalar(sa.select(self._tables.keys.c["count"]).where(self._tables.keys.c.key == limit + LOCK)) or 0
+        holders = sorted(slot.job_id for slot in self._read_holders({limit: size}) if slot.lease_runs)
+        key = limit.partition("/")[2]
+        details = (
+            [f"{size} at once" + (f" for the key {key}" if shows_keys and key and not key.startswith("sha256:") else "")] if size else []
+        )
+        if holders:
+            more = f" and {len(holders) - MAX_NAMED_HOLDERS} more" if len(holders) > MAX_NAMED_HOLDERS else ""
+            details.append(f"held by job{'s' * (len(holders) > 1)} {', '.join(map(str, holders[:MAX_NAMED_HOLDERS]))}{more}")
+        what = "its concurrency limit is reached" if limit.startswith("limit:") else "a job that it must not overlap with is running"
+        return Blocker(f"{what}: {', '.join(details)}" if details else what, next(iter(holders), None))
+
+    def _read_holders(self, sizes: dict[str, int]) -> list[Any]:
+        """
+        The slots of these limits, with the journal's entries in place of forwarded ones. Takes no locks.
+        """
+        slots = list(read_slots(self._connection, self._tables, sizes, lock=False))
+        self._journal.read(slot.key for slot in slots if slot.job_id == FORWARDED)
+        return [self._journal[slot.key] if slot.job_id == FORWARDED else slot for slot in slots]

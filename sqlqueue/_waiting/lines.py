@@ -11,28 +11,47 @@ import sqlalchemy as sa
 
 from .._database import MAX_IDS_PER_STATEMENT, Database, by_ordered_index, database_of, in_groups, now
 from .._database.schema import Query, Tables, built_once
-from .turns import from_floor, in_line
+from .parking import is_parked
 
-__all__ = ["lock_backlog", "read_line", "read_lines"]
+__all__ = ["from_floor", "in_line", "lock_backlog", "read_line", "read_lines"]
 
 MAX_ROWS = 2000
 
 
-def read_line(connection: sa.Connection, tables: Tables, key: str, floor: int, count: int) -> Sequence[Any]:
+def in_line(tables: Tables) -> sa.ColumnElement[bool]:
     """
-    The first jobs of a key, from its floor on: id, name, queue, priority, the length of the payload, the headers and the batch.
+    Whether a job counts for the order of its key. A delayed one does not, until it is due.
+    """
+    jobs = tables.jobs.c
+    # What is parked or leased was due before. Without that a clock that steps back could let nobody follow.
+    return sa.or_(jobs.due_at <= now(), is_parked(tables), jobs.reserved_until.is_not(None))
+
+
+def from_floor(query: Query, tables: Tables, key: sa.ColumnElement[str], floor: sa.ColumnElement[int]) -> Query:
+    """
+    The jobs of a key from this id on, in order. With `ordered_by = key` PostgreSQL may walk the primary key, through all keys' jobs.
+    """
+    jobs = tables.jobs.c
+    return query.where(sa.tuple_(jobs.ordered_by, jobs.id) >= sa.tuple_(key, floor), jobs.ordered_by <= key).order_by(
+        jobs.ordered_by, jobs.id
+    )
+
+
+def read_line(connection: sa.Connection, tables: Tables, key: str, floor: int, count: int) -> Sequence[sa.Row[Any]]:
+    """
+    The first jobs of a key, from its floor on: `id`, `name`, `queue`, `priority`, `size` of the payload, `headers` and `batch_id`.
     """
     return connection.execute(_line(tables, floor > 0), {"key": key, "floor": floor, "count": count}).all()
 
 
-def read_lines(connection: sa.Connection, tables: Tables, keys: Set[str], last_id: int) -> dict[str, list[int]]:
+def read_lines(connection: sa.Connection, tables: Tables, keys: Set[str], last_id: int) -> dict[str, list[sa.Row[Any]]]:
     """
-    The ids of the first jobs of many keys, up to `last_id`. A line may be cut short, but has no gaps.
+    The first jobs of many keys, up to `last_id`. A line may be cut short, but has no gaps.
     """
-    lines: dict[str, list[int]] = {}
+    lines: dict[str, list[sa.Row[Any]]] = {}
     for group in in_groups(sorted(keys)):
         for row in connection.execute(_lines(tables, database_of(connection.dialect)), {"ids": group, "last": last_id}).all():
-            lines.setdefault(row[0], []).append(row[1])
+            lines.setdefault(row.ordered_by, []).append(row)
     return lines
 
 
@@ -46,19 +65,26 @@ def lock_backlog(connection: sa.Connection, tables: Tables, keys: Set[str], firs
     return [row[0] for group in in_groups(sorted(ids)) for row in connection.execute(locking, {"ids": group}).all() if row[1] in keys]
 
 
+def _followers(tables: Tables) -> Query:
+    jobs = tables.jobs.c
+    size = sa.func.length(jobs.payload).label("size")
+    return sa.select(jobs.id, jobs.ordered_by, jobs.name, jobs.queue, jobs.priority, size, jobs.headers, jobs.batch_id).where(
+        in_line(tables)
+    )
+
+
 @built_once
 def _line(tables: Tables, has_floor: bool) -> Query:
-    jobs = tables.jobs.c
-    query = sa.select(jobs.id, jobs.name, jobs.queue, jobs.priority, sa.func.length(jobs.payload), jobs.headers, jobs.batch_id)
+    jobs, query = tables.jobs.c, _followers(tables)
     key, floor = sa.bindparam("key", type_=jobs.ordered_by.type), sa.bindparam("floor", type_=sa.BigInteger())
     query = from_floor(query, tables, key, floor) if has_floor else query.where(jobs.ordered_by == key).order_by(jobs.id)
-    return by_ordered_index(query.where(in_line(tables)).limit(sa.bindparam("count", type_=sa.Integer())), tables)
+    return by_ordered_index(query.limit(sa.bindparam("count", type_=sa.Integer())), tables)
 
 
 @built_once
 def _lines(tables: Tables, database: Database) -> Query:
     jobs = tables.jobs.c
-    query = sa.select(jobs.ordered_by, jobs.id).where(database.among(jobs.ordered_by), jobs.id <= sa.bindparam("last"), in_line(tables))
+    query = _followers(tables).where(database.among(jobs.ordered_by), jobs.id <= sa.bindparam("last"))
     return by_ordered_index(query.order_by(jobs.ordered_by, jobs.id).limit(MAX_ROWS), tables)
 
 

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
-from typing import Any, Literal, TypeAlias, TypeVar
+from typing import Any, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
@@ -21,16 +21,15 @@ from .._database import database_of, in_groups
 from .._database.errors import is_lock_timeout
 from .._database.queue_database import QueueDatabase
 from .._database.sockets import SILENCE
-from .._jobs.delivery import Delivery
 from .._telemetry.logs import log
-from .limit_rows import LOCK
+from .gate import Key
+from .gates import GATES
 
-__all__ = ["RECHECK", "Kind", "LockedKeys"]
+__all__ = ["BATCH", "RECHECK", "LockedKeys"]
 
 T = TypeVar("T")
-Kind: TypeAlias = Literal["turn", "limit", "batch"]
-Key: TypeAlias = tuple[Kind, Any]
 
+BATCH = "batch"  # the kind of a batch's id, beside those of the gates
 RECHECK = 2.0  # seconds
 MAX_SEARCH = 0.25  # seconds for telling locked keys from free ones. The next search goes on with the rest
 ROUNDS = 3
@@ -62,9 +61,6 @@ class LockedKeys:
         self._searching = threading.Lock()
         self._recheck_at = self._wary_until = -math.inf
 
-    def blocks(self, delivery: Delivery) -> bool:
-        return ("turn", delivery.ordered_by) in self.keys or any(("limit", limit.key) in self.keys for limit in delivery.limits)
-
     def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
         """
         Run a transaction that locks keys inside `locking`. If one of them is locked, run it again, so that it can leave that one out.
@@ -89,7 +85,7 @@ class LockedKeys:
         raise AssertionError("unreachable")
 
     @contextmanager
-    def locking(self, connection: sa.Connection, kind: Kind, keys: Collection[Any]) -> Iterator[None]:
+    def locking(self, connection: sa.Connection, kind: str, keys: Collection[Any]) -> Iterator[None]:
         """
         The block locks these keys, in a transaction of `write`.
         """
@@ -128,7 +124,7 @@ class LockedKeys:
             try:
                 for kind in {kind for kind, _ in part}:
                     with self._at_once(connection, kind, keys := [key for other, key in part if other == kind]):
-                        if kind != "batch":
+                        if kind != BATCH:
                             database_of(connection.dialect).insert_missing(connection, *self._rows(kind, keys))
             except DBAPIError as error:
                 if not is_lock_timeout(error):
@@ -141,7 +137,7 @@ class LockedKeys:
         return self._database.write(try_to_lock)
 
     @contextmanager
-    def _at_once(self, connection: sa.Connection, kind: Kind, keys: Collection[Any]) -> Iterator[None]:
+    def _at_once(self, connection: sa.Connection, kind: str, keys: Collection[Any]) -> Iterator[None]:
         """
         Lock the rows that exist without waiting, and let inserts in the block wait as briefly as the server allows.
         """
@@ -153,9 +149,5 @@ class LockedKeys:
                 connection.execute(query, {"ids": [row[column.name] for row in group]}).all()
             yield
 
-    def _rows(self, kind: Kind, keys: Collection[Any]) -> tuple[sa.Table, list[dict[str, Any]]]:
-        if kind == "turn":
-            return self._tables.turns, [{"key": key, "job_id": 0, "has_waiting": False} for key in sorted(keys)]
-        if kind == "limit":
-            return self._tables.keys, [{"key": key + LOCK} for key in sorted(keys)]
-        return self._tables.batches, [{"id": id} for id in sorted(keys)]
+    def _rows(self, kind: str, keys: Collection[Any]) -> tuple[sa.Table, list[dict[str, Any]]]:
+        return (self._tables.batches, [{"id": id} for id in sorted(keys)]) if kind == BATCH else GATES[kind].lock_rows(self._tables, keys)

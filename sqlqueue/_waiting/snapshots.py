@@ -11,39 +11,38 @@ from __future__ import annotations
 import math
 import time
 from collections import Counter, deque
-from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 
 from .._database import after, database_of
 from .._database.connections.transactions import Run
-from .._database.schema import Tables, built_once
+from .._database.schema import Tables
 from .._database.versions import serves_older_releases
 from .cancelled import keep_lease
 from .journal import FORWARDED, OWNER, Entry
 
-__all__ = ["SnapshotWatch", "watch_of"]
+__all__ = ["SnapshotWatch"]
 
-OLD, LOOKS = 200, 3  # a snapshot is old after so many transactions, and so many looks
-BUSY = 4  # transactions of this process that lock a key, between two renewals of the fence
+MIN_XID_AGE, MAX_SAMPLES = 200, 3  # a snapshot is old after so many transactions, if it is older than all samples
+BUSY_USES = 4  # transactions of this worker that lock a key, between two renewals of the fence
 FENCE_SECONDS, RENEW_EVERY = 900.0, 60.0
 ALIVE_FOR = 60 * 1_000_000  # microseconds after a heartbeat
 
 
 class SnapshotWatch:
     """
-    What one process knows. Unless a worker calls `look` regularly, it restores each forwarded row that it locks.
+    What one worker knows. Unless it calls `sample` regularly, it restores each forwarded row that it locks.
     """
 
     def __init__(self) -> None:
         self.horizon = 0
         """No open or later transaction pushes a job with a lower id."""
         self.has_seen_keys = False
-        """Since the last look."""
+        """Since the last sample."""
         self._highest = 0
         self._awaited: tuple[int, set[str | None]] | None = None
         """The next horizon, and the transactions that have to end first."""
-        self._looks: deque[int] = deque(maxlen=LOOKS)
+        self._samples: deque[int] = deque(maxlen=MAX_SAMPLES)
         """The number of the next transaction at each."""
         self._fenced_at = -math.inf
         self._uses: Counter[str] = Counter()
@@ -62,19 +61,19 @@ class SnapshotWatch:
         if entry is not None:
             return not entry.is_idle
         self._uses[key] += 1
-        return self._uses[key] >= BUSY
+        return self._uses[key] >= BUSY_USES
 
     def note_claimed(self, id: int) -> None:
         self._highest = max(self._highest, id)
 
-    def look(self, write: Run, tables: Tables) -> None:
+    def sample(self, write: Run, tables: Tables) -> None:
         """
-        Use the journal for as long as there is an old snapshot.
+        Read the age of the oldest snapshot, and use the journal for as long as it is old.
         """
         self.has_seen_keys = False
         oldest, following = write(lambda connection: database_of(connection.dialect).oldest_snapshot(connection))
-        is_old = bool(self._looks) and oldest < min(self._looks[0], following - OLD)
-        self._looks.append(following)
+        is_old = bool(self._samples) and oldest < min(self._samples[0], following - MIN_XID_AGE)
+        self._samples.append(following)
         if not is_old or write(lambda connection: _has_earlier_release(connection, tables)):
             self._fenced_at, self._uses = -math.inf, Counter()
             self.horizon, self._highest, self._awaited = 0, 0, None  # after a failover, ids may be lower than they were
@@ -96,16 +95,6 @@ class SnapshotWatch:
             return
         elif awaited is None or not awaited[1] & writers:
             self.horizon, self._awaited = awaited[0] if awaited else self.horizon, (highest, writers)
-
-
-def watch_of(engine: sa.Engine, tables: Tables) -> SnapshotWatch:
-    watches = _watches(tables)
-    return watches.get(engine) or watches.setdefault(engine, SnapshotWatch())
-
-
-@built_once
-def _watches(tables: Tables) -> WeakKeyDictionary[sa.Engine, SnapshotWatch]:
-    return WeakKeyDictionary()
 
 
 def _has_earlier_release(connection: sa.Connection, tables: Tables) -> bool:

@@ -12,24 +12,31 @@ next job starts there, past the rows of finished jobs.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass
-from functools import cache
+from functools import cached_property
+from itertools import takewhile
 from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, Database, after, by_ordered_index, database_of, in_groups, json_rows, lock_or_insert, now
+from .._database import MAX_IDS_PER_STATEMENT, Database, after, by_ordered_index, database_of, in_groups, json_rows, lock_or_insert
 from .._database.schema import Query, Tables, built_once
-from .journal import FORWARDED, ONE, Entry, Journal, has_prefix, name_of, prefix_of
+from .._jobs.delivery import Delivery
+from .._jobs.endings import Ending
+from .cancelled import cancelled_leases
+from .gate import TURN, Blocker, Gate
+from .journal import FORWARDED, ONE, Entry, has_prefix, name_of, prefix_of
+from .lines import from_floor, in_line, lock_backlog, read_line, read_lines
 from .parking import is_parked
-from .snapshots import watch_of
+from .snapshots import SnapshotWatch
 
-__all__ = ["Turns", "from_floor", "holder_of", "in_line", "note_moved", "stalled_turns"]
+__all__ = ["Turns", "note_moved"]
 
 NOBODY = 0
 ZERO = sa.literal_column("0", sa.Integer())
-KIND, MOVED = "turn", "moved"  # in the journal
+MOVED = "moved"  # in the journal
 MOVE_KEPT = 3600 * 1_000_000  # microseconds
 
 
@@ -48,6 +55,8 @@ class _Turn:
     """The holder was cancelled and may still run."""
     is_taken: bool = False
     """This transaction has claimed the holder."""
+    has_blocked: bool = False
+    """This transaction parks a job of the key."""
 
     def update(self, state: sa.Row[Any], *, is_wanted: bool) -> None:
         """
@@ -60,55 +69,60 @@ class _Turn:
             self.needs_wakeup = self.holder != NOBODY and self.has_waiting
 
 
-class Turns:
+class Turns(Gate):
     """
-    The turns that one transaction has locked.
-
-    Args:
-        cancelled: returns the leases of cancelled jobs that may still run.
+    Lets the jobs of an order key run one at a time.
     """
 
-    def __init__(self, connection: sa.Connection, tables: Tables, cancelled: Callable[[], Set[tuple[int, str]]]) -> None:
-        self._connection = connection
-        self._tables = tables
-        self._database = database_of(connection.dialect)
-        self._cancelled = cancelled
+    kind = TURN
+
+    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None) -> None:
+        super().__init__(connection, tables, watch)
         self._turns: dict[str, _Turn] = {}
-        self._journal = Journal(connection, tables, KIND)
-        self._watch = watch_of(connection.engine, tables)
+        self._present: dict[int, str] = {}
+        """The keys of claimed and retried jobs, by id. Such an id may lie below the floor."""
 
-    def lock(self, wanted: Set[str], left: Set[str], *, lowest: Mapping[str, int], settled: Set[int], exist: bool) -> None:
+    def release(self, delivery: Delivery, *, stays: bool) -> Iterable[str]:
+        return () if stays or delivery.ordered_by is None else (delivery.ordered_by,)
+
+    def remove(self, ending: Ending) -> Iterable[str]:
+        return (ending.ordered_by,) if isinstance(ending.ordered_by, str) else ()  # on SQLite a damaged row can hold anything
+
+    def restore(self, row: sa.Row[Any]) -> Iterable[str]:
+        if row.ordered_by is None or not self._database.walks_dead_rows:  # only forwarded keys have a floor
+            return ()
+        self._present[row.id] = row.ordered_by
+        return (row.ordered_by,)
+
+    def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
         """
-        Lock keys, and pass on each turn whose holder is gone.
-
-        A key without a row gets one for the time. Otherwise a concurrent claim could give the turn to a job that is being deleted here.
-
-        Args:
-            wanted: the keys of claimed jobs.
-            left: the keys of jobs that have left the table.
-            lowest: for some of these keys, the id of a job that may lie below the floor: a retried job keeps its id.
-            settled: the ids of jobs whose handlers have certainly ended.
-            exist: the rows are expected to be there.
+        A key without a row gets one meanwhile. Otherwise a concurrent claim could give the turn to a job that is being deleted here.
         """
-        new = [{"key": key, "job_id": NOBODY, "has_waiting": False} for key in (wanted | left) - self._turns.keys()]
+        own = {one.id: one.ordered_by for one in claimed if one.ordered_by is not None}
+        self._present |= own
+        wanted, ended = set(own.values()), {id for id, _ in settled}
+        _, new = self.lock_rows(self._tables, (wanted | left) - self._turns.keys())
         rows = lock_or_insert(self._connection, self._tables.turns, _locking(self._tables, self._database, exist), new, exist=exist)
         self._journal.read(row.key for row in rows if row.job_id == FORWARDED)
         self._turns |= {row.key: self._turn_of(row) for row in rows}
-        for key, id in lowest.items():
+        for id, key in self._present.items():
             self._turns[key].floor = min(self._turns[key].floor, id)
-            self._watch.note_claimed(id)
+        if self._present:
+            self._watch.note_claimed(max(self._present))
         # The usual settlement has read the successor along with the lock. If that one is gone by now, its wakeup fails and is repeated.
-        passed = {row.key for row in rows if exist and row.job_id in settled and (row.first is not None or not row.has_waiting)}
+        passed = {row.key for row in rows if exist and row.job_id in ended and (row.first is not None or not row.has_waiting)}
         for key in passed:
             self._turns[key].update(self._turns[key].stored, is_wanted=False)
         vacant = {key for key in wanted if self._turns[key].holder == NOBODY}
         # The others are read in a statement of their own, which sees what was committed while we waited for the lock.
         for keys in in_groups(sorted(({row.key for row in rows} | left | vacant) - passed)):
-            cancelled = cache(self._cancelled)
-            for state in self._read(keys):
+            states = list(self._read(keys))
+            # Read after the jobs, whose absence they explain.
+            holders = {abs(self._turns[state.key].holder) for state in states} - ended - {NOBODY}
+            cancelled = {id for id, _ in cancelled_leases(self._connection, self._tables)} if holders else set()
+            for state in states:
                 turn = self._turns[state.key]
-                holder = abs(turn.holder)
-                if holder != NOBODY and holder not in settled and any(id == holder for id, _ in cancelled()):
+                if (holder := abs(turn.holder)) in holders and holder in cancelled:
                     turn.is_cancelled = True
                     if state.holder_is_parked is None:  # it has left the line
                         turn.holder = -holder
@@ -138,36 +152,45 @@ class Turns:
                 turns[state.key].floor = state.floor
                 yield state
 
-    def floor(self, key: str) -> int:
-        return self._turns[key].floor
-
-    def has_turn(self, key: str, id: int) -> bool:
-        """
-        Whether a claimed job may run. If not, it has to be parked.
-        """
-        turn = self._turns[key]
-        if turn.holder == id and not turn.is_cancelled:
+    def blocks(self, delivery: Delivery) -> bool:
+        if delivery.ordered_by is None:
+            return False
+        turn = self._turns[delivery.ordered_by]
+        if turn.holder == delivery.id and not turn.is_cancelled:
             turn.needs_wakeup, turn.is_taken = False, True
-            return True
-        turn.has_waiting = True
-        return False
+            return False
+        turn.has_waiting = turn.has_blocked = True
+        self.blocked[None].append(delivery.id)
+        return True
 
-    def had_waiters(self, key: str) -> bool:
-        """
-        Whether jobs of a key may have been parked before this transaction.
-        """
-        return bool(self._turns[key].stored.has_waiting)
+    def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
+        key = str(delivery.ordered_by)
+        line = self._claimed_lines.get(key)
+        if line is None:
+            line = read_line(self._connection, self._tables, key, self._turns[key].floor, count + 1)
+        return [row for row in line if row.id != delivery.id][:count]
 
-    def holders(self) -> set[int]:
-        return {turn.holder for turn in self._turns.values()}
+    @cached_property
+    def _claimed_lines(self) -> dict[str, Sequence[sa.Row[Any]]]:
+        """
+        Of keys without parked jobs, only jobs that are claimed anyway follow. One statement shows that no others lie between them.
+        """
+        claimed = {key: count for key, count in Counter(self._present.values()).items() if not self._turns[key].stored.has_waiting}
+        lines = read_lines(self._connection, self._tables, {key for key, count in claimed.items() if count > 1}, max(self._present))
+        return {key: list(takewhile(lambda row: row.id in self._present, lines.get(key, ()))) for key in claimed}
 
-    def successors(self) -> dict[int, str]:
-        """
-        The jobs that have their turn and may be parked, with their keys.
-        """
+    def block_backlog(self) -> int:
+        if not (floors := {key: turn.floor for key, turn in self._turns.items() if turn.has_blocked}):
+            return 0
+        first = max(min(self.blocked[None]), *floors.values())  # only its claim finds a job below a floor
+        ids = lock_backlog(self._connection, self._tables, floors.keys(), first, {turn.holder for turn in self._turns.values()})
+        self.blocked[None] += ids
+        return len(ids)
+
+    def successors(self, *, is_repair: bool = False) -> dict[int, str]:
         return {turn.holder: key for key, turn in self._turns.items() if turn.needs_wakeup}
 
-    def flush(self) -> None:
+    def flush(self, woken: Set[int]) -> None:
         table = self._tables.turns
         for keys in in_groups([key for key, turn in self._turns.items() if turn.holder == NOBODY and not turn.forwards]):
             self._connection.execute(self._database.delete_by_key(table), {"ids": keys})
@@ -184,6 +207,51 @@ class Turns:
             self._database.insert_missing(self._connection, table, changed, update=("job_id", "has_waiting"))
         self._journal.flush()
 
+    @staticmethod
+    def in_use(tables: Tables) -> Query:
+        return sa.select(tables.turns.c.key)
+
+    @staticmethod
+    def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
+        return tables.turns, [{"key": key, "job_id": NOBODY, "has_waiting": False} for key in sorted(keys)]
+
+    def stalls(self, cancelled: Set[tuple[int, str]]) -> dict[str, int]:
+        """
+        The keys whose turn is with a job that is gone, delayed or still parked, and forwarded ones that are due to be restored.
+        """
+        turns = self._tables.turns.c
+        is_stalled = sa.func.coalesce(_holder_is_parked(self._tables, self._tables.turns), 1) == 1
+        running = {id for id, _ in cancelled} - {abs(FORWARDED)}
+        query = sa.select(turns.key, turns.job_id).where(is_stalled).limit(MAX_IDS_PER_STATEMENT + len(running))
+        found: dict[str, int] = {}
+        if self._watch.is_on:
+            query, found = query.where(turns.job_id != FORWARDED), self._stalls_in_journal()
+        found |= {row.key: row.job_id for row in self._connection.execute(query)}
+        return {key: id for key, id in found.items() if abs(id) not in running}
+
+    def _stalls_in_journal(self) -> dict[str, int]:
+        turns, journal = self._tables.turns.c, self._journal
+        journal.read(keys := self._connection.scalars(sa.select(turns.key).where(turns.job_id == FORWARDED)).all())
+        found = dict.fromkeys([key for key in keys if journal[key].is_idle][:MAX_IDS_PER_STATEMENT], FORWARDED)
+        for group in in_groups([(journal[key], 0) for key in keys if journal[key].job_id]):
+            found |= {row.key: row.job_id for row in self._connection.execute(_stalled_forwarded(self._tables), {"rows": _listed(group)})}
+        return found
+
+    def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
+        if (key := row["ordered_by"]) is None:
+            return None
+        jobs, turns = self._tables.jobs.c, self._tables.turns.c
+        first = self._connection.scalar(sa.select(turns.job_id).where(turns.key == key))
+        if first == FORWARDED:
+            self._journal.read([key])
+            first = self._journal[key].job_id
+        if not first:  # no worker has given out the turn yet
+            first = self._connection.scalar(sa.select(sa.func.min(jobs.id)).where(jobs.ordered_by == key))
+        if first and abs(first) != row["id"]:
+            return Blocker(f"it is behind job {abs(first)}, which has the same ordered_by key", abs(first))
+        is_next = is_parked and row["reserved_by"] is None
+        return Blocker("it waits for its turn among the jobs with the same ordered_by key", None) if is_next else None
+
 
 def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> None:
     """
@@ -195,64 +263,6 @@ def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> 
         while not database.insert_if_absent(connection, tables.keys, {"key": name, **values}):
             if connection.execute(sa.update(tables.keys).where(tables.keys.c.key == name).values(values)).rowcount:
                 break
-
-
-def holder_of(connection: sa.Connection, tables: Tables, key: str) -> int | None:
-    """
-    The job whose turn it is. Takes no locks.
-    """
-    id: int | None = connection.scalar(sa.select(tables.turns.c.job_id).where(tables.turns.c.key == key))
-    if id == FORWARDED:
-        journal = Journal(connection, tables, KIND)
-        journal.read([key])
-        id = journal[key].job_id
-    return abs(id) if id else None
-
-
-def stalled_turns(connection: sa.Connection, tables: Tables, cancelled: Iterable[tuple[int, str]]) -> dict[str, int]:
-    """
-    The keys whose turn is with a job that is gone, delayed or still parked, and that job's id. Also forwarded ones that are due to be
-    restored. Takes no locks.
-    """
-    turns = tables.turns.c
-    is_stalled = sa.func.coalesce(_holder_is_parked(tables, tables.turns), 1) == 1
-    running = {id for id, _ in cancelled} - {abs(FORWARDED)}
-    query = sa.select(turns.key, turns.job_id).where(is_stalled).limit(MAX_IDS_PER_STATEMENT + len(running))
-    found: dict[str, int] = {}
-    if watch_of(connection.engine, tables).is_on:
-        query, found = query.where(turns.job_id != FORWARDED), _stalled_in_journal(connection, tables)
-    found |= {row.key: row.job_id for row in connection.execute(query)}
-    return {key: id for key, id in found.items() if abs(id) not in running}
-
-
-def _stalled_in_journal(connection: sa.Connection, tables: Tables) -> dict[str, int]:
-    keys = connection.scalars(sa.select(tables.turns.c.key).where(tables.turns.c.job_id == FORWARDED)).all()
-    journal = Journal(connection, tables, KIND)
-    journal.read(keys)
-    found = dict.fromkeys([key for key in keys if journal[key].is_idle][:MAX_IDS_PER_STATEMENT], FORWARDED)
-    for group in in_groups([(journal[key], 0) for key in keys if journal[key].job_id]):
-        rows = connection.execute(_stalled_forwarded(tables), {"rows": _listed(group)})
-        found |= {row.key: row.job_id for row in rows}
-    return found
-
-
-def in_line(tables: Tables) -> sa.ColumnElement[bool]:
-    """
-    Whether a job counts for the order of its key. A delayed one does not, until it is due.
-    """
-    jobs = tables.jobs.c
-    # What is parked or leased was due before. Without that a clock that steps back could let nobody follow.
-    return sa.or_(jobs.due_at <= now(), is_parked(tables), jobs.reserved_until.is_not(None))
-
-
-def from_floor(query: Query, tables: Tables, key: sa.ColumnElement[str], floor: sa.ColumnElement[int]) -> Query:
-    """
-    The jobs of a key from this id on, in order. With `ordered_by = key` PostgreSQL may walk the primary key, through all keys' jobs.
-    """
-    jobs = tables.jobs.c
-    return query.where(sa.tuple_(jobs.ordered_by, jobs.id) >= sa.tuple_(key, floor), jobs.ordered_by <= key).order_by(
-        jobs.ordered_by, jobs.id
-    )
 
 
 def _holder_is_parked(tables: Tables, source: sa.FromClause) -> sa.ScalarSelect[int]:

@@ -14,6 +14,7 @@ from .._consumer.requests import ClaimRequest
 from .._database import DATABASE_ERRORS, database_of
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
+from .._waiting.gate import gated
 from .change_listener import ChangeListener
 from .intake import Intake
 from .memory import memory_in_use
@@ -111,11 +112,11 @@ class Claimer:
         found = Found(
             len(deliveries),
             took,
-            gated=len([one for one in deliveries if (one.ordered_by is not None or one.limits) and one.chunk is None]),
+            gated=len([one for one in gated(deliveries) if one.chunk is None]),
             all_may_wait=all(map(attrgetter("may_wait"), deliveries)),
             was_announced=was_announced,
-            may_have_more=has_begun_to_listen or self._consumer.source.lookahead > 0,
-            due_in=self._consumer.lanes.soonest(settings.queues),
+            may_have_more=has_begun_to_listen or self._consumer.finder.lookahead > 0,
+            due_in=self._consumer.finder.soonest(settings.queues),
             is_listening=listener.is_listening,
             poll_max=database_of(self._database.engine.dialect).poll_max,
             jitter=self._environment.random(),

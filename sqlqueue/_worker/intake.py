@@ -19,6 +19,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.outcomes import RETURNED, Outcome, Status
 from .._jobs.registry import Registry
 from .._runs.held_job import HeldJob
+from .._waiting.gate import Key, keys_of
 from ..events import WorkerLooping
 from .ended_jobs import EndedJobs
 from .in_flight import InFlight
@@ -97,19 +98,19 @@ class Intake:
                 self._in_flight.count(Status.RETURNED, len(results.settled))
             return
         claimed: list[HeldJob] = []
-        held_up: set[str | None] = set()
+        held_up: set[Key] = set()
         for delivery in deliveries:
             held = HeldJob(delivery, delivery.claimed_at)
             earlier = self._in_flight.get(delivery.id)
             # It was lost, but its handler goes on. The jobs behind it in its chunk must not overtake it.
-            if (earlier is not None and earlier.outcome is None) or (held_up and delivery.ordered_by in held_up):
-                held_up |= {delivery.ordered_by} - {None}
+            if (earlier is not None and earlier.outcome is None) or (held_up and not held_up.isdisjoint(keys_of(delivery))):
+                held_up.update(() if delivery.chunk is None else keys_of(delivery))
                 held.outcome = Outcome(Status.RELEASED, STILL_RUNS_DELAY)
                 self._ended.put(held)
             else:
                 claimed.append(held)
         self._in_flight.add(*claimed)
-        if paused := self._consumer.lanes.paused:  # read last: steering has marked only the jobs that were in flight
+        if paused := self._consumer.finder.paused:  # read last: steering has marked only the jobs that were in flight
             for held in claimed:
                 held.is_withdrawn |= held.delivery.queue in paused
         self._slots.put(claimed)

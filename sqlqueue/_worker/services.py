@@ -82,13 +82,14 @@ class Services:
 
         self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages)
         self.host = host = make_host(settings, parts, self.renewer.renew_one)
+        host.watch = consumer.watch
         self.slots = slots = Slots(settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup)
         self.intake = intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots)
         self.settler = settler = Settler(settings.name, clock, consumer, emit, in_flight, intake, reporter, outages, ended, wakeup)
         self.claimer = Claimer(settings, environment, database, consumer, intake, slots, settler, outages, listener, self._finish)
 
         restart = restart or partial(self.stop, "restart")
-        self.controls = Steering(database, consumer.lanes, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs))
+        self.controls = Steering(database, consumer.finder, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs))
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
         self.chores = Maintenance(database, in_flight)
         self._row = Heartbeat(settings, database, in_flight, listener, outages)
@@ -138,7 +139,7 @@ class Services:
             with pushes.subscribe(settings.queues, self.claimer.wakeup.set) if settings.notify else contextlib.nullcontext():
                 yield
             with contextlib.suppress(*DATABASE_ERRORS):
-                self.consumer.writer.give_back()
+                self.consumer.writer.return_lost_claims()
         finally:
             self._listener.close()
             self.emit(WorkerStopping, reason=self.reason or "error")

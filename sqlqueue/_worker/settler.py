@@ -12,9 +12,11 @@ from dataclasses import dataclass
 from .._consumer.consumer import Consumer
 from .._consumer.settlements import Results, Settlement
 from .._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of
+from .._jobs.delivery import Delivery
 from .._jobs.outcomes import RETURNED, Status
 from .._lifecycle.transition import FollowUp
 from .._runs.held_job import HeldJob
+from .._waiting.gate import gated
 from ..events import SettlementFailed
 from .ended_jobs import EndedJobs
 from .in_flight import InFlight
@@ -128,7 +130,7 @@ class Settler:
             raise
         finally:
             with suppress(*DATABASE_ERRORS):
-                self._consumer.writer.give_back()
+                self._consumer.writer.return_lost_claims()
 
     def _settle_next(self, count: int) -> None:
         group = self._again + self._ended.first(count)
@@ -152,12 +154,12 @@ class Settler:
             for held in group
             if (outcome := held.outcome) is not None and (not outcome.committed or held.delivery.has_followers)
         ]
-        results = Results()
+        results, holders = Results(), gated([one for one, _ in settlements])
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
             if settlements:
                 with self._outages.asking("settle"):
-                    results = self._write(settlements, is_last_try=is_last_try)
+                    results = self._write(settlements, holders, is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
             self._emit(SettlementFailed, jobs=len(settlements))
             if kind_of(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
@@ -168,20 +170,19 @@ class Settler:
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
         self._batches |= results.batches
         self._reporter.finish(group, results, problem)
-        following = len([one for one, _ in settlements if one.is_chained or one.ordered_by is not None or one.limits])
+        following = len({one.id for one in holders} | {one.id for one, _ in settlements if one.is_chained})
         has_failures = Status.FAILED in [outcome.status for _, outcome in settlements]
         self._outages.lacks_connections |= True in [outcome.lacked_connection for _, outcome in settlements]
         self._has_freed_jobs |= following > len(results.successors) or results.has_released or (has_failures and results.has_woken)
         self._settled = Settled(0, following > 0, bool(results.batches) or self._settled.has_members, has_failures)
         return [held for held in group if held.delivery.id in results.blocked]
 
-    def _write(self, settlements: list[Settlement], *, is_last_try: bool) -> Results:
+    def _write(self, settlements: list[Settlement], holders: list[Delivery], *, is_last_try: bool) -> Results:
         """
-        Settle, and take the successors of quick jobs in the same transaction.
+        Settle, and take the successors of the gated jobs in the same transaction if those were quick.
         """
-        gated = [one for one, _ in settlements if one.ordered_by is not None or one.limits]
-        began = min((one.handovers_began or one.claimed_at for one in gated), default=-math.inf)
-        request = self._intake.successor_request(len(gated)) if may_hand_over(self._clock(), began) else None
+        began = min((one.handovers_began or one.claimed_at for one in holders), default=-math.inf)
+        request = self._intake.successor_request(len(holders)) if may_hand_over(self._clock(), began) else None
         results = self._consumer.writer.settle(settlements, worker=self._worker, is_last_try=is_last_try, handover=request)
         for successor in results.successors:
             successor.handovers_began = began

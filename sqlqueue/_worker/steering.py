@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .._consumer.lanes import LaneCache
+from .._consumer.finding.finder import Finder
 from .._database.controls import CANCEL, RESTART, list_controls, paused_queues
 from .._database.queue_database import QueueDatabase
 from .._workflows.nesting import Stop, stopped_batches
@@ -29,7 +29,7 @@ class Steering:
     """
 
     _database: QueueDatabase
-    _lanes: LaneCache
+    _finder: Finder
     _in_flight: InFlight
     _restart: Callable[[], object]
     _wake: Callable[[], object]
@@ -43,7 +43,7 @@ class Steering:
         """
         database, tables = self._database, self._database.tables
         controls = database.read(lambda connection: list_controls(connection, tables))
-        if self._lanes.pause(paused := paused_queues(controls)):
+        if self._finder.pause(paused := paused_queues(controls)):
             self._wake()
         self._in_flight.cancel({(int(name.removeprefix(CANCEL)), token) for name, token in controls.items() if name.startswith(CANCEL)})
         if self._has_looked and controls.get(RESTART) != self._asked:

@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from .._database import database_of, now
 from .._database.schema import Query, Tables, built_once
 from .._waiting.journal import OWNER, Journal
-from .._waiting.snapshots import watch_of
+from .._waiting.snapshots import SnapshotWatch
 
 __all__ = ["Permit", "Rate", "closed_for", "forget_exceptions", "lock_key", "note_exception", "take_permits"]
 
@@ -54,7 +54,9 @@ class Permit:
     """When it may start."""
 
 
-def take_permits(connection: sa.Connection, tables: Tables, key: str, count: int, rate: Rate) -> list[Permit]:
+def take_permits(
+    connection: sa.Connection, tables: Tables, key: str, count: int, rate: Rate, *, watch: SnapshotWatch | None = None
+) -> list[Permit]:
     """
     Ask for `count` permits at once.
 
@@ -82,7 +84,7 @@ def take_permits(connection: sa.Connection, tables: Tables, key: str, count: int
             behind = min(line, LONGEST_WAIT // rate.interval) * rate.interval
             permits.append(Permit(False, (at + behind - rate.ahead / 2 - row.moment).total_seconds()))
             line = min(line + 1, LONGEST_LINE)
-    if watch_of(connection.engine, tables).forwards(key, entry):
+    if watch is not None and watch.forwards(key, entry):
         journal.put(key, None, str(line), planned)
         if entry is None or planned > row.expires_at:
             _set(connection, tables, key, expires_at=planned + MARGIN, count=line, owner=OWNER)

@@ -14,8 +14,8 @@ from .._jobs.delivery import Limit
 from .._jobs.options import Key, check_key
 from .._jobs.outcomes import Release
 from .._runs.handler_run import HandlerRun, Store
-from .._waiting.admission import acquire_slot
 from .._waiting.limit_rows import SUFFIX_LENGTH
+from .._waiting.limits import Limits
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["ConcurrencyLimit", "WithoutOverlapping"]
@@ -52,7 +52,7 @@ class ConcurrencyLimit(SharedState):
         if not (held and self.of_job) and (limit := self.limit_of(context)).key not in held:
             self.is_known_at_claim &= not held  # the claim has computed another key
             with released_in_trouble("its slot cannot be asked for", context):
-                has_slot = store.write(lambda connection, tables: acquire_slot(connection, tables, delivery, limit))
+                has_slot = store.write(lambda connection, tables: Limits(connection, tables, job.host.watch).acquire(delivery, limit))
             if not has_slot:
                 delivery.blocked_by = limit
                 raise Release(jittered(self.release_after or 0))

@@ -18,6 +18,7 @@ from .._jobs.context import JobContext
 from .._jobs.options import Key, check_integer, check_key
 from .._jobs.outcomes import Release
 from .._runs.handler_run import HandlerRun, Store
+from .._waiting.snapshots import SnapshotWatch
 from ..errors import OptionError
 from ._rates import Permit, Rate, take_permits
 from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
@@ -73,15 +74,15 @@ class RateLimited(SharedState):
 
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[float]:
-        yield self._seconds_to_permit(context, store, key_of("rate", self._key, context))
+        yield self._seconds_to_permit(context, store, job.host.watch, key_of("rate", self._key, context))
 
-    def _seconds_to_permit(self, context: JobContext, store: Store, key: str) -> float:
+    def _seconds_to_permit(self, context: JobContext, store: Store, watch: SnapshotWatch | None, key: str) -> float:
         """
         Raises:
             Release: its turn is not soon.
         """
         with released_in_trouble("its permit cannot be asked for", context):
-            permit, answered = self._ask(store, key)
+            permit, answered = self._ask(store, watch, key)
         if not permit.granted:
             note_wait(context, "rate limit")
             raise Release(max(permit.wait, 0.0) + jittered(AHEAD.total_seconds() / 8, 1))
@@ -90,7 +91,7 @@ class RateLimited(SharedState):
             raise Release(jittered(AHEAD.total_seconds()))
         return max(left, 0.0)
 
-    def _ask(self, store: Store, key: str) -> tuple[Permit, float]:
+    def _ask(self, store: Store, watch: SnapshotWatch | None, key: str) -> tuple[Permit, float]:
         """
         Return a permit, and when the answer came by the monotonic clock. One thread at a time asks, for all that wait for the same key.
         """
@@ -101,7 +102,7 @@ class RateLimited(SharedState):
                 group = [one for one in list(self._waiting) if (one.store, one.key) == (store, key)]
                 for one in group:
                     self._waiting.remove(one)
-                permits = store.write(lambda connection, tables: take_permits(connection, tables, key, len(group), self._rate))
+                permits = store.write(lambda connection, tables: take_permits(connection, tables, key, len(group), self._rate, watch=watch))
                 for one, permit in zip(group, permits, strict=True):
                     one.permit, one.answered = permit, time.monotonic()
         if ticket.permit is None:

@@ -50,7 +50,7 @@ class SteppedWorker:
         # With max_jobs a settlement leases no successors, which could overtake other jobs.
         settings = settings_of(Worker(queue, queues, lease=lease, concurrency=1, async_concurrency=1, max_jobs=1))
         self.services = Services(settings, parts, Environment(), make_host=partial(KitHost, queue), restart=lambda: None)
-        self.services.consumer.lanes.held_queues = set  # or a relay's pause of a few milliseconds would end the drain
+        self.services.consumer.finder.held_queues = set  # or a relay's pause of a few milliseconds would end the drain
         self.host = cast(KitHost, self.services.host)
         self.host.test_connection = database.joined
 
@@ -82,7 +82,7 @@ class SteppedWorker:
 
         request = replace(self._request(max_jobs), count_failed=note)
         while True:
-            consumer.lanes.invalidate()  # the last job may have pushed a more urgent one
+            consumer.finder.invalidate()  # the last job may have pushed a more urgent one
             if (deliveries := consumer.source.claim(request)) or failed or not consumer.repairs.repair():
                 return deliveries, failed
 

@@ -72,7 +72,8 @@ def test_a_lane_in_which_that_takes_long_is_left_alone_for_a_while(queue: Queue,
     clock = ManualClock(queue)
     put(observer, queue, 3, max_attempts=1)
     with slow_statements(queue, clock, 1.0, "max_attempts - "):
-        assert claim(queue, 0, 5) == []
+        for _ in range(2):  # a single one may have waited for the network
+            assert claim(queue, 0, 5) == []
     waits = put(observer, queue)
     clock.now += 4  # ten times as long, but five seconds at most
     assert claim(queue, 0, 5) == []

@@ -14,8 +14,7 @@ from sqlalchemy import Engine
 
 from sqlqueue import Queue
 from sqlqueue.errors import StaleDelivery
-from tests.support.internals import consumer_claims as claims
-from tests.support.internals import own_database, tables_of
+from tests.support.internals import own_database, search, tables_of
 from tests.support.rows import (
     can_lock_rows,
     change,
@@ -208,7 +207,7 @@ def test_a_thousand_jobs_past_their_deadline_are_moved_by_one_claim(queue: Queue
 
 
 def test_jobs_that_must_not_run_do_not_starve_the_lanes_below(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(claims, "ROUNDS", 2)
+    monkeypatch.setattr(search, "MAX_STATEMENTS_PER_LANE", 2)
     put(observer, queue, 10, payload="[]", priority=5)
     good = put(observer, queue)
     assert [delivery.id for delivery in queue.claim()] == good

@@ -18,8 +18,18 @@ from sqlalchemy import Connection, Engine, create_engine
 
 from sqlqueue import Delivery, Queue
 from tests.support.clocks import ManualClock, slow_statements
-from tests.support.internals import RETURNED, Quarantine, Settlement, claim_as_worker, consumer_of, leases, own_database, tables_of
-from tests.support.internals import lanes as looks
+from tests.support.internals import (
+    RETURNED,
+    Quarantine,
+    Settlement,
+    claim_as_worker,
+    consumer_of,
+    finder,
+    lanes,
+    own_database,
+    remembered_lanes,
+    tables_of,
+)
 from tests.support.rows import (
     Trap,
     at_commit,
@@ -62,7 +72,7 @@ def backlog(queue: Queue, observer: Engine, count: int = 20) -> list[int]:
 def test_who_claims_from_another_queue_each_time_does_not_fill_the_memory(queue: Queue) -> None:
     for number in range(300):
         assert queue.claim(f"tenant-{number}") == []
-    assert len(consumer_of(queue).lanes) <= 256
+    assert len(remembered_lanes(consumer_of(queue))) <= 256
 
 
 def test_full_claims_look_for_lanes_once_a_second(queue: Queue, observer: Engine, clock: ManualClock) -> None:
@@ -184,7 +194,7 @@ def test_a_lane_that_becomes_due_while_it_is_remembered_is_claimed_from(queue: Q
     ids = backlog(queue, observer)
     (soon,) = put(observer, queue, due_in=600, priority=5)
     assert claim(queue, 1) == ids[:1]
-    known = consumer_of(queue).lanes.get(QUEUES)
+    known = remembered_lanes(consumer_of(queue))[QUEUES]
     known.lanes[0] = replace(known.lanes[0], due_in=0.3)  # a real 0.3 s may be over before the first claim
     change(observer, queue, [soon], available_at=moment_of(observer))
     assert claim(queue, 1) == ids[1:2]
@@ -272,14 +282,14 @@ def test_a_claim_behind_many_dead_rows_reads_few(queue: Queue, observer: Engine,
 def slow_searches(queue: Queue, clock: ManualClock, monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Each search for lanes takes 50 ms, as one has before; when the later ones were."""
     searches: list[float] = []
-    find = leases.find_lanes
+    find = lanes.find_lanes
 
     def find_slowly(*arguments: Any) -> Any:
         searches.append(clock.now)
         clock.now += 0.05
         return find(*arguments)
 
-    monkeypatch.setattr(looks, "find_lanes", find_slowly)
+    monkeypatch.setattr(finder, "find_lanes", find_slowly)
     claim(queue, 1)
     searches.clear()
     return searches
@@ -299,10 +309,10 @@ def test_a_search_beside_lookahead_rows_does_not_hide_them(queue, observer, cloc
     """The search runs in the claim's transaction, where the rows that it is about to put back are leased."""
     first, *surplus = backlog(queue, observer, 3)
     consumer_of(queue).source.due_in(QUEUES)
-    consumer_of(queue).source.lookahead = 10
+    consumer_of(queue).finder.lookahead = 10
     assert claim(queue, 1, best_effort=True) == [first]
     clock.now += 0.1
-    assert consumer_of(queue).lanes.get(QUEUES).is_outdated
+    assert remembered_lanes(consumer_of(queue))[QUEUES].is_outdated
     assert claim(queue, 1, best_effort=True) == surplus[:1]
 
 
@@ -325,7 +335,7 @@ def test_a_new_lane_is_found_by_the_next_search(queue: Queue, observer: Engine, 
     claim(queue, 10, best_effort=True)
     urgent = put(observer, queue, priority=9)
     assert claim(queue, 10, best_effort=True) == []
-    back_in = consumer_of(queue).lanes.soonest(QUEUES)
+    back_in = consumer_of(queue).finder.soonest(QUEUES)
     assert back_in is not None
     assert 0 < back_in <= 0.5
     clock.now += back_in

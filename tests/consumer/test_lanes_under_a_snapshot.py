@@ -10,8 +10,7 @@ import sqlalchemy as sa
 from sqlqueue import Queue
 from tests.consumer.test_lanes_remembered import pages_read
 from tests.support.clocks import ManualClock, slow_statements
-from tests.support.internals import claim_as_worker, consumer_of, leases, tables_of
-from tests.support.internals import lanes as lane_cache
+from tests.support.internals import claim_as_worker, consumer_of, finder, lanes, tables_of
 from tests.support.rows import put, put_each
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
@@ -28,9 +27,9 @@ class Poller:
         def find_slowly(*arguments):
             self.searches += 1
             self.clock.now += SEARCH_TIME
-            return leases.find_lanes(*arguments)
+            return lanes.find_lanes(*arguments)
 
-        monkeypatch.setattr(lane_cache, "find_lanes", find_slowly)
+        monkeypatch.setattr(finder, "find_lanes", find_slowly)
 
     def settle_in(self):
         for _ in range(2):
@@ -53,8 +52,8 @@ class Poller:
 
 @pytest.fixture(params=[(), ("default", "mail", "Zip", "new")], ids=["all queues", "named queues"])
 def poller(request, queue, observer, monkeypatch):
-    lanes = [("default", 0), ("default", 5), ("mail", 0), ("Zip", 0)]
-    put_each(observer, queue, [{"queue": name, "priority": priority, "due_in": 3600} for name, priority in lanes])
+    known = [("default", 0), ("default", 5), ("mail", 0), ("Zip", 0)]
+    put_each(observer, queue, [{"queue": name, "priority": priority, "due_in": 3600} for name, priority in known])
     poller = Poller(queue, monkeypatch, request.param)
     poller.settle_in()
     return poller
@@ -100,7 +99,7 @@ def test_a_backlog_is_not_forgotten(queue, observer, monkeypatch):
 
 def test_the_worker_comes_back_for_a_delayed_job(queue, observer, poller):
     poller.poll()
-    assert consumer_of(queue).lanes.soonest(poller.queues) <= 2
+    assert consumer_of(queue).finder.soonest(poller.queues) <= 2
 
 
 def test_whoever_needs_a_certain_answer_searches_everything(queue, observer, poller):
@@ -163,7 +162,7 @@ def test_sqlite_has_no_dead_rows_so_searches_that_look_slow_stay_complete(queue,
     monkeypatch.setitem(globals(), "SEARCH_TIME", 0.01)
     poller = Poller(queue, monkeypatch, ())
     put_each(observer, queue, [{"queue": "paused"}])  # a lane that stays due
-    consumer_of(queue).lanes.pause(frozenset(["paused"]))
+    consumer_of(queue).finder.pause(frozenset(["paused"]))
     for _ in range(6):
         job = put(observer, queue, due_in=-86400)
         assert poller.poll() == job

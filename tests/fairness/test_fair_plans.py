@@ -82,7 +82,7 @@ def test_claims_seldom_ask_for_keys_where_that_is_slow(queue):
     with slow_statements(queue, clock, 0.1, asking):
         for _ in range(40):
             claim()
-    assert clock.now - began < 40 * 0.1 + 0.35
+    assert clock.now - began - 40 * 0.1 < (clock.now - began) / 10 + 2 * 0.1, "a tenth of the time, after two that show the cost"
     with queue.begin() as session:
         job.options(fair_by="newcomer").push(session)
     assert "default/0/newcomer" in {claim().fair_key for _ in range(25)}

@@ -52,7 +52,7 @@ def test_a_queue_saves_up_nothing_while_it_is_empty(queue, ran, push):
     ManualClock(queue)
     assert len(queue.claim(WEIGHTS, limit=20)) == 20
     push("high", 40)
-    consumer_of(queue).lanes.invalidate()
+    consumer_of(queue).finder.invalidate()
     assert [one.queue for one in queue.claim(WEIGHTS, limit=19)].count("low") == 4
 
 

@@ -10,9 +10,12 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.support.internals import Rate, own_database, tables_of, take_permits
+from sqlqueue.middleware import RateLimit
+from tests.support.internals import Rate, consumer_of, own_database, tables_of, take_permits
 from tests.support.old_snapshot import look, old_snapshot
 from tests.support.rows import moment_of
+from tests.support.stepped import SteppedWorker
+from tests.support.workers import push
 
 pytestmark = pytest.mark.databases("postgresql")
 
@@ -21,7 +24,8 @@ KEY = "rate:/a"
 
 def ask(queue, count=1, *, seconds=1.0, burst=1000):
     rate = Rate(timedelta(seconds=seconds), burst, timedelta())
-    permits = own_database(queue).write(lambda connection: take_permits(connection, tables_of(queue), KEY, count, rate))
+    watch = consumer_of(queue).watch
+    permits = own_database(queue).write(lambda connection: take_permits(connection, tables_of(queue), KEY, count, rate, watch=watch))
     return [permit.granted for permit in permits]
 
 
@@ -46,6 +50,17 @@ def test_the_row_is_not_rewritten(queue, observer):
         assert ask(queue) == [True]
         places.append(row_of(queue, observer).place)
     assert len(set(places[10:])) == 1
+
+
+@pytest.mark.usefixtures("snapshot")
+def test_a_worker_shares_what_it_knows_of_the_snapshot_with_its_middleware(queue, observer):
+    queue.job(name="job", middleware=[RateLimit(1, per=60, burst=100, key="a")])(lambda: None)
+    with SteppedWorker(queue) as worker:
+        for _ in range(2):
+            look(queue, worker)
+        push(queue, "job", 10)
+        worker.run_until(lambda: worker.counts["done"] == 10)
+    assert row_of(queue, observer).owner == "journal"
 
 
 @pytest.mark.usefixtures("snapshot")

@@ -206,7 +206,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     @rule(queues=st.permutations(QUEUES) | st.sampled_from([[name] for name in QUEUES]), limit=st.integers(1, 4))
     def claim(self, queues: list[str], limit: int) -> None:
-        consumer_of(self.queue).lanes.invalidate()  # lanes may be remembered for a second, in which a new one is not seen
+        consumer_of(self.queue).finder.invalidate()  # lanes may be remembered for a second, in which a new one is not seen
         order = self._order(queues)
         claimed = self.queue.claim(queues, limit=limit, lease=HOUR)
         self._check_claim(claimed, order, limit)

@@ -18,7 +18,7 @@ import pytest
 from tests.model.simulation.tables import Tables
 from tests.model.simulation.workloads import WORKLOADS
 from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, World, first_of
-from tests.support.internals import FairLane, consumer_claims
+from tests.support.internals import FairLane, search
 from tests.support.servers import Database
 
 SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
@@ -76,7 +76,7 @@ def test_a_short_simulation_keeps_the_guarantees(simulate, seed):
 @pytest.mark.parametrize(("workload", "kind"), [("tenants", "fair key"), ("weighted_queues", "weighted queue")])
 def test_the_checks_notice_when_nobody_takes_turns(simulate, monkeypatch, workload, kind):
     monkeypatch.setattr(FairLane, "is_contended", False)
-    monkeypatch.setattr(consumer_claims, "share_out", lambda count, contenders: [contenders[0].name] * count)
+    monkeypatch.setattr(search, "share_out", lambda count, contenders: [contenders[0].name] * count)
     with pytest.raises(AssertionError, match=f"the {kind} .* has had no turn"):  # noqa: PT012
         for round in range(5):
             simulate(list(WORKLOADS).index(workload) + round * (len(WORKLOADS) + 1))

@@ -26,20 +26,21 @@ from sqlqueue._arguments import serialization as _serialization
 from sqlqueue._arguments.encryption import Keyring
 from sqlqueue._arguments.json_codecs import JSON
 from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
-from sqlqueue._consumer import claims as consumer_claims
-from sqlqueue._consumer import fairness, job_source, lanes, leases, outcome_writer
+from sqlqueue._consumer import job_source, lanes, leases, outcome_writer
 from sqlqueue._consumer.consumer import Consumer
-from sqlqueue._consumer.fairness import FairLane
+from sqlqueue._consumer.finding import fairness, finder, search
+from sqlqueue._consumer.finding.budget import Budget
+from sqlqueue._consumer.finding.fairness import FairLane
+from sqlqueue._consumer.finding.shares import Contender, QueueShares, share_out
 from sqlqueue._consumer.job_source import JobSource
 from sqlqueue._consumer.judging import Quarantine, judge, quarantine_of
-from sqlqueue._consumer.lanes import LaneCache
-from sqlqueue._consumer.leases import ClaimedRow, Lane, Lease
+from sqlqueue._consumer.lanes import Lane
+from sqlqueue._consumer.leases import ClaimedRow, Lease
 from sqlqueue._consumer.outcome_writer import OutcomeWriter
 from sqlqueue._consumer.renewals import renew_leases
 from sqlqueue._consumer.repairs import Repairs
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._consumer.settlements import Results, Settlement
-from sqlqueue._consumer.shares import Contender, QueueShares, share_out
 from sqlqueue._database import MAX_IDS_PER_STATEMENT as GROUP
 from sqlqueue._database import (
     OFFLINE_URLS,
@@ -95,7 +96,7 @@ from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
 from sqlqueue._waiting import journal, snapshots
-from sqlqueue._waiting.admission import acquire_slot
+from sqlqueue._waiting.limits import Limits
 from sqlqueue._worker import Summary, change_listener, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.claimer import Claimer
@@ -144,6 +145,7 @@ __all__ = [
     "UNTIL_STARTED",
     "Backoff",
     "BlockingCalls",
+    "Budget",
     "ClaimRequest",
     "ClaimedRow",
     "Claimer",
@@ -163,7 +165,6 @@ __all__ = [
     "KeyStore",
     "Keyring",
     "Lane",
-    "LaneCache",
     "Lease",
     "LeaseRenewer",
     "Limit",
@@ -211,7 +212,6 @@ __all__ = [
     "clean_text",
     "closed_for",
     "complete_in_handler",
-    "consumer_claims",
     "consumer_engine",
     "consumer_of",
     "consumer_url",
@@ -227,6 +227,7 @@ __all__ = [
     "fairness",
     "faults",
     "find_limits",
+    "finder",
     "forks",
     "from_json",
     "has_claimed",
@@ -269,6 +270,7 @@ __all__ = [
     "run_of",
     "run_one",
     "scheduler_of",
+    "search",
     "seconds",
     "send_narrowing",
     "server_sessions",
@@ -300,6 +302,15 @@ __all__ = [
 
 def keys_remembered_by(lane: FairLane) -> int:
     return len(lane._keys)
+
+
+def remembered_lanes(consumer):
+    """By the queues that claims have named."""
+    return consumer.finder._known
+
+
+def acquire_slot(connection, tables, delivery, limit):
+    return Limits(connection, tables).acquire(delivery, limit)
 
 
 def consumer_of(queue: Queue) -> Consumer:
@@ -409,7 +420,7 @@ def wait_for_shards(monkeypatch: Any, seconds: float) -> None:
 
 
 def has_claimed(worker: Worker) -> bool:
-    return worker._supervisor is not None and len(worker._supervisor.services.consumer.lanes) > 0
+    return worker._supervisor is not None and bool(remembered_lanes(worker._supervisor.services.consumer))
 
 
 def outage_clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:

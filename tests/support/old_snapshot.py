@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import sqlalchemy as sa
 
-from tests.support.internals import consumer_of, journal, own_database, snapshots, tables_of
+from tests.support.internals import consumer_of, journal, snapshots, tables_of
 
 
 @contextmanager
@@ -18,15 +18,16 @@ def old_snapshot(url):
         report.exec_driver_sql("SELECT 1")
         with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
             connection.exec_driver_sql(
-                f"DO $$ BEGIN FOR n IN 0..{snapshots.OLD} LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
+                f"DO $$ BEGIN FOR n IN 0..{snapshots.MIN_XID_AGE} LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
             )
         yield
 
 
-def look(queue):
-    """What a busy worker does every second, but without the repair."""
-    snapshots.watch_of(own_database(queue).engine, tables_of(queue)).has_seen_keys = True
-    return consumer_of(queue).repairs.watch()
+def look(queue, worker=None):
+    """What a busy worker does every second, but without the repair. By default for `queue.claim()`."""
+    consumer = consumer_of(queue) if worker is None else worker.services.consumer
+    consumer.watch.has_seen_keys = True
+    return consumer.repairs.watch()
 
 
 def forwarded(observer, queue):

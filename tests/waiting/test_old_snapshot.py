@@ -95,7 +95,7 @@ def test_a_job_reads_no_more_after_many_have_passed(fresh_database, kind):
                 queue.push_many(session, [job] * count)
             done = worker.counts["done"] + count
             worker.run_until(lambda: worker.counts["done"] == done)
-            look(queue)
+            look(queue, worker)
 
         def entries_read():
             read = []
@@ -195,6 +195,8 @@ def test_a_worker_finds_the_waiters_of_a_holder_that_was_deleted_by_hand(queue, 
     with observer.connect() as connection:
         connection.execute(sa.delete(jobs).where(jobs.c.id == running.id))
     with SteppedWorker(queue) as worker:
+        for _ in range(2):
+            look(queue, worker)
         worker.advance(2.5)
     assert worker.counts == {"done": 1}
     assert forwarded(observer, queue)

@@ -182,7 +182,7 @@ def test_nobody_looks_for_ever(queue: Queue, observer: Engine) -> None:
     looks = []
     for moment in (4.0, 6.0, 7.0):  # noqa: B007  # the clock reads it
         with statements_of(own_database(queue).engine) as sent:
-            consumer.writer.give_back()
+            consumer.writer.return_lost_claims()
         looks.append(bool(sent))
     assert looks == [True, True, False]
 

@@ -9,72 +9,40 @@ from __future__ import annotations
 
 import math
 from collections import Counter, deque
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+from collections.abc import Callable, Container, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import islice
-from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import by_ready_index, database_of, now
-from .._database.dialects.claim_filter import key_range
-from .._database.schema import EARLIEST, Query, Tables, built_once, in_utc
-from .._jobs.stored_keys import fair_prefix
-from .lanes import LATE_COMMIT
-from .leases import ClaimedRow, Lane
-from .pacing import pause_after
+from ..._database import ClaimFilter, by_ready_index, database_of, now
+from ..._database.dialects.claim_filter import key_range
+from ..._database.schema import EARLIEST, Query, Tables, built_once, in_utc
+from ..._jobs.stored_keys import fair_prefix
+from ..lanes import Lane
+from ..leases import ClaimedRow
+from ..requests import KeyLoad
+from ..screening import Screening
+from .budget import FULL_SCAN, REGULAR, Budget
+from .known_lanes import LATE_COMMIT
 from .shares import Contender, QueueShares, share_out
+from .steps import Step, Steps
 
-__all__ = ["FairLane", "Fairness", "KeyLoad"]
+__all__ = ["FairLane", "Fairness"]
 
 MAX_KEYS_PER_CLAIM = 200  # each is a branch of a UNION, except on PostgreSQL
 MAX_KEYS_PER_SEARCH = 2000
-MAX_KEYS = 10_000  # remembered for one lane. With more, each has one turn whenever the search comes by
+MAX_KEYS = 10_000  # remembered for one lane. With more, each has one turn whenever the search reaches it
 MAX_LANES = 256
-ROUNDS = 4  # of asking other keys in place of those that had no more jobs
+MAX_ROUNDS = 4  # of asking other keys in place of those that had no more jobs
 SEARCH_EVERY = 0.05  # seconds
-CHEAP_CLAIM, ASKING_SHARE = 0.01, 15
 UNKNOWN_SECONDS = 10.0  # a key's jobs count as slow until one has ended
-KEYS_SHARE, KEYLESS_SHARE = 10, 50  # a search may follow after so many times as long as the last one took
 
 Position = tuple[datetime, int]
 """The due time and id from which on the jobs of a key are read."""
 START: Position = (EARLIEST, 0)
-
-
-class KeyLoad(NamedTuple):
-    """
-    What a worker knows about keys, as they are stored. Jobs without one count under the prefix of their lane.
-    """
-
-    held: Counter[str]
-    """The jobs that run or wait for a slot."""
-    seconds: Mapping[str, float] = MappingProxyType({})
-    """How long their jobs take."""
-    slots: int = 1
-
-    def contenders(self, keys: Sequence[str]) -> list[Contender]:
-        """
-        Each key gets as many slots, and as many seconds of prefetched work. In equal numbers, slow jobs would soon fill all slots.
-        """
-        even_share = math.ceil(self.slots / len(keys))
-        return [Contender(key, self.held[key], 1 / self.seconds.get(key, UNKNOWN_SECONDS), even_share) for key in keys]
-
-
-@dataclass(slots=True)
-class _Throttle:
-    share: int
-    ended: float = -math.inf
-    took: float = 0.0
-
-    def allows(self, now: float, *, is_eager: bool) -> bool:
-        return (is_eager and self.took < SEARCH_EVERY) or now - self.ended >= max(pause_after(self.took, self.share), SEARCH_EVERY)
-
-    def note(self, began: float, ended: float) -> None:
-        self.ended, self.took = ended, ended - began
 
 
 @dataclass(eq=False)
@@ -85,6 +53,7 @@ class FairLane:
 
     _tables: Tables
     _clock: Callable[[], float]
+    _budget: Budget
     _queue: str
     _priority: int
 
@@ -94,8 +63,8 @@ class FairLane:
         """The first is next."""
         self._last_found = ""
         """Where the search goes on, if there are more keys than one finds."""
-        self._searches, self._full_searches = _Throttle(KEYS_SHARE), _Throttle(KEYLESS_SHARE)
         self._searched: Lane | None = None
+        self._searched_at = -math.inf
 
     @property
     def is_contended(self) -> bool:
@@ -116,7 +85,8 @@ class FairLane:
             leased: rows that the caller may put back. Their keys come first.
         """
         began, before, is_eager = self._clock(), self._searched, is_eager and lane is not self._searched
-        if len(self._keys) > MAX_KEYS or not self._searches.allows(began, is_eager=is_eager):
+        search, full_scan = ("keys", self._keyless), ("keyless", self._keyless)
+        if len(self._keys) > MAX_KEYS or not self._may_run(search, REGULAR, began, is_eager):
             return
         low, high = key_range(self._queue, self._priority)
         database = database_of(connection.dialect)
@@ -124,17 +94,22 @@ class FairLane:
         self._last_found = keys[-1][0] if len(keys) == MAX_KEYS_PER_SEARCH else ""
         found = [((in_utc(first), 0), key) for key, first in keys]
         # Jobs without a key have no index of their own. The whole backlog is read seldom, and otherwise what has become due since.
-        is_full = before is None or self._full_searches.allows(began, is_eager=is_eager)
+        is_full = before is None or self._may_run(full_scan, FULL_SCAN, began, is_eager)
         if before is not None and not is_full and self._keyless not in self._keys:
             found += self._find_keyless(connection, max(before.searched, EARLIEST + LATE_COMMIT) - LATE_COMMIT)
-        self._searches.note(began, self._clock())
+        self._searched_at = self._clock()
+        self._budget.spend(search, self._searched_at - began)
         if is_full:
             found += self._find_keyless(connection, EARLIEST)
-            self._full_searches.note(self._searches.ended, self._clock())
+            self._budget.spend(full_scan, self._clock() - self._searched_at)
         first = {self.key_of(row): (in_utc(row.due), 0) for row in leased[::-1]}
         positions = {key: position for position, key in sorted(found)}
         self._keys.update({self.key_of(row): START for row in leased} | positions | first)
         self._searched = lane
+
+    def _may_run(self, search: tuple[str, str], factor: int, now: float, is_eager: bool) -> bool:
+        is_due = now - self._searched_at >= SEARCH_EVERY and not self._budget.pause(search, factor=factor)
+        return is_due or (is_eager and self._budget.cost(search) < SEARCH_EVERY)
 
     def rewind(self, row: ClaimedRow) -> None:
         """
@@ -152,44 +127,39 @@ class FairLane:
         lane = {"queue": self._queue, "priority": self._priority, "low": low, "high": high}
         return lane | {"after": position[0], "after_id": position[1], "count": count, "skip": skip}
 
-    def take(
-        self,
-        connection: sa.Connection,
-        count: int,
-        load: KeyLoad,
-        skip: Sequence[int],
-        lease: Callable[[list[int]], list[ClaimedRow]],
-        *,
-        keeps_places: bool,
-    ) -> list[ClaimedRow]:
+    def take(self, connection: sa.Connection, lane: Lane, wanted: ClaimFilter, load: KeyLoad, screening: Screening) -> Steps[list[int]]:
         """
-        Lease up to so many jobs in turns, and add them to `load`. It stops when only one key is left.
+        Lock the first jobs of the keys in turn, yield filters for them, and add them to `load`. It stops when only one key is left.
 
-        Args:
-            lease: leases those of the locked jobs that the claim may take.
-            keeps_places: a key with a job that the claim may not take stays next. Or its turns might all fall to claims that prefetch.
+        Returns the ids of the leased rows, in the order of their turns.
         """
-        rows: list[ClaimedRow] = []
+        # A key whose job the filter refuses stays next, or its turns might all fall to claims that prefetch. But abandoned jobs may be
+        # refused for long, and their keys would be in the way of all others.
+        keeps_positions = not screening.takes_no_abandoned
+        ids: list[int] = []
         exhausted: set[str] = set()
-        for _ in range(ROUNDS):
+        for _ in range(MAX_ROUNDS):
             window = list(islice(self._keys, MAX_KEYS_PER_CLAIM + len(exhausted)))
             keys = [key for key in window if key not in exhausted][:MAX_KEYS_PER_CLAIM]
-            if len(rows) == count or not keys or not self.is_contended:
+            if len(ids) == wanted.limit or not keys or not self.is_contended:
                 break
-            turns = share_out(count - len(rows), load.contenders(keys))
-            wanted = Counter(turns)
-            locked = self._lock(connection, wanted, skip)
-            lines: dict[str, deque[ClaimedRow]] = {key: deque() for key in wanted}
-            for row in lease(list(locked)) if locked else ():
+            turns = share_out(wanted.limit - len(ids), _contenders(keys, load))
+            shares = Counter(turns)
+            locked = self._lock(connection, shares, screening.skip)
+            step = Step(lane, replace(wanted, limit=len(locked), after=None, ids=list(locked), only_due=True))
+            if locked:
+                yield step
+            lines: dict[str, deque[ClaimedRow]] = {key: deque() for key in shares}
+            for row in step.rows:
                 lines[locked[row.id]].append(row)
             load.held.update({key: len(line) for key, line in lines.items()})
-            exhausted.update(key for key, line in lines.items() if len(line) < wanted[key])
+            exhausted.update(key for key, line in lines.items() if len(line) < shares[key])
             if (keyless := lines.get(self._keyless)) and self._keyless not in exhausted:
                 self._keys[self._keyless] = in_utc(keyless[-1].due), keyless[-1].id
             found = Counter(locked.values())
-            self._rotate([key for key in turns if not keeps_places or len(lines[key]) == found[key]], wanted - found)
-            rows += [lines[key].popleft() for key in turns if lines[key]]
-        return rows
+            self._rotate([key for key in turns if not keeps_positions or len(lines[key]) == found[key]], shares - found)
+            ids += [lines[key].popleft().id for key in turns if lines[key]]
+        return ids
 
     def _lock(self, connection: sa.Connection, wanted: Counter[str], skip: Sequence[int]) -> dict[int, str]:
         """
@@ -220,19 +190,9 @@ class Fairness:
 
     _tables: Tables
     _clock: Callable[[], float]
+    _budget: Budget
     queues: QueueShares = field(default_factory=QueueShares)
     _lanes: dict[tuple[str, int], FairLane] = field(default_factory=dict)
-    _ask_at: float = -math.inf
-
-    @contextmanager
-    def asking(self, *, is_eager: bool) -> Iterator[bool]:
-        """
-        Whether the claim in the block should ask if its lane has keys. Under an old snapshot that passes over all finished jobs with keys.
-        """
-        asks = (began := self._clock()) >= self._ask_at or is_eager
-        yield asks
-        if asks and (took := self._clock() - began) > CHEAP_CLAIM:
-            self._ask_at = began + took + pause_after(took, ASKING_SHARE - 1)
 
     def contended(self, lane: Lane) -> FairLane | None:
         found = self._lanes.get((lane.queue, lane.priority))
@@ -240,9 +200,17 @@ class Fairness:
 
     def of(self, lane: Lane) -> FairLane:
         name = lane.queue, lane.priority
-        if name not in self._lanes and len(self._lanes) >= MAX_LANES:  # most may be gone long since
+        if name not in self._lanes and len(self._lanes) >= MAX_LANES:  # most may be long gone
             self._lanes.clear()
-        return self._lanes.get(name) or self._lanes.setdefault(name, FairLane(self._tables, self._clock, *name))
+        return self._lanes.get(name) or self._lanes.setdefault(name, FairLane(self._tables, self._clock, self._budget, *name))
+
+
+def _contenders(keys: Sequence[str], load: KeyLoad) -> list[Contender]:
+    """
+    Each key gets as many slots, and as many seconds of prefetched work. In equal numbers, slow jobs would soon fill all slots.
+    """
+    even_share = math.ceil(load.slots / len(keys))
+    return [Contender(key, load.held[key], 1 / load.seconds.get(key, UNKNOWN_SECONDS), even_share) for key in keys]
 
 
 @built_once

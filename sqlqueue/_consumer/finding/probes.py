@@ -11,10 +11,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import after, by_ready_index, now
-from .._database.expressions import microseconds
-from .._database.schema import Instant, Query, Tables, built_once, in_utc
-from .leases import Lane
+from ..._database import after, by_ready_index, now
+from ..._database.expressions import microseconds
+from ..._database.schema import Instant, Query, Tables, built_once, in_utc
+from ..lanes import Lane
 
 __all__ = ["probe_lanes"]
 

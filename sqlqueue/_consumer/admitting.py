@@ -1,0 +1,112 @@
+"""
+The last stage of a claim: parks the jobs that have to wait for others, and puts back surplus rows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from .._jobs.delivery import Delivery
+from .._lifecycle.transition import Transition
+from .._unique.freeing import free_keys_at_start
+from .._waiting.gate import gated
+from .chunking import Chunker
+from .lanes import Lane
+from .leases import undo_lease
+from .requests import MAX_JOBS_PER_CLAIM, ClaimRequest
+from .screening import Candidate
+
+__all__ = ["Admitted", "admit", "admit_ungated"]
+
+TakeById = Callable[[Lane, list[int]], list[Candidate]]
+
+
+@dataclass(slots=True)
+class Admitted:
+    """
+    What has become of the candidates of a claim.
+    """
+
+    deliveries: list[Delivery]
+    """In the order in which they should start."""
+    parked: list[Candidate] = field(default_factory=list)
+    surplus: list[Candidate] = field(default_factory=list)
+    """They could run, but the claim has enough. They were put back."""
+    parked_unread: int = 0
+    """How many more jobs were parked without being leased."""
+
+
+def admit(
+    transition: Transition, request: ClaimRequest, candidates: list[Candidate], take_by_id: TakeById, *, has_lookahead: bool = False
+) -> Admitted:
+    """
+    Args:
+        take_by_id: leases and screens more jobs, which join a chunk.
+    """
+    admitted, admission = Admitted([one.delivery for one in candidates]), transition.admission
+    if request.find_limits is not None:
+        request.find_limits(admitted.deliveries)
+    admission.lock(waiting := gated(admitted.deliveries))
+    if waiting or has_lookahead or request.chunk_sizes:
+        admitted = _choose(transition, request, candidates, take_by_id)
+    if admitted.surplus:
+        undo_lease(transition.connection, transition.tables, [one.row for one in admitted.surplus])
+    if admitted.parked and not admitted.deliveries:
+        admitted.parked_unread = admission.park_backlog()
+    if request.starting:
+        _free_keys_at_start(transition, candidates, admitted.deliveries)
+    return admitted
+
+
+def admit_ungated(request: ClaimRequest, candidates: Sequence[Candidate], *, is_full: bool) -> list[Delivery]:
+    """
+    Without a transaction: the jobs that wait for no other. None if a backlog may call for fair keys or weighted queues to take turns.
+    """
+    deliveries = [one.delivery for one in candidates]
+    if is_full and request.limit > 1 and deliveries and (deliveries[0].fair_key is not None or request.weights):
+        return []
+    if request.find_limits is not None:
+        request.find_limits(deliveries)
+    return [one for one in deliveries if not one.is_gated]
+
+
+def _choose(transition: Transition, request: ClaimRequest, candidates: list[Candidate], take_by_id: TakeById) -> Admitted:
+    admitted, admission = Admitted([]), transition.admission
+
+    def take_followers(lane: Lane, ids: list[int]) -> list[Candidate]:
+        found = take_by_id(lane, ids)
+        admission.lock([one.delivery for one in found])  # a push may have given one another key meanwhile
+        candidates.extend(found)
+        return found
+
+    chunker = Chunker(transition, request, candidates, take_followers)
+    max_jobs = min(request.max_jobs, max(MAX_JOBS_PER_CLAIM, request.limit + request.prefetch))
+    runs = 0  # single jobs and chunks
+    left_out: set[int] = set()
+    for one in candidates:  # grows by the followers that chunks lease
+        delivery, room = one.delivery, max_jobs - len(admitted.deliveries)
+        if one.id in chunker.joined:
+            continue
+        is_chunked = delivery.name in request.chunk_sizes
+        joins = is_chunked and chunker.has_room_for(one)
+        if admission.park_if_blocked(delivery):
+            admitted.parked.append(one)
+            left_out.add(one.id)
+        elif room <= 0 or not (joins or runs < request.limit + request.prefetch * delivery.may_wait):
+            admitted.surplus.append(one)
+            left_out.add(one.id)
+        else:
+            taken = chunker.add(one, starts_at_once=runs < request.limit, room=room, decided=left_out) if is_chunked else [one]
+            admitted.deliveries += [member.delivery for member in taken]
+            admission.admit(delivery)
+            runs += not joins
+    return admitted
+
+
+def _free_keys_at_start(transition: Transition, candidates: Sequence[Candidate], deliveries: Sequence[Delivery]) -> None:
+    starting = {one.id: one for one in deliveries if one.until_started}
+    keyed = [(one.id, str(one.row.unique_key)) for one in candidates if one.id in starting]
+    free_keys_at_start(transition.connection, transition.tables, keyed, starting=True)
+    for delivery in starting.values():
+        delivery.unique = delivery.until_started = False

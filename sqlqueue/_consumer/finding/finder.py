@@ -1,0 +1,215 @@
+"""
+What one consumer remembers between claims, and when it searches for lanes again.
+
+Dead rows stay in the index for as long as any transaction may see them, and a complete search passes over all of them. So a worker makes
+few of those, and probes the recent part of the known lanes in between.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Iterator, Sequence, Set
+from functools import partial
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+
+from ..._database import ClaimFilter, database_of
+from ..._database.dialects.claim_filter import SMALL
+from ..._database.queue_database import QueueDatabase
+from ..._unique.freeing import LOCKED_KEY_PAUSE
+from ..admitting import Admitted
+from ..lanes import Lane, find_lanes
+from ..requests import MAX_ROWS_PER_STATEMENT, ClaimRequest
+from ..screening import Screening
+from .budget import CHEAP_SEARCH, FULL_SCAN, Budget
+from .fairness import Fairness
+from .known_lanes import MAX_PROBED, KnownLanes
+from .probes import probe_lanes
+from .search import Search
+
+__all__ = ["Finder", "Plan"]
+
+MAX_LANE_AGE = 0.5  # seconds for which a busy worker can miss a new, more urgent lane
+MAX_SELECTIONS = 256
+
+
+class Plan(NamedTuple):
+    """
+    Where a claim looks. It is decided before the transaction, which may be repeated.
+    """
+
+    request: ClaimRequest
+    known: KnownLanes | None
+    lanes: list[Lane]
+    may_search: bool
+    lookahead: int
+
+
+class Finder:
+    """
+    Knows the lanes of each selection of queues, whose turn it is, and which queues are closed. Others only report events to it.
+
+    Args:
+        held_queues: returns those that a relay holds during an outage of its broker.
+    """
+
+    def __init__(self, database: QueueDatabase, held_queues: Callable[[], Set[str]], clock: Callable[[], float]) -> None:
+        self.held_queues = held_queues
+        self.paused: frozenset[str] = frozenset()
+        self.lookahead = 0
+        """Above 0 while claims find mostly blocked jobs."""
+        self._database = database
+        self._clock = clock
+        self._budget = Budget(clock)
+        self._fairness = Fairness(database.tables, clock, self._budget)
+        self._known: dict[tuple[str, ...], KnownLanes] = {}
+        self._fastest = math.inf
+        """The shortest search so far: about the time that the network takes."""
+
+    # --- for a claim
+
+    def plan(self, request: ClaimRequest) -> Plan | None:
+        """
+        Returns None if there is no reason to open a transaction.
+        """
+        lookahead, self.lookahead = self.lookahead, 0
+        known, lanes = self._known.get(queues := tuple(request.queues)), list[Lane]()
+        pause = 0.0 if known is None else self._budget.pause(("lanes", queues))
+        may_search = not (pause and request.best_effort)
+        if known is not None and not may_search:
+            lanes = known.promising()
+            known.come_back(pause)  # or jobs in other lanes would not be found before the next poll
+        elif known is not None and not known.is_outdated and (pause or known.age < MAX_LANE_AGE):
+            lanes = known.due()
+        if not lanes and may_search and not database_of(self._database.engine.dialect).locks_rows:
+            # On SQLite a transaction that writes locks out everybody else, so open one only if a job is due.
+            known = self._database.read(partial(self._search_lanes, queues=queues))
+            lanes, may_search = known.due(), False
+        lanes = self.open(lanes)
+        return Plan(request, known, lanes, may_search, lookahead) if lanes or may_search else None
+
+    def search(self, connection: sa.Connection, plan: Plan, screening: Screening) -> Search:
+        """
+        Take from the known lanes, and if that is not enough from those that a new search finds.
+        """
+
+        def selections() -> Iterator[tuple[KnownLanes, list[Lane]]]:
+            if plan.known is not None:
+                yield plan.known, plan.lanes
+            if plan.may_search:
+                may_probe = plan.request.best_effort and database_of(connection.dialect).locks_rows  # SQLite keeps no dead rows
+                found = self._search_lanes(connection, tuple(plan.request.queues), may_probe=may_probe)
+                yield found, self.open(found.due())
+
+        return Search(connection, self._clock, self._budget, self._fairness, plan.request, screening, selections(), plan.lookahead)
+
+    def note_claim(self, plan: Plan, search: Search, screening: Screening, admitted: Admitted) -> None:
+        """
+        Learn from a claim that has been committed.
+        """
+        self.lookahead, known = _next_lookahead(admitted), self._known.get(tuple(plan.request.queues))
+        if screening.has_locked_keys and known is not None:
+            known.come_back(LOCKED_KEY_PAUSE)
+        if plan.request.weights:
+            self._fairness.queues.count(one.queue for one in admitted.deliveries if one.chunk in (None, one.id))
+        for passed, key, mark in () if admitted.surplus else search.passed:
+            passed.low_water_marks[key] = mark
+        for one in admitted.surplus:
+            if (fair := self._fairness.contended(Lane(one.delivery.queue, one.delivery.priority))) is not None:
+                fair.rewind(one.row)
+        if admitted.surplus and known is not plan.known:
+            self.invalidate()  # the search in its transaction took the surplus for leased
+
+    def announced(self, lane: Lane, request: ClaimRequest) -> tuple[Lane, ClaimFilter]:
+        """
+        The filter for a lane that a notification has named. It admits only jobs that need no further statement, and that have another
+        attempt if the answer to the claim is lost.
+        """
+        known = self._known.get(tuple(request.queues))
+        found = known and known.find(lane.queue, lane.priority)
+        mark, never_rerun = known.mark(found, True) if known and found else None, {*request.never_rerun, *request.chunk_sizes}
+        options: dict[str, Any] = {"prefetch": True, "plain": True, "asks_for_keys": False, "never_rerun": never_rerun}
+        return found or lane, ClaimFilter(lane.queue, lane.priority, request.limit, mark, **options)
+
+    # --- questions
+
+    def open(self, lanes: list[Lane]) -> list[Lane]:
+        """
+        The lanes of queues that are neither paused nor held.
+        """
+        closed = self.paused | self.held_queues()
+        return [lane for lane in lanes if lane.queue not in closed] if closed else lanes
+
+    def open_lanes(self, queues: Sequence[str]) -> list[Lane]:
+        """
+        Search completely, whatever it costs.
+        """
+        return self.open(self._database.read(partial(self._search_lanes, queues=tuple(queues))).lanes)
+
+    def soonest(self, queues: Sequence[str]) -> float | None:
+        """
+        Seconds until the next job may be claimed, as far as the last search knows.
+        """
+        return None if (known := self._known.get(tuple(queues))) is None else known.soonest()
+
+    # --- events
+
+    def pause(self, queues: frozenset[str]) -> bool:
+        """
+        Close these queues in place of the earlier ones. Returns whether any was resumed.
+        """
+        before, self.paused = self.paused, queues
+        return not before <= queues
+
+    def invalidate(self) -> None:
+        """
+        Jobs may have become due anywhere. Claims search again as soon as the budget allows.
+        """
+        for known in list(self._known.values()):
+            known.is_outdated = True
+
+    def note_unparked(self, jobs: Iterable[sa.Row[Any]]) -> None:
+        """
+        These jobs are back at their old positions. Under an old snapshot the next search may be seconds away.
+        """
+        for job in jobs if database_of(self._database.engine.dialect).walks_dead_rows else ():
+            for known in list(self._known.values()):
+                known.rewind(job.queue, job.priority, job.due_at)
+
+    def _search_lanes(self, connection: sa.Connection, queues: tuple[str, ...], *, may_probe: bool = False) -> KnownLanes:
+        """
+        Find and remember the lanes of these queues. A probe may miss rows that have been due for long.
+        """
+        began, before, tables = self._clock(), self._known.get(queues), self._database.tables
+        probed = None
+        if may_probe and before and self._prefers_probe(queues, before):
+            starts = before.probe_starts(began)
+            probed = probe_lanes(connection, tables, queues, starts) if starts and max(len(starts), len(queues)) <= MAX_PROBED else None
+        lanes = find_lanes(connection, tables, queues) if probed is None else probed
+        ended = self._clock()
+        self._fastest = min(self._fastest, ended - began)
+        self._budget.spend(("lanes", queues), ended - began)
+        if probed is None:
+            self._budget.spend(("all lanes", queues), ended - began)
+        if len(self._known) >= MAX_SELECTIONS:  # somebody asks for other queues each time
+            self._known.clear()
+        found = self._known[queues] = KnownLanes.after(before, self._clock, began, lanes, is_complete=probed is None)
+        return found
+
+    def _prefers_probe(self, queues: tuple[str, ...], known: KnownLanes) -> bool:
+        # At least one probe follows a slow complete search, which shows how much of its time the network took.
+        if known.is_complete:
+            return self._budget.cost(("all lanes", queues)) > CHEAP_SEARCH
+        return self._budget.pause(("all lanes", queues), factor=FULL_SCAN, unavoidable=self._fastest) > 0
+
+
+def _next_lookahead(admitted: Admitted) -> int:
+    """
+    Doubles while claims find mostly blocked jobs, so that a long run of them is parked in bulk.
+    """
+    if admitted.surplus or len(admitted.parked) <= len(admitted.deliveries):
+        return 0
+    if admitted.parked_unread > len(admitted.parked):
+        return 1  # parking them unread is cheaper
+    return min(2 * sum(len(one.row.payload) <= SMALL for one in admitted.parked), MAX_ROWS_PER_STATEMENT)

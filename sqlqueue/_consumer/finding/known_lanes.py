@@ -1,0 +1,125 @@
+"""
+The lanes that one search has found, and how far claims have got in each.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from typing import Any
+
+from ..._database.schema import in_utc
+from ..lanes import Lane
+
+__all__ = ["LATE_COMMIT", "MAX_PROBED", "KnownLanes"]
+
+MAX_PROBED = 20  # lanes and named queues
+MAX_GUESSED_LANES = 5  # in which nothing was due, and which a claim tries while it may not search
+PROBE_TICK, LOOK_BACK = 0.25, 2.0  # seconds. See `probe_starts`
+LATE_COMMIT = timedelta(seconds=1)  # a job may become visible so much later than it was due
+
+
+@dataclass(slots=True)
+class KnownLanes:
+    clock: Callable[[], float]
+    searched_at: float
+    lanes: list[Lane]
+    is_complete: bool
+    """False after a probe."""
+    database_time: datetime | None
+    """When it searched, by the database's clock, as far as that is known."""
+    emptied: list[Lane] = field(default_factory=list)
+    """Some lanes that earlier searches found."""
+    low_water_marks: dict[tuple[Lane, bool], tuple[Any, int]] = field(default_factory=dict)
+    """
+    By lane and whether the claim prefetches: the due time and id up to which everything has been taken. It is a hint: a job that was pushed
+    before it may be committed after it. The next search finds that.
+    """
+    is_outdated: bool = False
+    """Jobs were returned to positions before the low-water marks."""
+    _back_at: float | None = None
+
+    @classmethod
+    def after(cls, before: KnownLanes | None, clock: Callable[[], float], began: float, lanes: list[Lane], is_complete: bool) -> KnownLanes:
+        found = cls(clock, began, lanes, is_complete, lanes[0].searched if lanes else None)
+        if before:
+            names = {(lane.queue, lane.priority) for lane in lanes}
+            emptied = (lane for lane in (*before.lanes, *before.emptied) if (lane.queue, lane.priority) not in names)
+            found.emptied = [replace(lane, due_in=math.inf) for lane in emptied][: max(MAX_PROBED - len(lanes), MAX_GUESSED_LANES)]
+            if found.database_time is None and before.database_time is not None:
+                found.database_time = before.database_time + timedelta(seconds=began - before.searched_at)
+        return found
+
+    @property
+    def age(self) -> float:
+        return self.clock() - self.searched_at
+
+    def due(self) -> list[Lane]:
+        """
+        The lanes in which rows are due by now.
+        """
+        age = self.age
+        return [lane for lane in self.lanes if lane.due_in <= age]
+
+    def promising(self) -> list[Lane]:
+        """
+        The lanes in which rows are due, and a few others which may have got some since.
+        """
+        age = self.age
+        likely = [lane for position, lane in enumerate(self.lanes) if lane.due_in <= age or position < MAX_GUESSED_LANES]
+        return likely + self.emptied[:MAX_GUESSED_LANES]
+
+    def find(self, queue: str, priority: int) -> Lane | None:
+        return next((lane for lane in (*self.lanes, *self.emptied) if (lane.queue, lane.priority) == (queue, priority)), None)
+
+    def probe_starts(self, now: float) -> dict[Lane, datetime]:
+        """
+        From which due time on each lane has to be read again.
+
+        A job is committed some time after it was due. So each tick looks back 4 s, every second one 8 s, every fourth one 16 s, and so on:
+        a late job waits for a small part of its delay, and the cost grows with the logarithm of the snapshot's age.
+        """
+        if self.database_time is None:
+            return {}
+        level = min((int(now / PROBE_TICK) ^ int(self.searched_at / PROBE_TICK)).bit_length(), 20)
+        since = self.database_time - (timedelta(seconds=LOOK_BACK * 2**level) if level else LATE_COMMIT)
+        starts = {lane: min(since, in_utc(lane.first)) if lane.due_in <= 0 else since for lane in (*self.lanes, *self.emptied)}
+        for (lane, _), (due, _) in list(self.low_water_marks.items()):
+            starts[lane] = min(starts.get(lane, since), in_utc(due))
+        return starts
+
+    def soonest(self) -> float | None:
+        """
+        Seconds until there is a reason to claim again, as far as that is known. Negative if it is overdue.
+        """
+        waits = [lane.due_in - self.age for lane in self.lanes if lane.due_in > 0]
+        if self._back_at is not None:  # also if it has passed: the claim that set it may have taken longer
+            waits.append(self._back_at - self.clock())
+        return min(waits, default=None)
+
+    def come_back(self, pause: float) -> None:
+        """
+        Note that there is a reason to claim again in so many seconds.
+        """
+        self._back_at = self.clock() + pause
+
+    def mark(self, lane: Lane, prefetch: bool) -> tuple[Any, int] | None:
+        """
+        The due time and id of the first row that a claim has to look at. None if it is not known.
+        """
+        if (found := self.low_water_marks.get((lane, prefetch))) is not None:
+            return found
+        if lane.due_in <= 0:
+            return lane.first, 0
+        return None if self.database_time is None else (self.database_time - LATE_COMMIT, 0)  # nothing was due there
+
+    def rewind(self, queue: str, priority: int, due: datetime) -> None:
+        """
+        Lower the low-water marks for a job that is back at its old position.
+        """
+        if lane := self.find(queue, priority):
+            for prefetch in (False, True):
+                if (mark := self.mark(lane, prefetch)) is not None:
+                    self.low_water_marks[lane, prefetch] = min(mark, (due, 0))

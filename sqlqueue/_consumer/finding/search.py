@@ -1,0 +1,181 @@
+"""
+The filters of one claim: which lane comes next, how many rows it gives, and which.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from operator import attrgetter
+from typing import Any
+
+import sqlalchemy as sa
+
+from ..._database import ClaimFilter
+from ..._database.dialects.claim_filter import SMALL
+from ..chunking import fill_filters
+from ..lanes import Lane
+from ..leases import ClaimedRow
+from ..requests import MAX_ROWS_PER_STATEMENT, ClaimRequest, KeyLoad
+from ..screening import Candidate, Screening
+from .budget import CHEAP_CLAIM, Budget
+from .fairness import Fairness
+from .known_lanes import KnownLanes
+from .shares import share_out
+from .steps import Step, Steps
+
+__all__ = ["Search"]
+
+MAX_STATEMENTS_PER_LANE = 20  # a lane full of jobs that must not run does not keep a claim from the other lanes
+KEY_CHECK = "key check"
+
+
+@dataclass(eq=False)
+class Search:
+    """
+    Yields filters until the screening has passed as many jobs as the claim wants.
+
+    Args:
+        _selections: the lanes to take from. A later selection is only read if the earlier ones had too few jobs.
+        lookahead: how many more small rows to lease than were asked for, because many are expected to be blocked.
+    """
+
+    _connection: sa.Connection
+    _clock: Callable[[], float]
+    _budget: Budget
+    _fairness: Fairness
+    _request: ClaimRequest
+    _screening: Screening
+    _selections: Iterable[tuple[KnownLanes, Sequence[Lane]]]
+    lookahead: int
+
+    def __post_init__(self) -> None:
+        self.passed: list[tuple[KnownLanes, tuple[Lane, bool], tuple[Any, int]]] = []
+        """Low-water marks to raise once the transaction is committed."""
+        self._candidates = self._screening.candidates
+        self._wanted = self._request.limit + self._request.prefetch + self.lookahead
+        self._key_turns: list[int] = []
+        """The ids of the rows that fair keys have got, in the order of their turns."""
+        self._queue_turns: list[str] = []
+
+    def steps(self) -> Steps[None]:
+        for known, lanes in self._selections:
+            yield from self._by_weight(known, lanes) if self._request.weights else self._by_precedence(known, lanes, self._wanted)
+            if len(self._candidates) >= self._wanted:
+                return
+
+    def accepts(self, step: Step, rows: Sequence[ClaimedRow], began: float) -> bool:
+        """
+        Report the rows that a step has leased. Returns False if they have to be put back.
+        """
+        step.rows, step.took = rows, self._clock() - began
+        # With fewer rows than were wanted, no job has to wait for another key.
+        if step.may_meet_keys and len(rows) == step.wanted.limit and rows[0].fair_key is not None:
+            fair = self._fairness.of(step.lane)
+            fair.search(self._connection, step.lane, is_eager=not self._request.best_effort, leased=rows)
+            step.is_refused = fair.is_contended and not step.wanted.prefetch  # prefetched jobs are many, and start soon
+        return not step.is_refused
+
+    def in_order(self) -> list[Candidate]:
+        """
+        The candidates in the order in which they should start.
+        """
+        candidates = self._candidates
+        if self._key_turns:
+            turn = {id: number for number, id in enumerate(self._key_turns)}
+            candidates = [one for _, _, one in sorted((one.precedence, turn.get(one.id, len(turn)), one) for one in candidates)]
+        else:
+            candidates = sorted(candidates)
+        if not self._request.weights:
+            return candidates
+        lines = {queue: deque(line) for queue, line in itertools.groupby(candidates, attrgetter("delivery.queue"))}
+        in_turn = [lines[queue].popleft() for queue in self._queue_turns if lines.get(queue)]
+        return [*in_turn, *itertools.chain(*lines.values())]  # the rest fills chunks
+
+    def _by_precedence(self, known: KnownLanes, lanes: Sequence[Lane], total: int) -> Steps[None]:
+        """
+        Take from one lane after the other, until the claim has `total` jobs.
+        """
+        for lane in lanes:
+            for statements in itertools.count():
+                if statements >= MAX_STATEMENTS_PER_LANE and (self._request.best_effort or self._candidates or self._screening.has_removed):
+                    break  # in any other case the caller would conclude that nothing is due
+                if len(self._candidates) >= total or not (yield from self._from_lane(known, lane, total)):
+                    break
+
+    def _by_weight(self, known: KnownLanes, lanes: Sequence[Lane]) -> Steps[None]:
+        """
+        Share the claim out among the queues, and again whatever one of them leaves.
+        """
+        candidates, limit, queues = self._candidates, self._request.limit, {lane.queue for lane in lanes}
+        contenders = self._fairness.queues.contenders(self._request.weights)
+        while queues and (start := len(candidates)) < self._wanted:
+            taken = Counter(one.delivery.queue for one in candidates)
+            left = [one._replace(load=one.load + taken[one.name]) for one in contenders if one.name in queues]
+            turns = share_out((limit if start < limit else self._wanted) - start, left)
+            found: Counter[str] = Counter()
+            for queue, count in Counter(turns).items():
+                before = len(candidates)
+                yield from self._by_precedence(known, [lane for lane in lanes if lane.queue == queue], min(before + count, self._wanted))
+                found[queue] = len(candidates) - before
+                if found[queue] < count:
+                    queues.remove(queue)
+            for queue in turns:
+                found[queue] -= 1
+                self._queue_turns += [queue] * (found[queue] >= 0)
+
+    def _from_lane(self, known: KnownLanes, lane: Lane, total: int) -> Steps[bool]:
+        """
+        First jobs that start at once, then those that wait in memory or look ahead. Returns whether the lane may have more.
+        """
+        request, taken = self._request, len(self._candidates)
+        is_extra = taken >= request.limit
+        prefetch, looks_ahead = is_extra and not self.lookahead, is_extra and self.lookahead > 0
+        # Where few jobs may wait in memory, a prefetch reads the whole lane.
+        if prefetch and self._budget.pause(("prefetch", lane.queue, lane.priority), free=CHEAP_CLAIM):
+            return False
+        count = min((total if is_extra else min(total, request.limit)) - taken, MAX_ROWS_PER_STATEMENT)
+        mark = known.mark(lane, prefetch)
+        wanted = ClaimFilter(lane.queue, lane.priority, count, mark, prefetch=prefetch, max_bytes=SMALL if looks_ahead else None)
+        plain = yield from self._fairly(lane, wanted)
+        is_full = len(plain.rows) == plain.wanted.limit
+        if prefetch:
+            self._budget.spend(("prefetch", lane.queue, lane.priority), 0.0 if is_full else plain.took)
+        if is_full and plain.rows:
+            mark = plain.rows[-1].due, plain.rows[-1].id
+            if not (looks_ahead or self._screening.takes_no_abandoned):  # otherwise the filter may have passed over rows
+                self.passed.append((known, (lane, prefetch), mark))
+        if is_full and request.chunk_sizes:
+            for filling in fill_filters(request, self._candidates, taken, replace(wanted, after=mark), has_lookahead=self.lookahead > 0):
+                yield from self._fairly(lane, filling)
+        return is_full
+
+    def _fairly(self, lane: Lane, wanted: ClaimFilter) -> Steps[Step]:
+        """
+        Let the lane's keys take turns if it has several, and fill up in the plain order. Returns the step for the plain order.
+        """
+        is_eager = not self._request.best_effort
+        if (fair := self._fairness.contended(lane)) is not None:
+            fair.search(self._connection, lane, is_eager=is_eager)
+        else:
+            # Under an old snapshot the check for keys passes over all finished jobs that had one.
+            checks = is_eager or not self._budget.pause(KEY_CHECK, free=CHEAP_CLAIM)
+            yield (step := Step(lane, wanted if checks else replace(wanted, asks_for_keys=False), may_meet_keys=True))
+            if checks:
+                self._budget.spend(KEY_CHECK, step.took)
+            if not step.is_refused:
+                return step
+            fair = self._fairness.of(lane)
+        in_turn = yield from fair.take(self._connection, lane, wanted, self._key_load, self._screening)
+        self._key_turns += in_turn
+        step = Step(lane, replace(wanted, limit=wanted.limit - len(in_turn)))
+        if step.wanted.limit:
+            yield step
+        return step
+
+    @cached_property
+    def _key_load(self) -> KeyLoad:
+        return self._request.key_load()

@@ -1,0 +1,35 @@
+"""
+What a search hands to a claim.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Sequence
+from dataclasses import dataclass
+from typing import TypeAlias, TypeVar
+
+from ..._database import ClaimFilter
+from ..lanes import Lane
+from ..leases import ClaimedRow
+
+__all__ = ["Step", "Steps"]
+
+
+@dataclass(slots=True)
+class Step:
+    """
+    A filter for one statement. The generator that has yielded it resumes when the rows have been leased and screened.
+    """
+
+    lane: Lane
+    wanted: ClaimFilter
+    may_meet_keys: bool = False
+    """The lane is not known to have several fair keys, and its rows may show that it has."""
+    rows: Sequence[ClaimedRow] = ()
+    took: float = 0.0
+    is_refused: bool = False
+    """The rows were put back, so that the keys take turns."""
+
+
+T = TypeVar("T")
+Steps: TypeAlias = Generator[Step, None, T]

@@ -1,0 +1,160 @@
+"""
+The protocol of everything that makes a job wait for other jobs.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence, Set
+from typing import Any, ClassVar, NamedTuple, TypeAlias
+
+import sqlalchemy as sa
+
+from .._database import database_of
+from .._database.schema import Query, Tables
+from .._jobs.delivery import Delivery
+from .._jobs.endings import Ending
+from .journal import Journal
+from .snapshots import SnapshotWatch
+
+__all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "gated", "keys_of"]
+
+TURN, LIMIT = "turn", "limit"
+Key: TypeAlias = tuple[str, Any]
+"""The kind of a gate, and one of its keys."""
+
+
+def keys_of(delivery: Delivery) -> list[Key]:
+    turns: list[Key] = [] if delivery.ordered_by is None else [(TURN, delivery.ordered_by)]
+    return turns + [(LIMIT, limit.key) for limit in delivery.limits]
+
+
+def gated(deliveries: Iterable[Delivery]) -> list[Delivery]:
+    """
+    Those that have keys. It takes many, so that a plain job costs no call.
+    """
+    return [one for one in deliveries if one.ordered_by is not None or one.limits]
+
+
+class Blocker(NamedTuple):
+    """
+    Why a job waits, for operators.
+    """
+
+    reason: str
+    job: int | None
+    """The job that it waits for."""
+
+
+class Gate(ABC):
+    """
+    The keys of one kind that one transaction has locked. `Admission` calls these methods in the order in which they stand here.
+
+    Each key has a row that claims and settlements lock. A job that `blocks` refuses is parked, so the transaction that makes room for it
+    has to name it in `successors`. If nobody does, because a worker has died, `stalls` has to show its key.
+    """
+
+    kind: ClassVar[str]
+
+    def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None) -> None:
+        self.blocked: defaultdict[str | None, list[int]] = defaultdict(list)
+        """The ids of the jobs to park, by what their rows will have in `reserved_by`."""
+        self._connection = connection
+        self._tables = tables
+        self._database = database_of(connection.dialect)
+        self._watch = watch or SnapshotWatch()
+        self._journal = Journal(connection, tables, self.kind)
+
+    @abstractmethod
+    def release(self, delivery: Delivery, *, stays: bool) -> Iterable[str]:
+        """
+        A run has ended, and its job stays in the table or not. Returns the keys that may have room now.
+        """
+
+    @abstractmethod
+    def remove(self, ending: Ending) -> Iterable[str]:
+        """
+        A job has left the table without a settlement. Returns the keys that may have room now.
+        """
+
+    def restore(self, row: sa.Row[Any]) -> Iterable[str]:
+        """
+        A failed job has come back under its old id. Returns the keys that have to be locked for that.
+        """
+        return ()
+
+    @abstractmethod
+    def lock(self, claimed: Sequence[Delivery], left: Set[str], *, settled: Set[tuple[int, str]], exist: bool) -> None:
+        """
+        Lock keys in sorted order, and free what jobs that are gone still hold.
+
+        Args:
+            claimed: jobs that want to run. They may have keys of other kinds only.
+            left: keys that may have room.
+            settled: leases (id, token) whose handlers have certainly ended.
+            exist: the keys' rows are expected to be there.
+        """
+
+    @abstractmethod
+    def blocks(self, delivery: Delivery) -> bool:
+        """
+        Whether a claimed job has to wait. Then it is added to `blocked`.
+        """
+
+    def admit(self, delivery: Delivery) -> None:  # noqa: B027 (a gate may have nothing to write)
+        """
+        No gate blocks this job, and it is going to run.
+        """
+
+    def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
+        """
+        Up to so many jobs that may run directly after an admitted one, in its stead. The rows are those of `read_line`.
+        """
+        return ()
+
+    def block_backlog(self) -> int:
+        """
+        Add unclaimed jobs to `blocked` that would be blocked too, if that is known without reading them. Returns how many.
+        """
+        return 0
+
+    @abstractmethod
+    def successors(self, *, is_repair: bool = False) -> dict[int, str]:
+        """
+        The jobs that may be parked and for which there is room, with their keys.
+        """
+
+    @abstractmethod
+    def flush(self, woken: Set[int]) -> None:
+        """
+        Write the keys. `woken` are the successors that were leased or unparked.
+        """
+
+    # --- without locks
+
+    @staticmethod
+    @abstractmethod
+    def in_use(tables: Tables) -> Query:
+        """
+        Has a row if any key is in use.
+        """
+
+    @staticmethod
+    @abstractmethod
+    def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
+        """
+        The rows that `lock` locks or inserts for these keys.
+        """
+
+    @abstractmethod
+    def stalls(self, cancelled: Set[tuple[int, str]]) -> dict[str, int]:
+        """
+        The keys that need a repair, each with a number that changes when it makes progress. `cancelled` leases still hold their keys.
+        """
+
+    @abstractmethod
+    def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
+        """
+        Why the job of this row waits here, if it does.
+        """

@@ -1,0 +1,35 @@
+"""
+The kinds of gates, and the questions that are put to all of them without a lock.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import sqlalchemy as sa
+
+from .._database.schema import Tables
+from .cancelled import cancelled_leases
+from .gate import Blocker, Gate, Key
+from .limits import Limits
+from .snapshots import SnapshotWatch
+from .turns import Turns
+
+__all__ = ["GATES", "find_blockers", "stalled_keys"]
+
+GATES: dict[str, type[Gate]] = {Turns.kind: Turns, Limits.kind: Limits}
+"""In the order in which they are locked."""
+
+
+def stalled_keys(connection: sa.Connection, tables: Tables, watch: SnapshotWatch, in_use: Sequence[bool]) -> dict[Key, int]:
+    """
+    The `stalls` of the gates that are in use, which is said for each of `GATES`.
+    """
+    gates = [gate(connection, tables, watch) for gate, is_used in zip(GATES.values(), in_use, strict=True) if is_used]
+    cancelled = cancelled_leases(connection, tables) if gates else set()
+    return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(cancelled).items()}
+
+
+def find_blockers(connection: sa.Connection, tables: Tables, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> list[Blocker]:
+    gates = (gate(connection, tables) for gate in GATES.values())
+    return [found for gate in gates if (found := gate.explain(row, is_parked=is_parked, shows_keys=shows_keys)) is not None]
