@@ -6,13 +6,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
-import queue as stdlib_queue
-import signal
 import threading
 from collections import Counter
 from collections.abc import Callable, Mapping
-from concurrent.futures import Future
 from contextvars import copy_context
 
 from .._execution.event_loop import HandlerLoop
@@ -20,14 +16,12 @@ from .._execution.lifespan import LifespanFactory
 from .._telemetry.logs import log, logged_shard
 from .._telemetry.tracing import untraced
 from ..errors import UnusableDatabase
-from .policy.shutdown import GRACE
-from .signals import in_main_thread
+from .main_thread import MainThread
+from .policy.shutdown import GRACE, check_interval
+from .settings import Settings
 from .supervisor import Supervisor
-from .watchdog import Watchdog
 
 __all__ = ["AllShards"]
-
-TICK = 0.1
 
 
 class AllShards:
@@ -35,30 +29,21 @@ class AllShards:
     Stands in for a `Supervisor`. The workers share only the event loop, so that the lifespan is opened once.
 
     One that has found its shard empty or unusable ends alone. Any other end, such as a limit or a restart, is the end of all.
-
-    Args:
-        watchdog: seconds for which a handler may hold the GIL.
     """
 
     def __init__(
         self,
+        settings: Settings,
         make: Mapping[str, Callable[..., Supervisor]],
         host: asyncio.Task[None] | None,
         lifespan: LifespanFactory | None,
-        watchdog: float | None,
     ) -> None:
-        self.host_loop = None if host is None else host.get_loop()
-        self.process = os.getpid()
-        self.thread: int | None = None
-        self.checked: Future[None] = Future()
-        self.checked.set_running_or_notify_cancel()
-        self.finished = threading.Event()
         self.reason: str | None = None
-        self._watchdog = watchdog
-        self._signals: stdlib_queue.SimpleQueue[int | None] = stdlib_queue.SimpleQueue()
+        self._settings = settings
+        self._main = MainThread(self.stop)
         self._results: dict[str, bool | BaseException] = {}
         self._loop = HandlerLoop(host, lifespan=lifespan, on_death=self._fail)
-        self._workers = {name: one(loop=self._loop) for name, one in make.items()}
+        self._workers = {name: make_worker(loop=self._loop) for name, make_worker in make.items()}
 
     @property
     def status(self) -> str:
@@ -72,22 +57,16 @@ class AllShards:
     def counts(self) -> Counter[str]:
         return sum((worker.counts for worker in self._workers.values()), Counter())
 
-    def run(self) -> bool:
+    def check(self) -> None:
         for worker in self._workers.values():
             worker.check()
-        self.checked.set_result(None)
-        has_signal = False
-        with in_main_thread(self._signals), contextlib.closing(Watchdog(self._watchdog)) as watchdog:
+
+    def run(self) -> bool:
+        with self._main.owning_process(self._settings.watchdog):
             for name in self._workers:
                 threading.Thread(target=self._serve, args=(name, Supervisor.run), name=f"sqlqueue-shard-{name}", daemon=True).start()
             while len(self._results) < len(self._workers):
-                watchdog.reset()
-                with contextlib.suppress(stdlib_queue.Empty):
-                    if (number := self._signals.get(timeout=TICK)) is not None:
-                        self.stop(signal.Signals(number).name)
-                        if has_signal:
-                            self.abort("second signal")
-                        has_signal = True
+                self._main.sleep(check_interval(self._settings.lease))
             self._loop.close(GRACE)
         self.reason = self.reason or "empty"
         self._raise_first_error()
@@ -102,14 +81,10 @@ class AllShards:
         self._raise_first_error()
         return False
 
-    def stop(self, reason: str) -> None:
+    def stop(self, reason: str, abort: bool = False) -> None:
         self.reason = self.reason or reason
         for worker in self._workers.values():
-            worker.stop(reason)
-
-    def abort(self, why: str = "the shutdown was cancelled") -> None:
-        for worker in self._workers.values():
-            worker.abort(why)
+            worker.stop(reason, abort)
 
     def _fail(self, error: BaseException) -> None:
         for worker in self._workers.values():
@@ -131,7 +106,7 @@ class AllShards:
         if self.reason is None and worker.reason not in (None, "empty"):
             self.stop(str(worker.reason))
         self._results[name] = result
-        self._signals.put(None)
+        self._main.wake()
 
     def _raise_first_error(self) -> None:
         for result in self._results.values():

@@ -40,6 +40,13 @@ class Settings:
     isolated: bool
     max_child_memory: int | None
 
+    @property
+    def watchdog(self) -> float | None:
+        """
+        Seconds for which a handler may hold the GIL.
+        """
+        return self.lease if self.exit_on_stuck else None
+
 
 class Environment(NamedTuple):
     """

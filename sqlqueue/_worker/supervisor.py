@@ -5,16 +5,11 @@ The threads of a worker, and how it ends.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
-import os
-import queue as stdlib_queue  # gevent replaces its classes, maybe after this import
-import signal
 import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from concurrent.futures import Future
 from functools import partial
 
 from sqlalchemy import Engine
@@ -31,18 +26,16 @@ from .._telemetry.tracing import untraced
 from ..events import WorkerInterrupted, WorkerStopping
 from .host import WorkerHost
 from .isolation.loading import QueueLoader
+from .main_thread import MainThread
 from .policy import shutdown
 from .policy.shutdown import GRACE
 from .services import Services
 from .settings import Environment, Settings
-from .signals import in_main_thread
 from .wakeups import SocketWakeup
-from .watchdog import Watchdog
 
 __all__ = ["Supervisor"]
 
-LAST_TRY = 1.0
-LONGEST_SLEEP = 3600.0
+LAST_SETTLE_SECONDS = 1.0  # the last settlement gets this long even when the grace period is over
 
 
 class Supervisor:
@@ -63,17 +56,9 @@ class Supervisor:
         host: asyncio.Task[None] | None = None,
         loop: HandlerLoop | None = None,
     ) -> None:
-        self.host_loop = None if host is None else host.get_loop()
-        """The application's event loop, if async handlers run there."""
-        self.process = os.getpid()
-        self.thread: int | None = None
-        """The thread of `run`."""
-        self.signals: stdlib_queue.SimpleQueue[int | None] = stdlib_queue.SimpleQueue()
-        """Numbers of signals, for the thread of `run`. None only wakes it."""
-        self.checked: Future[None] = Future()
-        """Done when the configuration has been checked, which needs no database."""
-        self.checked.set_running_or_notify_cancel()  # so that whoever waits for it cannot cancel it
-        self.finished = threading.Event()
+        self._main = MainThread(self.stop)
+        self._uses_host_loop = host is not None
+        """Async handlers run on the application's event loop."""
         self._settings, self._database = settings, parts.database
         self._is_embedded = is_embedded
         """It runs inside another program, which nobody starts again when the worker ends."""
@@ -82,7 +67,6 @@ class Supervisor:
         self._aborted_because: str | None = None
         self._error: BaseException | None = None
         self._stuck: set[HeldJob] = set()
-        self._watchdog = Watchdog(None)
         make_host = partial(WorkerHost, find_loader=find_loader, task=host, loop=loop, fail=self.fail, on_stuck=self._note_stuck)
         self.services = services = Services(
             settings, parts, Environment(new_wakeup=SocketWakeup), make_host=make_host, patience=patience, restart=self._restart
@@ -119,22 +103,17 @@ class Supervisor:
         Check the configuration, which needs no database.
         """
         self.services.host.check()
-        if self.host_loop is not None:
+        if self._uses_host_loop:
             self._check_connecting()
-        self.checked.set_result(None)
 
     def run(self) -> bool:
         """
-        Work until the worker has to end. Returns False if running jobs were cut short.
+        After `check`, work until the worker has to end. Returns False if running jobs were cut short.
 
         Raises:
             UnusableDatabase: the database cannot be used.
         """
-        if not self.checked.done():
-            self.check()
-        with in_main_thread(self.signals):
-            self._watchdog = Watchdog(self._settings.lease if self._settings.exit_on_stuck else None)
-            self._watchdog.reset()  # before the first job can start
+        with self._main.owning_process(self._settings.watchdog):
             for thread in (self._settling, self._renewing, *self._running, self._claiming):
                 thread.start()
             return self._watch()
@@ -160,28 +139,24 @@ class Supervisor:
         self._watch()
         return waiting is not None
 
-    def stop(self, reason: str) -> None:
+    def stop(self, reason: str, abort: bool = False) -> None:
         """
-        Claim nothing more, return the jobs that wait for a slot, and let the running ones finish.
+        Claim nothing more, return the jobs that wait for a slot, and let the running ones finish. With `abort`, return those too.
         """
         self._asked_at = min(self._asked_at, time.monotonic())
         self.services.stop(reason)
-        self.signals.put(None)
-        if running := len(self.services.in_flight.running()):
+        if abort:
+            self._aborted_because = reason
+        elif running := len(self.services.in_flight.running()):
             log.info("%s: no more jobs are taken, %d are running", reason, running)
-
-    def abort(self, why: str = "the shutdown was cancelled") -> None:
-        """
-        Stop waiting for running jobs, as after a second signal.
-        """
-        self._aborted_because = why
+        self._main.wake()
 
     def fail(self, error: BaseException) -> None:
         """
         End the worker with this error: an idle worker that only looks alive is worse.
         """
         self._error = self._error or error
-        self.signals.put(None)
+        self._main.wake()
 
     def _check_connecting(self) -> None:
         engine, source = self._database.engine, self._database.source  # which raises without a database or its driver
@@ -209,7 +184,7 @@ class Supervisor:
                 run()
             except BaseException as error:
                 self.fail(error)
-            self.signals.put(None)
+            self._main.wake()
 
         return threading.Thread(target=work, name=f"sqlqueue-{name}", daemon=True)
 
@@ -243,16 +218,10 @@ class Supervisor:
         """
         Wait for the end of the worker, and act on signals. Returns False if jobs were cut short.
         """
-        services, is_clean, has_signal = self.services, False, False
+        services, is_clean = self.services, False
         try:
             while isinstance(action := self._decide(), shutdown.Wait):
-                self._watchdog.reset()
-                with contextlib.suppress(stdlib_queue.Empty):
-                    if (number := self.signals.get(timeout=action.seconds)) is not None:
-                        self.stop(signal.Signals(number).name)
-                        if has_signal:
-                            self.abort("second signal")
-                        has_signal = True
+                self._main.sleep(action.seconds)
                 services.renewer.expire_unconfirmed(time.monotonic())  # here too: the thread that renews may be waiting for an answer
                 services.outages.check()
             if isinstance(action, shutdown.HandBack):
@@ -260,7 +229,7 @@ class Supervisor:
             else:
                 is_clean = not self._stuck and self._error is None
         finally:
-            self._watchdog.close()
+            self._main.cancel_watchdog()
             self._close(is_clean)
         if self._error is not None:
             raise self._error
@@ -289,12 +258,12 @@ class Supervisor:
         services.settler.close()
         self._settling.join(GRACE)
         self._closing.set()
-        self._settling.join(LAST_TRY)
+        self._settling.join(LAST_SETTLE_SECONDS)
         if self._claiming.is_alive():  # it may be adding jobs
             self._claiming.join(max(until - time.monotonic(), 0.0))
         if not self._settling.is_alive():
             (last_try := self._thread("settle", services.settler.settle_rest)).start()
-            last_try.join(max(until - time.monotonic(), LAST_TRY))
+            last_try.join(max(until - time.monotonic(), LAST_SETTLE_SECONDS))
         for held in services.in_flight.all():
             log.error("job %d (%s) is left behind, as if its worker had died", *held.label, job=held.delivery)
             held.mark_lost("its worker has stopped")
@@ -308,4 +277,4 @@ class Supervisor:
 def _step_while(condition: Callable[[], bool], step: Callable[[float], float], sleep: Callable[[float], object]) -> None:
     while condition():
         if (pause := step(time.monotonic()) - time.monotonic()) > 0 and condition():
-            sleep(min(pause, LONGEST_SLEEP))
+            sleep(pause)

@@ -5,6 +5,7 @@ Makes a service due before its deadline.
 from __future__ import annotations
 
 import contextlib
+import math
 import socket
 import weakref
 
@@ -51,11 +52,11 @@ class SocketWakeup(Wakeup):
         """
         Sleep until `set` is called, at most `timeout` seconds. It may end early.
         """
-        self.socket.settimeout(timeout)
+        self.socket.settimeout(None if timeout == math.inf else timeout)
         with contextlib.suppress(OSError):  # nobody has called it
             self.socket.recv(4096)
 
     @staticmethod
     def _close(*sockets: socket.socket) -> None:
-        for one in sockets:
-            one.close()
+        for end in sockets:
+            end.close()

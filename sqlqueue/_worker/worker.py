@@ -13,6 +13,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass, field, fields
 from datetime import timedelta
 from functools import partial
@@ -39,7 +40,22 @@ __all__ = ["Summary", "Worker", "request_stop"]
 DEFAULT_ASYNC, MAX_ASYNC = 100, 10_000
 SHORTEST_POLL, LONGEST_POLL = 0.005, 86_400.0
 
-AnySupervisor = Supervisor | AllShards
+
+class _Run:
+    """
+    One run of a worker, as other threads see it.
+    """
+
+    def __init__(self, supervisor: Supervisor | AllShards, host: asyncio.Task[None] | None) -> None:
+        self.supervisor = supervisor
+        self.host_loop = None if host is None else host.get_loop()
+        """The application's event loop, if async handlers run there."""
+        self.process = os.getpid()
+        self.thread: int | None = None
+        self.checked: Future[None] = Future()
+        """Done when the configuration has been checked, which needs no database."""
+        self.checked.set_running_or_notify_cancel()  # so that whoever waits for it cannot cancel it
+        self.finished = threading.Event()
 
 
 @dataclass(slots=True)
@@ -146,7 +162,7 @@ class Worker:
         self.summary: Summary | None = None
         """What the last run did."""
         self._guard = threading.Lock()
-        self._supervisor: AnySupervisor | None = None
+        self._current: _Run | None = None
         self._has_run = self._stopped_early = False
         self._error: BaseException | None = None
 
@@ -156,10 +172,9 @@ class Worker:
         "running", for a health check. Otherwise "starting", "stopping" or "stopped", or what keeps it from working: "no database: …"
         while it waits for one that can be used, "stopped: …" after an error. With shards, those that do not run are named.
         """
-        supervisor = self._running
-        if supervisor is None:
+        if (run := self._running) is None:
             return "stopped" if self._error is None else f"stopped: {self._error}"
-        return supervisor.status
+        return run.supervisor.status
 
     def run(self) -> int:
         """
@@ -172,8 +187,7 @@ class Worker:
         Raises:
             UnusableDatabase: the database cannot be used.
         """
-        supervisor = self._begin(self.wait_for_database)
-        if self._run(supervisor, supervisor.run):
+        if self._run(self._begin(self.wait_for_database)):
             return 0
         flush_before_exit()
         return 1
@@ -185,8 +199,7 @@ class Worker:
         Raises:
             UnusableDatabase: the database cannot be used.
         """
-        supervisor = self._begin(self.wait_for_database, once=True)
-        return self._run(supervisor, supervisor.run_once)
+        return self._run(self._begin(self.wait_for_database, once=True), once=True)
 
     def start(self) -> None:
         """
@@ -201,23 +214,23 @@ class Worker:
         """
         self._start(None)
 
-    def _start(self, host: asyncio.Task[None] | None) -> AnySupervisor | None:
+    def _start(self, host: asyncio.Task[None] | None) -> _Run | None:
         if QueueLoader.is_loading:  # the application starts a worker on import, and this is a child of that worker
             return None
         self._stopped_early = False
-        supervisor = self._begin(math.inf, host)
+        run = self._begin(math.inf, host)
 
-        def run() -> None:
+        def work() -> None:
             try:
-                self._run(supervisor, supervisor.run)
+                self._run(run)
             except BaseException as error:
-                if host is None or supervisor.checked.done():
+                if host is None or run.checked.done():
                     log.error("the worker has stopped: %s", error)
                 else:
-                    supervisor.checked.set_exception(error)
+                    run.checked.set_exception(error)
 
-        threading.Thread(target=run, name="sqlqueue-worker", daemon=True).start()
-        return supervisor
+        threading.Thread(target=work, name="sqlqueue-worker", daemon=True).start()
+        return run
 
     def stop(self, timeout: float | None = None) -> None:
         """
@@ -226,62 +239,61 @@ class Worker:
         From a job, a listener or the event loop of async handlers it only asks. Before the first `run()` it lets that one end at once.
         Whether a worker that was started with `start()` had stopped by itself before, `status` tells.
         """
-        supervisor = self._running
-        if supervisor is None:
+        if (run := self._running) is None:
             self._stopped_early = not self._has_run
             return
-        supervisor.stop("asked to")
+        run.supervisor.stop("asked to")
         thread = threading.current_thread()
-        if thread.ident != supervisor.thread and not thread.name.startswith("sqlqueue-") and not self._needs_this_loop(supervisor):
-            supervisor.finished.wait(timeout)
+        if thread.ident != run.thread and not thread.name.startswith("sqlqueue-") and not self._needs_this_loop(run):
+            run.finished.wait(timeout)
 
     async def __aenter__(self) -> Worker:
         """
         Start as `start()` does, but raise if the configuration is wrong. It does not wait for the database.
         """
-        if (supervisor := self._start(asyncio.current_task())) is not None:
+        if (run := self._start(asyncio.current_task())) is not None:
             try:
-                await asyncio.wrap_future(supervisor.checked)
+                await asyncio.wrap_future(run.checked)
             except asyncio.CancelledError:
                 await self.__aexit__()
                 raise
         return self
 
     async def __aexit__(self, *error: object) -> None:
-        if (supervisor := self._running) is not None:
-            supervisor.stop("asked to")
+        if (run := self._running) is not None:
+            run.supervisor.stop("asked to")
             # Not in the loop's default executor, which the running handlers may need to finish.
             with contextlib.closing(BlockingCalls(1)) as calls:
-                await calls.run(supervisor.finished.wait, on_cancel=supervisor.abort)
+                await calls.run(run.finished.wait, on_cancel=partial(run.supervisor.stop, "the shutdown was cancelled", abort=True))
 
-    def _needs_this_loop(self, supervisor: AnySupervisor) -> bool:
+    def _needs_this_loop(self, run: _Run) -> bool:
         """
         Whether blocking this thread would keep async handlers from finishing.
         """
         with contextlib.suppress(RuntimeError):  # no loop runs here
-            return asyncio.get_running_loop() is supervisor.host_loop and parts_of(self.queue).registry.needs_event_loop()
+            return asyncio.get_running_loop() is run.host_loop and parts_of(self.queue).registry.needs_event_loop()
         return False
 
     @property
-    def _running(self) -> AnySupervisor | None:
-        supervisor = self._supervisor
+    def _running(self) -> _Run | None:
+        run = self._current
         # The child of a fork has none of its threads.
-        return None if supervisor is None or supervisor.process != os.getpid() else supervisor
+        return None if run is None or run.process != os.getpid() else run
 
-    def _begin(self, patience: float, host: asyncio.Task[None] | None = None, *, once: bool = False) -> AnySupervisor:
+    def _begin(self, patience: float, host: asyncio.Task[None] | None = None, *, once: bool = False) -> _Run:
         if QueueLoader.is_loading:
             raise RegistrationError('the process of an isolated job imports your script: run the worker under if __name__ == "__main__":')
         with self._guard:
             if self._running is not None:
                 raise RuntimeError("this worker is running already")
-            self._supervisor = supervisor = self._new_supervisor(patience, host, once)
+            self._current = run = _Run(self._new_supervisor(patience, host, once), host)
         self.summary = self._error = None
         if self._stopped_early:
-            supervisor.stop("asked to")
+            run.supervisor.stop("asked to")
         self._has_run, self._stopped_early = True, False
-        return supervisor
+        return run
 
-    def _new_supervisor(self, patience: float, host: asyncio.Task[None] | None, once: bool) -> AnySupervisor:
+    def _new_supervisor(self, patience: float, host: asyncio.Task[None] | None, once: bool) -> Supervisor | AllShards:
         def make(queue: Queue, **options: Any) -> Supervisor:
             find_loader = partial(QueueLoader.of, queue, self._queue_factory)
             return Supervisor(settings_of(self), parts_of(queue), patience, find_loader=find_loader, host=host, **options)
@@ -292,16 +304,20 @@ class Worker:
         if not (self.stop_when_empty or once):
             patience = math.inf  # nobody would restart the worker of one shard while the others go on
         makers = {name: partial(make, shard, is_embedded=is_embedded) for name, shard in parts.shards.items()}
-        return AllShards(makers, host, parts.registry.lifespan, self.lease if self.exit_on_stuck else None)
+        return AllShards(settings_of(self), makers, host, parts.registry.lifespan)
 
     @untraced()
-    def _run(self, supervisor: AnySupervisor, run: Callable[[], bool]) -> bool:
-        began = time.monotonic()
-        supervisor.thread = threading.get_ident()
+    def _run(self, run: _Run, *, once: bool = False) -> bool:
+        began, supervisor = time.monotonic(), run.supervisor
+        run.thread = threading.get_ident()
         outer = logged_shard.set(parts_of(self.queue).database.shard)
         try:
             check_jobs(self)
-            return run()
+            if once:
+                return supervisor.run_once()
+            supervisor.check()
+            run.checked.set_result(None)
+            return supervisor.run()
         except BaseException as error:
             self._error = error
             raise
@@ -311,20 +327,17 @@ class Worker:
             if self._error is None:
                 log.info("%s", self.summary)
             logged_shard.reset(outer)
-            self._supervisor = None
-            supervisor.finished.set()
+            self._current = None
+            run.finished.set()
 
 
 def request_stop(worker: Worker, reason: str, *, abort: bool) -> bool:
     """
     Act as on a signal, or with `abort` as on a second one. Returns False if the worker is not running.
     """
-    supervisor = worker._running  # noqa: SLF001  # hidden from users, not from this module
-    if supervisor is not None:
-        supervisor.stop(reason)
-        if abort:
-            supervisor.abort(reason)
-    return supervisor is not None
+    if (run := worker._running) is not None:  # noqa: SLF001  # hidden from users, not from this module
+        run.supervisor.stop(reason, abort)
+    return run is not None
 
 
 def check_jobs(worker: Worker) -> None:
@@ -340,7 +353,7 @@ def check_jobs(worker: Worker) -> None:
 
 
 def settings_of(worker: Worker) -> Settings:
-    return Settings(**{one.name: getattr(worker, one.name) for one in fields(Settings)})
+    return Settings(**{option.name: getattr(worker, option.name) for option in fields(Settings)})
 
 
 def _async_count(given: int | None, concurrency: int) -> int:

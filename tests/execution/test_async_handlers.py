@@ -84,7 +84,7 @@ def test_more_run_at_once_than_there_are_threads_up_to_their_own_number(queue: Q
         eventually(lambda: crowd.inside == 12)
         # A slot that an async job keeps is free for anybody when one of them ends.
         crowd.is_open = True
-        eventually(lambda: worker._supervisor is not None and worker._supervisor.services.in_flight.counts[Status.DONE] == 30)
+        eventually(lambda: worker._current is not None and worker._current.supervisor.services.in_flight.counts[Status.DONE] == 30)
     assert crowd.most == 12
 
 

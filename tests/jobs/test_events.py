@@ -732,7 +732,7 @@ def test_a_worker_that_is_interrupted(queue: Queue, observer: Engine, hangs: boo
     def signals() -> None:
         gate.await_arrivals()
         os.kill(os.getpid(), signal.SIGTERM)
-        eventually(lambda: worker._supervisor is None or worker._supervisor.services.reason, "the first signal")
+        eventually(lambda: worker.status.startswith("stop"), "the first signal")
         os.kill(os.getpid(), signal.SIGTERM)
 
     worker = Worker(queue)

@@ -410,8 +410,8 @@ def supervisor_for(queue: Queue, queues: Sequence[str] = ("default",), **options
 
 def supervisor_of(worker: Worker) -> Supervisor:
     """Of a worker that runs."""
-    assert worker._supervisor is not None
-    return worker._supervisor
+    assert worker._current is not None
+    return worker._current.supervisor
 
 
 def wait_for_shards(monkeypatch: Any, seconds: float) -> None:
@@ -420,7 +420,7 @@ def wait_for_shards(monkeypatch: Any, seconds: float) -> None:
 
 
 def has_claimed(worker: Worker) -> bool:
-    return worker._supervisor is not None and bool(remembered_lanes(worker._supervisor.services.consumer))
+    return worker._current is not None and bool(remembered_lanes(supervisor_of(worker).services.consumer))
 
 
 def outage_clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:

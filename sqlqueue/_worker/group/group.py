@@ -5,7 +5,6 @@ The supervising process: keeps a number of workers running, and stops them toget
 from __future__ import annotations
 
 import math
-import signal
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -17,7 +16,7 @@ from ..._telemetry.logs import log
 from ...events import Event
 from ..channel import Channel
 from ..child_process import ChildProcess, describe_exit
-from ..signals import in_main_thread
+from ..main_thread import MainThread
 from .member import Member
 
 __all__ = ["Group", "GroupSettings"]
@@ -59,9 +58,9 @@ class Group:
         """For each missing worker: when to start it, how many have crashed in a row in its place, and its shard."""
         self._untried_shards = set(settings.shards)
         """Those for which no worker has failed yet."""
-        self._signals: SimpleQueue[int | None] = SimpleQueue()
+        self._main = MainThread(self._stop)
         self._changes: SimpleQueue[str] = SimpleQueue()
-        self._has_started = self._is_stopping = self._was_signalled = self._knows_shards = False
+        self._has_started = self._is_stopping = self._knows_shards = False
         self._exit_code = 0
         self.error: str | None = None
         """Why no worker could start."""
@@ -72,14 +71,15 @@ class Group:
         """
         settings, last = self._settings, time.monotonic()
         stop_at = math.inf if settings.max_time is None else last + settings.max_time
-        with in_main_thread(self._signals):
+        with self._main.owning_process():
             noun = "process" if len(self._vacancies) == 1 else "processes"
             log.info("supervising %d worker %s", len(self._vacancies), noun)
             try:
                 while self._members or self._vacancies:
                     self._fill_vacancies()
                     wait([member.process.channel.fileno() for member in self._members if not member.has_hung_up], TICK)
-                    self._handle_requests()
+                    self._main.sleep(0)
+                    self._reload_if_changed()
                     now = time.monotonic()
                     if now >= stop_at:
                         self._stop("max time")
@@ -97,7 +97,7 @@ class Group:
         self._changes.put(changed)
 
     def _fill_vacancies(self) -> None:
-        for vacancy in [one for one in self._vacancies if one[0] <= time.monotonic()]:
+        for vacancy in [vacancy for vacancy in self._vacancies if vacancy[0] <= time.monotonic()]:
             self._vacancies.remove(vacancy)
             _, crashes, shard = vacancy
             try:
@@ -107,27 +107,21 @@ class Group:
             else:
                 self._members.append(Member(process, lease=self._settings.lease, on_event=self._on_event, crashes=crashes, shard=shard))
 
-    def _handle_requests(self) -> None:
-        while not self._signals.empty() and (number := self._signals.get()) is not None:
-            if self._was_signalled:
-                for member in self._members:
-                    member.stop("second signal", 0, abort=True)
-            self._was_signalled = True
-            self._stop(signal.Signals(number).name)
+    def _reload_if_changed(self) -> None:
         while not self._changes.empty() and not self._is_stopping:
             log.info("%s has changed: reloading", self._changes.get())
             self._vacancies = [(0.0, 0, shard) for _, _, shard in self._vacancies]
             self._stop_members("reload")
 
-    def _stop(self, reason: str) -> None:
+    def _stop(self, reason: str, abort: bool = False) -> None:
         self._is_stopping = True
         self._vacancies.clear()
-        self._stop_members(reason)
+        self._stop_members(reason, abort)
 
-    def _stop_members(self, reason: str) -> None:
+    def _stop_members(self, reason: str, abort: bool = False) -> None:
         for member in self._members:
-            if not member.was_asked_to_stop:
-                member.stop(reason, self._settings.shutdown_timeout)
+            if abort or not member.was_asked_to_stop:
+                member.stop(reason, 0 if abort else self._settings.shutdown_timeout, abort=abort)
 
     def _poll(self, elapsed: float) -> None:
         for member in list(self._members):

@@ -10,10 +10,10 @@ import math
 from dataclasses import dataclass
 from typing import NamedTuple
 
-__all__ = ["GRACE", "Close", "HandBack", "Situation", "Wait", "decide"]
+__all__ = ["GRACE", "Close", "HandBack", "Situation", "Wait", "check_interval", "decide"]
 
 GRACE = 5.0  # seconds that the database has for the last claim, and then for the last outcomes
-ENDING_TICK = 0.02
+SHUTDOWN_POLL_SECONDS = 0.02  # the end of a job does not wake the supervising thread
 
 
 class Situation(NamedTuple):
@@ -41,6 +41,13 @@ class Close:
     pass
 
 
+def check_interval(lease: float) -> float:
+    """
+    How often the supervising thread checks leases and resets the watchdog.
+    """
+    return min(1.0, lease / 12)
+
+
 def decide(now: float, worker: Situation, *, lease: float, timeout: float | None) -> Wait | HandBack | Close:
     may_get_jobs = worker.is_claiming and now < worker.asked_at + GRACE
     if worker.has_failed or not (may_get_jobs or worker.jobs):
@@ -49,4 +56,4 @@ def decide(now: float, worker: Situation, *, lease: float, timeout: float | None
         return HandBack(worker.aborted_because)
     if timeout is not None and now >= worker.asked_at + timeout:
         return HandBack(f"{timeout:g} s to shut down are over")
-    return Wait(min(1.0, lease / 12) if worker.is_claiming and worker.asked_at == math.inf else ENDING_TICK)
+    return Wait(check_interval(lease) if worker.is_claiming and worker.asked_at == math.inf else SHUTDOWN_POLL_SECONDS)

@@ -1,0 +1,68 @@
+"""
+The thread that supervises a worker, its shards or a group of processes: how it sleeps, and what a signal does.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import faulthandler
+import queue as stdlib_queue  # gevent replaces its classes, maybe after this import
+import signal
+import threading
+from collections.abc import Callable, Iterator
+
+from .signals import in_main_thread
+
+__all__ = ["MainThread"]
+
+STDERR = 2  # sys.stderr may have been replaced by something without a file descriptor
+
+
+class MainThread:
+    """
+    Only a supervisor in the main thread owns its process. In any other thread it gets neither signals nor a watchdog.
+
+    Args:
+        stop: called from `sleep` with a reason, and whether to return the running jobs instead of waiting for them.
+    """
+
+    def __init__(self, stop: Callable[[str, bool], object]) -> None:
+        self._stop = stop
+        self._signals: stdlib_queue.SimpleQueue[int | None] = stdlib_queue.SimpleQueue()
+        self._was_signalled = False
+        self._watchdog: float | None = None
+
+    @contextlib.contextmanager
+    def owning_process(self, watchdog: float | None = None) -> Iterator[None]:
+        """
+        Args:
+            watchdog: print all stacks and exit 1 if `sleep` is not called for so many seconds, because a handler holds the GIL.
+        """
+        self._watchdog = watchdog if threading.current_thread() is threading.main_thread() else None
+        with in_main_thread(self._signals):
+            self._reset_watchdog()  # before the first job can start
+            try:
+                yield
+            finally:
+                self.cancel_watchdog()
+
+    def sleep(self, seconds: float) -> None:
+        """
+        Ends early after a signal or `wake`.
+        """
+        self._reset_watchdog()
+        with contextlib.suppress(stdlib_queue.Empty):
+            if (number := self._signals.get(timeout=seconds)) is not None:
+                self._stop("second signal" if self._was_signalled else signal.Signals(number).name, self._was_signalled)
+                self._was_signalled = True
+
+    def wake(self) -> None:
+        self._signals.put(None)
+
+    def cancel_watchdog(self) -> None:
+        if self._watchdog is not None:
+            faulthandler.cancel_dump_traceback_later()
+
+    def _reset_watchdog(self) -> None:
+        if self._watchdog is not None:
+            faulthandler.dump_traceback_later(self._watchdog, exit=True, file=STDERR)  # a C thread, which needs no GIL
