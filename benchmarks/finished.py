@@ -50,7 +50,7 @@ def claim(queue: Queue) -> float:
 
 def prune_beside_a_drain(queue: Queue, engine: sa.Engine, count: int) -> str:
     """Pruning keeps up if it deletes more records than the drain writes."""
-    maintenance.PRUNING = 0.1  # start at once, as in a drain that has been going for a while
+    maintenance.PRUNE_EVERY = 0.1  # start at once, as in a drain that has been going for a while
     expired, finished = 4 * count, tables_of(queue).finished.c
     fill(engine, queue, "finished", expired, first=10**9, expires_at=datetime.now(UTC) - timedelta(hours=1))
     rate = drain(queue, count, 3600)

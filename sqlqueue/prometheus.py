@@ -25,7 +25,7 @@ from ._admin.failed_queries import count_failed
 from ._admin.job_queries import QueueStats, oldest_unfinished, queue_stats
 from ._admin.missing_keys import count_waiting_for_keys
 from ._admin.report_cache import Cache
-from ._admin.shards import ask_shards
+from ._admin.shards import COUNT_TIME_LIMIT, ask_shards
 from ._database.connections.reporting import OutOfTime, reporting
 from ._jobs.registry import Registry
 from ._queue import Queue, parts_of
@@ -55,7 +55,6 @@ STATUSES: Mapping[type[FinalEvent], str] = {
     JobSettlementLost: "lost",
 }
 COUNTED_TO = 10_000  # at each scrape. Larger counts are cached
-TIME_LIMIT = 3.0  # for each of two full counts: by default Prometheus gives up on a scrape after 10 s
 MAX_REMEMBERED_QUEUES = 1000
 SECONDS = (0.005, 0.025, 0.1, 0.5, 1, 5, 15, 60, 300, 1800)
 
@@ -231,7 +230,7 @@ class _Queues(Collector):
 
         def or_none() -> T | None:
             try:
-                return reporting(self._database.read, TIME_LIMIT)(count)
+                return reporting(self._database.read, COUNT_TIME_LIMIT)(count)
             except OutOfTime:
                 return None
 

@@ -10,11 +10,12 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-__all__ = ["Cache"]
+__all__ = ["MAX_CACHE_SECONDS", "Cache"]
 
 T = TypeVar("T")
 CACHE_FROM = 0.25  # seconds that a count has to take before it is cached
-CACHE_FACTOR, MAX_CACHE_SECONDS, MAX_CACHED = 20, 60.0, 100
+MAX_CACHE_SECONDS = 60.0  # even the slowest count is repeated this often
+CACHE_FACTOR, MAX_CACHED = 20, 100
 
 
 @dataclass(slots=True)

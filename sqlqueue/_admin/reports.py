@@ -20,6 +20,7 @@ from .._jobs.registry import Registry
 from ..errors import ArgumentError
 from . import job_queries as reports
 from .job_queries import JobInfo, QueueStats, info_of
+from .polling import poll_intervals
 from .records import JobRecord, read_job, record_of, visible_arguments
 from .search import JobFilter, Search
 from .states import QUEUED, QUEUED_FILTERS, check_state
@@ -27,8 +28,6 @@ from .why_waiting import explain
 from .workers import WorkerInfo, list_workers
 
 __all__ = ["Reports"]
-
-EMPTY_PAUSE = 0.05
 
 
 class Reports:
@@ -138,9 +137,9 @@ class Reports:
         Wait until no job is left, held and delayed ones included: True then, False after `timeout` seconds.
         """
         name = None if queue is None else check_queue_name(queue)
-        until = time.monotonic() + seconds(timeout, "timeout")
+        pauses = poll_intervals(seconds(timeout, "timeout"))
         while self._database.read(lambda connection: reports.has_jobs(connection, self._database.tables, name)):
-            if time.monotonic() > until:
+            if (pause := next(pauses, None)) is None:
                 return False
-            time.sleep(EMPTY_PAUSE)
+            time.sleep(pause)
         return True

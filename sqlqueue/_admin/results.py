@@ -25,13 +25,13 @@ from .._jobs.options import check_id, check_job_name
 from .._jobs.registry import Registry
 from ..errors import ArgumentError, JobHasFailed, JobNotFinished, JobNotFound, ResultNotKept, SqlQueueError
 from .batch_queries import get_batch
+from .polling import poll_intervals
 from .records import read_job, record_of
 from .states import QUEUED, is_kept
 
 __all__ = ["Results"]
 
 T = TypeVar("T")
-FIRST_POLL, LONGEST_POLL = 0.01, 0.25
 RESULTS_PER_READ = 100
 
 
@@ -49,7 +49,7 @@ class Results:
         """
         See `Queue.result`.
         """
-        for pause in _pauses(wait):
+        for pause in poll_intervals(seconds(wait, "wait")):
             with suppress(JobNotFinished):
                 return self._get_now(id)
             time.sleep(pause)
@@ -59,7 +59,7 @@ class Results:
         """
         Holds no thread between polls, and can be cancelled.
         """
-        for pause in _pauses(wait):
+        for pause in poll_intervals(seconds(wait, "wait")):
             with suppress(JobNotFinished):
                 return await _off_loop(partial(self._get_now, id))
             await asyncio.sleep(pause)
@@ -175,10 +175,3 @@ async def _off_loop(call: Callable[[], T]) -> T:
     run = current_run()
     value: T = await (run.in_thread(call) if run is not None and run.in_thread is not None else asyncio.to_thread(call))
     return value
-
-
-def _pauses(wait: float | timedelta) -> Iterator[float]:
-    deadline, pause = time.monotonic() + seconds(wait, "wait"), FIRST_POLL
-    while (left := deadline - time.monotonic()) > 0:
-        yield min(pause, left)
-        pause = min(pause * 1.5, LONGEST_POLL)

@@ -11,10 +11,11 @@ from typing import TypeVar
 
 from ..errors import UnusableDatabase
 
-__all__ = ["PATIENCE", "ask_shards"]
+__all__ = ["COUNT_TIME_LIMIT", "PATIENCE", "ask_shards"]
 
 T = TypeVar("T")
-PATIENCE = 7.0  # more than a report's own time limits, and less than the 10 s after which Prometheus gives up on a scrape
+COUNT_TIME_LIMIT = 3.0  # seconds for each of the two counts of a scrape, or of a shard in the dashboard's overview
+PATIENCE = 2 * COUNT_TIME_LIMIT + 1  # less than the 10 s after which Prometheus gives up on a scrape
 
 
 def ask_shards(names: Iterable[str], ask: Callable[[str], T]) -> dict[str, T | Exception]:

@@ -18,6 +18,7 @@ from .._version import __version__
 
 __all__ = [
     "DEAD_AFTER",
+    "HEARTBEAT_SECONDS",
     "WorkerInfo",
     "delete_dead_worker",
     "deregister_worker",
@@ -29,7 +30,8 @@ __all__ = [
     "write_heartbeat",
 ]
 
-ALIVE_FOR = 60.0  # seconds after a heartbeat
+HEARTBEAT_SECONDS = 10.0
+ALIVE_FOR = 6 * HEARTBEAT_SECONDS  # after its last heartbeat
 DEAD_AFTER = 600.0  # seconds after which the row is deleted
 
 

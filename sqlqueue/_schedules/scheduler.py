@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from .._database import ErrorKind, database_of, first_line, kind_of
 from .._database.queue_database import QueueDatabase
 from .._producer.pusher import Pusher
-from .._telemetry.logs import log
+from .._telemetry.logs import LOG_AGAIN_AFTER, log
 from ..errors import LockTimeout
 from .declared import DeclaredSchedules
 from .declared_rows import LIVE, announce, declare, find_conflicts, fire_declared, lock_row, read_clock, set_seen, write_notes
@@ -29,10 +29,9 @@ __all__ = ["Scheduler"]
 
 T = TypeVar("T")
 
-CONFIRM_EVERY = timedelta(seconds=30)
+CONFIRM_EVERY = LIVE / 4  # so that a rule outlasts a few failed confirmations
 HANDOVER = timedelta(seconds=5)
 """After a worker has stopped, the others with its rule have this long to confirm it."""
-LOG_EVERY = 60.0
 
 
 class Scheduler:
@@ -73,7 +72,7 @@ class Scheduler:
             self.run(stop=stop)
         except Exception as error:
             if (now := self._clock()) >= self._quiet_until:
-                self._quiet_until = now + LOG_EVERY
+                self._quiet_until = now + LOG_AGAIN_AFTER
                 is_outage = isinstance(error, sa.exc.DBAPIError) and kind_of(error).is_transient
                 (log.info if is_outage else log.warning)("schedules cannot be checked: %s", first_line(error))
         return 1 - (self._clock() + self._clock_offset) % 1

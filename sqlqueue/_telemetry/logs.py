@@ -14,9 +14,10 @@ from typing import Any, Protocol
 
 from .._jobs.failure import LOGGED_MESSAGE_LENGTH, LOGGED_TRACEBACK_LENGTH, clean_text
 
-__all__ = ["JOB_FIELDS", "fields_of", "job_log", "log", "log_ended", "logged_shard", "warn"]
+__all__ = ["JOB_FIELDS", "LOG_AGAIN_AFTER", "fields_of", "job_log", "log", "log_ended", "logged_shard", "warn"]
 
 JOB_FIELDS = ("job_id", "job_name", "queue", "attempt")
+LOG_AGAIN_AFTER = 60.0  # seconds after which an error that persists is logged again
 
 logged_shard: ContextVar[str | None] = ContextVar("sqlqueue_shard", default=None)
 """Set in the threads of a shard's worker, whose lines then name it."""

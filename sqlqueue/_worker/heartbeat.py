@@ -16,9 +16,8 @@ from .in_flight import InFlight
 from .outages import OutageMonitor
 from .settings import Settings
 
-__all__ = ["HEARTBEAT", "MAX_LISTED", "Heartbeat"]
+__all__ = ["MAX_LISTED", "Heartbeat"]
 
-HEARTBEAT = 10.0  # seconds
 MAX_LISTED = 100
 
 

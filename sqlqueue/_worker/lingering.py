@@ -13,10 +13,9 @@ from collections.abc import Iterator
 
 from .._telemetry.logs import log
 from .._telemetry.tracing import flush_before_exit
+from .policy.shutdown import GRACE
 
 __all__ = ["exiting_in_time"]
-
-GRACE = 5.0
 
 
 @contextlib.contextmanager

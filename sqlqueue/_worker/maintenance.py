@@ -10,6 +10,7 @@ from datetime import datetime
 from functools import partial
 
 from .._admin.pruning import prune_failed, prune_finished, prune_keys, prune_statistics
+from .._admin.workers import HEARTBEAT_SECONDS
 from .._database.controls import delete_old_controls
 from .._database.queue_database import QueueDatabase
 from .._finished.statistics import write_tallies
@@ -17,7 +18,6 @@ from .._schedules.declared_rows import delete_old_schedules
 from .._unique.freeing import LONGEST_AGO
 from .._waiting.cancelled import delete_ended_leases
 from .._workflows.batches import delete_old_batches
-from .heartbeat import HEARTBEAT
 from .in_flight import InFlight
 from .periodic import Task
 from .repairer import REPAIR_EVERY, Repairer
@@ -25,7 +25,7 @@ from .vanished_workers import VanishedWorkers
 
 __all__ = ["Maintenance"]
 
-STATISTICS, PRUNING, CLEANING = 10.0, 10.0, 60.0  # seconds between two runs of a task
+PRUNE_EVERY, CLEAN_EVERY = 10.0, 60.0  # seconds between two runs of a task
 STEP_PAUSE = 0.02  # between two steps of a task, so that others get at SQLite's write lock
 
 
@@ -42,19 +42,19 @@ class Maintenance:
     def tasks(self, repairer: Repairer, vanished: VanishedWorkers, keep_failed: float | None) -> list[Task]:
         database = self._database
         tasks = [
-            Task("expired keys", CLEANING, _in_steps(self._delete_expired_keys)),
-            Task("dead workers", HEARTBEAT, vanished.run),
+            Task("expired keys", CLEAN_EVERY, _in_steps(self._delete_expired_keys)),
+            Task("dead workers", HEARTBEAT_SECONDS, vanished.run),
             Task("repair", REPAIR_EVERY, repairer.run),
-            Task("leases of cancelled jobs", CLEANING, partial(self._write, delete_ended_leases)),
-            Task("history", STATISTICS, self.write_history),
-            Task("old history", CLEANING, _in_steps(partial(prune_statistics, database))),
-            Task("old finished jobs", PRUNING, _in_steps(partial(prune_finished, database))),
-            Task("old batches", CLEANING, partial(self._write, delete_old_batches)),
-            Task("old controls", CLEANING, partial(self._write, delete_old_controls)),
-            Task("old schedules", CLEANING, partial(self._write, delete_old_schedules)),
+            Task("leases of cancelled jobs", CLEAN_EVERY, partial(self._write, delete_ended_leases)),
+            Task("history", HEARTBEAT_SECONDS, self.write_history),  # as fresh as the counts in the worker's row
+            Task("old history", CLEAN_EVERY, _in_steps(partial(prune_statistics, database))),
+            Task("old finished jobs", PRUNE_EVERY, _in_steps(partial(prune_finished, database))),
+            Task("old batches", CLEAN_EVERY, partial(self._write, delete_old_batches)),
+            Task("old controls", CLEAN_EVERY, partial(self._write, delete_old_controls)),
+            Task("old schedules", CLEAN_EVERY, partial(self._write, delete_old_schedules)),
         ]
         if keep_failed is not None:
-            tasks.append(Task("old failed jobs", PRUNING, _in_steps(partial(prune_failed, database, keep_failed))))
+            tasks.append(Task("old failed jobs", PRUNE_EVERY, _in_steps(partial(prune_failed, database, keep_failed))))
         return tasks
 
     def write_history(self) -> None:

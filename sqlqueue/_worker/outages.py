@@ -12,14 +12,13 @@ from typing import Literal, NamedTuple, TypeAlias
 from .._database import ErrorKind, first_line, kind_of
 from .._database.advice import unusable
 from .._database.errors import is_lack_of_connection
-from .._telemetry.logs import log
+from .._telemetry.logs import LOG_AGAIN_AFTER, log
 from ..errors import UnusableDatabase
 
-__all__ = ["LONGEST_OUTAGE", "REMINDER", "OutageMonitor"]
+__all__ = ["LONGEST_OUTAGE", "UNHEALTHY_AFTER", "OutageMonitor"]
 
 LONGEST_OUTAGE = 300.0  # without one successful statement
-REMINDER = 60.0  # after which trouble that goes on is logged again
-UNHEALTHY_AFTER = 45.0  # seconds without a success of one duty. A connection that was silent is replaced well before
+UNHEALTHY_AFTER = 45.0  # seconds without a success of one duty, or without a heartbeat. A live worker replaces a silent connection sooner
 RETRIED_WITHIN = 10.0  # a duty that has failed and is not tried again has nothing left to do
 
 Duty: TypeAlias = Literal["start", "claim", "listen", "renew", "settle"]
@@ -127,7 +126,7 @@ class OutageMonitor:
                 raise verdict from error
             if now - since >= self.patience:
                 raise UnusableDatabase(f"no statement has succeeded for {self.patience:g} s: {verdict}") from error
-        if now - self._logged.get(kind, -math.inf) >= REMINDER:  # the same error comes with every poll
+        if now - self._logged.get(kind, -math.inf) >= LOG_AGAIN_AFTER:  # the same error comes with every poll
             self._logged[kind] = now
             log.warning("trouble with the database, trying again: %s", first_line(error) if kind.is_transient else verdict)
 
@@ -139,7 +138,7 @@ class OutageMonitor:
             UnusableDatabase: no thread has had an answer for too long.
         """
         now = self._clock()
-        if now - self._reminded >= REMINDER and (lasting := self.lasting) is not None:
+        if now - self._reminded >= LOG_AGAIN_AFTER and (lasting := self.lasting) is not None:
             self._reminded = now
             log.error("the worker is not healthy: %s", lasting)
         since = min((began for _, began in list(self._asking.values())), default=now)

@@ -9,8 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from .._database import first_line
-from .._telemetry.logs import log
-from .outages import REMINDER
+from .._telemetry.logs import LOG_AGAIN_AFTER, log
 from .settings import Environment
 
 __all__ = ["Periodic", "Task"]
@@ -53,7 +52,7 @@ class Periodic:
         try:
             return run()
         except Exception as error:
-            if (now := self._clock()) - self._logged.get(name, -math.inf) >= REMINDER:  # some tasks run every second
+            if (now := self._clock()) - self._logged.get(name, -math.inf) >= LOG_AGAIN_AFTER:  # some tasks run every second
                 self._logged[name] = now
                 log.info("maintenance: %s: %s", name, first_line(error))
             return None

@@ -9,6 +9,7 @@ import threading
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 
+from .._admin.workers import HEARTBEAT_SECONDS
 from .._consumer.consumer import Consumer
 from .._database import DATABASE_ERRORS
 from .._jobs.outcomes import Outcome, Status
@@ -20,7 +21,7 @@ from ..events import WorkerStopping
 from .change_listener import ChangeListener
 from .claimer import Claimer
 from .ended_jobs import EndedJobs
-from .heartbeat import HEARTBEAT, Heartbeat
+from .heartbeat import Heartbeat
 from .host import WorkerHost
 from .in_flight import InFlight
 from .intake import Intake
@@ -96,7 +97,7 @@ class Services:
         # Four loops: a pause must take effect within two seconds, a schedule and a heartbeat on time. Maintenance can wait for a lock.
         self.steering = Periodic(environment, [Task("steering", STEER_EVERY, self.controls.run)])
         self.scheduling = Periodic(environment, [Task("schedules", 1.0, self._fire_schedules)])
-        self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT, self._row.beat)])
+        self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT_SECONDS, self._row.beat)])
         self.vanished = VanishedWorkers(settings.name, database, clock)
         repairer = Repairer(consumer.repairs, clock, wakeup.set)
         self.maintenance = Periodic(environment, self.chores.tasks(repairer, self.vanished, parts.keep_failed))

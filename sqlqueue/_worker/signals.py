@@ -18,7 +18,7 @@ __all__ = ["in_main_thread"]
 
 NAMES = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGBREAK")  # not every system has all
 SWITCH_INTERVAL = 0.0005
-PYTHON_S_INTERVAL = 0.005
+DEFAULT_SWITCH_INTERVAL = 0.005
 
 _before: dict[int, Any] = {}
 """The program's own handlers, by signal, while a worker has others."""
@@ -35,7 +35,7 @@ def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
         yield
         return
     interval = sys.getswitchinterval()
-    freezes, switches = not gc.get_freeze_count(), interval == PYTHON_S_INTERVAL  # not what the application has chosen
+    freezes, switches = not gc.get_freeze_count(), interval == DEFAULT_SWITCH_INTERVAL  # not what the application has chosen
     if freezes:
         # Jobs come and go by the thousand, and each time the collector would go through all modules of the application, a fifth of the time
         # of a worker with short jobs.

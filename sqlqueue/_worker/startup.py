@@ -33,11 +33,10 @@ from .._version import __version__
 from ..errors import NotTransactional, OptionError, UnusableDatabase
 from ..events import WorkerStarting
 from .outages import OutageMonitor
+from .policy.claiming import ERROR_PAUSE
 from .settings import Emit, Settings
 
 __all__ = ["check_async_jobs", "check_engines", "check_named_shards", "check_sessions", "start_up"]
-
-PAUSE = 0.5
 
 
 def start_up(
@@ -60,7 +59,7 @@ def start_up(
             return True
         except (*DATABASE_ERRORS, UnusableDatabase) as error:
             outages.failed(error)
-        stop.wait(PAUSE)
+        stop.wait(ERROR_PAUSE)
     return False
 
 

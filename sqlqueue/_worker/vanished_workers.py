@@ -11,19 +11,19 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 
-from .._admin.workers import DEAD_AFTER, delete_dead_worker
+from .._admin.workers import DEAD_AFTER, HEARTBEAT_SECONDS, delete_dead_worker
 from .._consumer.leases import has_leases
 from .._database import DATABASE_ERRORS, database_of, first_line, is_temporary
 from .._database.dialects.server_sessions import end_session, sessions_of
 from .._database.heartbeats import overdue_workers
 from .._database.queue_database import QueueDatabase
 from .._telemetry.logs import log
+from .outages import UNHEALTHY_AFTER
 
 __all__ = ["VanishedWorkers"]
 
-VANISHED_AFTER = 45.0  # seconds since its heartbeat. A live worker replaces a silent connection sooner
-WATCHED_FOR = 15.0  # after an outage of the database all heartbeats are old, and each worker gets time for its next one
-RECHECK = 2.0
+WATCHED_FOR = HEARTBEAT_SECONDS * 3 / 2  # after an outage all heartbeats are old, and each worker gets time for its next one, with jitter
+SUSPECT_POLL_SECONDS = 2.0
 
 
 @dataclass(eq=False)
@@ -50,18 +50,18 @@ class VanishedWorkers:
         began = self._clock()
         overdue = database.read(partial(overdue_workers, tables=database.tables))
         if any(name == self._name for name, _ in overdue):  # nobody can write a heartbeat while a backup blocks writes
-            return RECHECK
+            return SUSPECT_POLL_SECONDS
         now = self._clock()
         seen = {beat: before.get(beat, now) if now - began < WATCHED_FOR else now for beat in overdue}  # that wait was an outage too
         self._cleared &= seen.keys()
         for beat, age in overdue.items():
-            has_vanished = age >= DEAD_AFTER or (age >= VANISHED_AFTER and now - seen[beat] >= WATCHED_FOR)
+            has_vanished = age >= DEAD_AFTER or (age >= UNHEALTHY_AFTER and now - seen[beat] >= WATCHED_FOR)
             if has_vanished and beat not in self._cleared and self._clear(beat[0], may_end=now - seen[beat] >= WATCHED_FOR):
                 self._cleared.add(beat)
             if beat in self._cleared and age >= DEAD_AFTER:
                 database.write(partial(delete_dead_worker, tables=database.tables, name=beat[0]))
         self._seen = seen
-        return RECHECK if seen.keys() - self._cleared else None
+        return SUSPECT_POLL_SECONDS if seen.keys() - self._cleared else None
 
     def _clear(self, worker: str, *, may_end: bool) -> bool:
         """

@@ -4,12 +4,14 @@ The commands about batches: `batches list`, `show` and `cancel`.
 
 from __future__ import annotations
 
+import math
 import time
 from dataclasses import asdict
 
 import click
 
 from .._admin.batch_queries import BatchInfo
+from .._admin.polling import poll_intervals
 from .._queue import Queue
 from .app import Failure, main, open_queue, takes_database
 from .job_options import LIMIT
@@ -18,7 +20,7 @@ from .output import add_to_total, cut, format_time, plural, print_fields, print_
 __all__ = ["batches"]
 
 BATCH_ID = click.IntRange(1, 2**63 - 1)
-BAR, WATCH_PAUSE = 30, 0.5
+BAR_WIDTH = 30
 
 
 @main.group()
@@ -61,11 +63,12 @@ def show(id: int, watch: bool) -> None:
     queue = open_queue()
     batch = _find(queue, id)
     if watch and not batch.finished:
-        with click.progressbar(length=max(batch.total, 1), label=f"batch {id}", width=BAR, show_pos=True) as bar:
+        with click.progressbar(length=max(batch.total, 1), label=f"batch {id}", width=BAR_WIDTH, show_pos=True) as bar:
+            pauses = poll_intervals(math.inf)
             while not batch.finished:
                 bar.length = max(batch.total, 1)  # members may be added
                 bar.update(batch.total - batch.pending - bar.pos)
-                time.sleep(WATCH_PAUSE)
+                time.sleep(next(pauses))
                 batch = _find(queue, id)
             bar.update(batch.total - batch.pending - bar.pos)
     failed = ", ".join(map(str, batch.failed_ids[:10])) + (", …" if len(batch.failed_ids) > 10 else "")

@@ -12,6 +12,7 @@ from dataclasses import asdict
 import click
 
 from .._admin.job_queries import QueueStats, by_state
+from .._admin.report_cache import MAX_CACHE_SECONDS
 from .._admin.states import QUEUED
 from .._admin.workers import WorkerInfo
 from .._consumer.consumer import host_name
@@ -23,7 +24,6 @@ from .output import add_to_total, cut, format_age, format_time, plural, print_js
 
 MOST_BATCHES, MOST_RUNNING = 10, 20
 WATCH_PAUSE = 2.0
-MAX_WATCH_PAUSE = 60.0
 
 
 @main.command()
@@ -91,7 +91,7 @@ def _watch(queue: Queue, height: int) -> None:
     took = 0.0
     with suppress(KeyboardInterrupt):
         while True:
-            time.sleep(min(max(WATCH_PAUSE, 5 * took), MAX_WATCH_PAUSE))  # counting a long backlog must not keep the database busy
+            time.sleep(min(max(WATCH_PAUSE, 5 * took), MAX_CACHE_SECONDS))  # counting a long backlog must not keep the database busy
             began = time.monotonic()
             found = {worker.name: worker for worker in queue.workers() if worker.alive}
             for name, worker in found.items():

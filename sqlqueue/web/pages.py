@@ -16,7 +16,7 @@ from .._admin.failed_queries import count_failed, group_failed
 from .._admin.fair_keys import largest_backlogs
 from .._admin.job_queries import QueueStats, by_state, limited_stats, queue_stats
 from .._admin.search import MAX_ID
-from .._admin.shards import ask_shards
+from .._admin.shards import COUNT_TIME_LIMIT, ask_shards
 from .._admin.states import QUEUED
 from .._admin.workers import WorkerInfo
 from .._database import database_of
@@ -32,7 +32,6 @@ from .view import PAGE_SIZE, NotFound, Page, Rendering, View
 __all__ = ["PAGES", "shards_page"]
 
 FEW = 5
-SHARD_TIME_LIMIT = 2.5  # for each of two counts
 FALLBACK_COUNT_LIMIT = 10_000
 SORT_KEYS = ("run_p95", "run_median", "wait_p95", "wait_median", "runs", "failure_rate", "name")
 
@@ -102,7 +101,7 @@ def shards_page(view: View) -> Rendering:
 
     def count(name: str) -> dict[str, int]:
         shard = view.of_shard(name)
-        shard.time_limit = SHARD_TIME_LIMIT
+        shard.time_limit = COUNT_TIME_LIMIT
         alive = [worker for worker in shard.queue.workers() if worker.alive]
         queues = _queues(shard, shard.parts.database.now(), alive)["queues"]
         if shard.left_out:

@@ -308,7 +308,7 @@ def work(role: Role) -> int:
 
     logging.getLogger("sqlqueue").addFilter(partial(note_loss, journal))
     logging.getLogger("sqlqueue.jobs").addFilter(partial(note_return, journal))
-    maintenance.CLEANING = 3.0  # workers find what dead ones have left, many times in a storm
+    maintenance.CLEAN_EVERY = 3.0  # workers find what dead ones have left, many times in a storm
     queues = dict(zip(QUEUES, (4, 2, 1, 1), strict=True)) if int(role.name.rpartition("-")[2]) % 3 == 1 else QUEUES
     worker = Worker(queue, queues, concurrency=CONCURRENCY, lease=LEASE if role.may_die else LONG_LEASE)
     worker.name = role.name  # so that rows tell who had them

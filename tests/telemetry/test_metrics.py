@@ -239,7 +239,7 @@ def test_baggage_reaches_handlers_and_spans_name_their_queue(queue: Queue, caplo
 
 
 def test_gauges_count_large_tables_exactly(queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sqlqueue.prometheus.TIME_LIMIT", PATIENCE)
+    monkeypatch.setattr("sqlqueue.prometheus.COUNT_TIME_LIMIT", PATIENCE)
     fill(engine, queue, "jobs", 10_001)
     fill(engine, queue, "failed", 10_002)
     found = scraped(Metrics(queue))
@@ -252,7 +252,7 @@ def test_gauges_count_large_tables_exactly(queue: Queue, engine: Engine, monkeyp
 def test_a_count_that_takes_too_long_is_a_lower_bound_and_says_so(
     queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch, table: str
 ) -> None:
-    monkeypatch.setattr("sqlqueue.prometheus.TIME_LIMIT", 0)
+    monkeypatch.setattr("sqlqueue.prometheus.COUNT_TIME_LIMIT", 0)
     metrics = Metrics(queue)
     assert scraped(metrics)["sqlqueue_counts_exact",] == 1
     fill(engine, queue, table, 10_001)
@@ -263,7 +263,7 @@ def test_a_count_that_takes_too_long_is_a_lower_bound_and_says_so(
 
 @pytest.mark.databases("sqlite")
 def test_only_the_counts_of_large_queues_are_cached(queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sqlqueue.prometheus.TIME_LIMIT", PATIENCE)
+    monkeypatch.setattr("sqlqueue.prometheus.COUNT_TIME_LIMIT", PATIENCE)
     for name, value in {"CACHE_FROM": 0, "CACHE_FACTOR": 10**9, "MAX_CACHE_SECONDS": 3600}.items():
         monkeypatch.setattr(report_cache, name, value)
     metrics = Metrics(queue)

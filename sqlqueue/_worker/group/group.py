@@ -21,10 +21,10 @@ from .member import Member
 
 __all__ = ["Group", "GroupSettings"]
 
-TICK = 0.1
-MAX_TICK = 0.5  # after a longer one this process was suspended itself, probably along with its workers
+POLL_SECONDS = 0.1
+SUSPENDED_AFTER = 5 * POLL_SECONDS  # after a longer poll this process was suspended itself, probably along with its workers
 FIRST_BACKOFF, MAX_BACKOFF = 0.5, 30.0
-STABLE_SECONDS = 60.0  # a worker that has lived this long resets the backoff
+STABLE_SECONDS = 2 * MAX_BACKOFF  # a worker that has lived this long crashes less often than the backoff allows, and resets it
 WRONG_USAGE = 2
 
 
@@ -77,13 +77,13 @@ class Group:
             try:
                 while self._members or self._vacancies:
                     self._fill_vacancies()
-                    wait([member.process.channel.fileno() for member in self._members if not member.has_hung_up], TICK)
+                    wait([member.process.channel.fileno() for member in self._members if not member.has_hung_up], POLL_SECONDS)
                     self._main.sleep(0)
                     self._reload_if_changed()
                     now = time.monotonic()
                     if now >= stop_at:
                         self._stop("max time")
-                    self._poll(min(now - last, MAX_TICK))
+                    self._poll(min(now - last, SUSPENDED_AFTER))
                     last = now
             finally:
                 for member in self._members:

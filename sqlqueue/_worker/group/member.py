@@ -11,12 +11,13 @@ from collections.abc import Callable
 from ..._telemetry.logs import log
 from ...events import Event
 from ..child_process import ChildProcess
+from ..policy.shutdown import GRACE
 from ..stacks import summarize
 from .messages import Ended, Failed, Heartbeat, Shards, Stop
 
 __all__ = ["Member"]
 
-EXIT_SECONDS = 20.0  # for a worker to write its last outcomes and exit
+EXIT_SECONDS = 4 * GRACE  # a stopping worker waits for its last claim, its last outcomes, its event loop, and the threads of its jobs
 
 
 class Member:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 __all__ = ["GRACE", "Close", "HandBack", "Situation", "Wait", "check_interval", "decide"]
 
-GRACE = 5.0  # seconds that the database has for the last claim, and then for the last outcomes
+GRACE = 5.0  # seconds for each stage of a shutdown, such as the last claim and the last outcomes
 SHUTDOWN_POLL_SECONDS = 0.02  # the end of a job does not wake the supervising thread
 
 
