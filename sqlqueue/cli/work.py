@@ -25,9 +25,10 @@ from .._queue import Queue, parts_of
 from .._worker import Worker
 from .._worker.channel import Channel
 from .._worker.group.cores import usable_cores
-from .._worker.group.group import Group, GroupSettings
+from .._worker.group.group import Group
 from .._worker.group.messages import Failed, Shards
 from .._worker.group.reporter import Reporter
+from .._worker.worker import settings_of
 from ..events import Event
 from ._types import DURATION, MEBIBYTES, Parsed, choice
 from .app import Failure, Program, WrongUsage, main, open_whole_queue, split_list, takes_app, tell, user_code
@@ -228,10 +229,7 @@ def _exit_if_cut_short(exit_code: int) -> None:
 def _supervise(app: _Application, queue: Queue, options: dict[str, Any], processes: int, *, reload: bool, metrics_port: int | None) -> int:
     if os.name != "posix":
         raise WrongUsage("--processes, --reload and several shards need a POSIX system")
-    checked = Worker(queue, **options)
-    settings = GroupSettings(
-        processes, checked.lease, checked.max_time, checked.shutdown_timeout, reload, checked.stop_when_empty, queue.shards
-    )
+    settings = settings_of(Worker(queue, **options))
     listeners = parts_of(queue).listeners
     listeners.kinds = {}  # the application's own listeners are called in the workers
 
@@ -240,7 +238,8 @@ def _supervise(app: _Application, queue: Queue, options: dict[str, Any], process
             listener(event)
 
     with app.logging(), _serving_metrics(queue, metrics_port, has_children=True, runs_jobs=False):
-        group = Group(settings, partial(_work_in_group, app, options | {"max_time": None}, tuple(listeners.kinds)), count)
+        work = partial(_work_in_group, app, options | {"max_time": None}, tuple(listeners.kinds))
+        group = Group(settings, processes, queue.shards, work, count, reloads=reload)
         with _watching_files(group.reload) if reload else nullcontext():
             exit_code = group.run()
     if group.error is not None:

@@ -101,6 +101,9 @@ from sqlqueue._worker import Summary, change_listener, maintenance, outages, ste
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.claimer import Claimer
 from sqlqueue._worker.ended_jobs import EndedJobs
+from sqlqueue._worker.group import group as process_group
+from sqlqueue._worker.group import member as group_member
+from sqlqueue._worker.group import messages as group_messages
 from sqlqueue._worker.host import WorkerHost
 from sqlqueue._worker.isolation.loading import QueueLoader
 from sqlqueue._worker.lease_renewer import LeaseRenewer
@@ -230,6 +233,8 @@ __all__ = [
     "finder",
     "forks",
     "from_json",
+    "group_member",
+    "group_messages",
     "has_claimed",
     "has_v2",
     "has_v3",
@@ -259,6 +264,7 @@ __all__ = [
     "parsing",
     "parts_of",
     "pools",
+    "process_group",
     "quarantine_of",
     "register_worker",
     "registry_of",
@@ -276,6 +282,7 @@ __all__ = [
     "server_sessions",
     "services_for",
     "set_clock",
+    "settings_of",
     "settle_policy",
     "share_out",
     "shorten_lock_waits",

@@ -7,7 +7,6 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from multiprocessing.connection import wait
 from queue import SimpleQueue
@@ -17,9 +16,10 @@ from ...events import Event
 from ..channel import Channel
 from ..child_process import ChildProcess, describe_exit
 from ..main_thread import MainThread
+from ..settings import Settings
 from .member import Member
 
-__all__ = ["Group", "GroupSettings"]
+__all__ = ["Group"]
 
 POLL_SECONDS = 0.1
 SUSPENDED_AFTER = 5 * POLL_SECONDS  # after a longer poll this process was suspended itself, probably along with its workers
@@ -28,35 +28,33 @@ STABLE_SECONDS = 2 * MAX_BACKOFF  # a worker that has lived this long crashes le
 WRONG_USAGE = 2
 
 
-@dataclass(frozen=True, slots=True)
-class GroupSettings:
-    processes: int
-    lease: float
-    max_time: float | None
-    shutdown_timeout: float | None
-    reloads: bool
-    stops_when_empty: bool
-    shards: Sequence[str]
-    """Empty if there are none, or they are not known yet."""
-
-
 class Group:
     """
     Runs no jobs and never waits for the database, so it always reacts to signals.
 
     Args:
+        shards: empty if there are none, or they are not known yet.
         work: runs a worker with a `Reporter` for a shard or None, in a child process.
         on_event: called with the events that the workers forward.
     """
 
-    def __init__(self, settings: GroupSettings, work: Callable[[str | None, Channel], object], on_event: Callable[[Event], object]) -> None:
-        self._settings = settings
+    def __init__(
+        self,
+        settings: Settings,
+        processes: int,
+        shards: Sequence[str],
+        work: Callable[[str | None, Channel], object],
+        on_event: Callable[[Event], object],
+        *,
+        reloads: bool,
+    ) -> None:
+        self._settings, self._processes, self._reloads = settings, processes, reloads
         self._work = work
         self._on_event = on_event
         self._members: list[Member] = []
-        self._vacancies = [(0.0, 0, shard) for shard in settings.shards or (None,)] * settings.processes
-        """For each missing worker: when to start it, how many have crashed in a row in its place, and its shard."""
-        self._untried_shards = set(settings.shards)
+        self._vacancies = [(0.0, 0, shard) for shard in shards or (None,)] * processes
+        """For each missing worker: when to start it, how many of its predecessors have crashed in a row, and its shard."""
+        self._untried_shards = set(shards)
         """Those for which no worker has failed yet."""
         self._main = MainThread(self._stop)
         self._changes: SimpleQueue[str] = SimpleQueue()
@@ -67,7 +65,7 @@ class Group:
 
     def run(self) -> int:
         """
-        Supervise until all workers have ended for good. Returns the exit code.
+        Supervise until all workers have exited and none is to be replaced. Returns the exit code.
         """
         settings, last = self._settings, time.monotonic()
         stop_at = math.inf if settings.max_time is None else last + settings.max_time
@@ -141,7 +139,7 @@ class Group:
                 self._exit_code = self._exit_code or 1
         elif member.found_shards:
             if not self._knows_shards:
-                count, each = len(member.found_shards), self._settings.processes
+                count, each = len(member.found_shards), self._processes
                 log.info("the queue has shards: supervising %d worker processes in all, %d for each shard", count * each, each)
             self._knows_shards = True
             self._vacancies += [(0.0, 0, name) for name in member.found_shards]
@@ -152,12 +150,12 @@ class Group:
         elif member.was_asked_to_stop or (code == 0 and member.reason is not None):
             if member.reason != "empty":
                 self._vacancies.append((member.since + FIRST_BACKOFF, 0, shard))
-        elif self._settings.reloads and code == WRONG_USAGE and not member.has_started:
+        elif self._reloads and code == WRONG_USAGE and not member.has_started:
             log.error("%s; waiting for a file to change", what)
             self._vacancies.append((math.inf, 0, shard))
-        elif shard is not None and self._settings.stops_when_empty and not member.has_started:  # the others finish their work
+        elif shard is not None and self._settings.stop_when_empty and not member.has_started:  # the others finish their work
             self.error, self._exit_code = f"shard {shard}: {member.error}" if member.error else what, max(code, 1)
-        elif self._has_started or self._settings.reloads or self._others_may_start(shard):
+        elif self._has_started or self._reloads or self._others_may_start(shard):
             self._back_off(what, member.crashes if time.monotonic() - member.since < STABLE_SECONDS else 0, shard)
         else:  # a wrong setting: fail as a single worker would
             self.error, self._exit_code = member.error or what, max(code, 1)

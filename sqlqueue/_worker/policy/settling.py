@@ -11,7 +11,7 @@ from typing import NamedTuple
 __all__ = ["Fold", "Settle", "SettlePolicy", "Settled", "Wait", "may_hand_over"]
 
 MAX_GROUP_SIZE = 500  # the ids of one statement
-PACE = 0.02  # the least seconds from one group to the next
+MIN_SETTLE_INTERVAL = 0.02  # seconds from one group to the next
 GATHER_SECONDS = 0.001  # for which a group that is not paced waits for the other running jobs
 RETRY_PAUSE = 0.1
 FOLD_AFTER = 0.05  # seconds from the end of a member until its batch is folded, if no other member ends here meanwhile
@@ -47,7 +47,7 @@ class Fold:
 class Wait:
     until: float
     wake_at: int
-    """Or until so many jobs have ended."""
+    """Or until this many jobs have ended."""
 
 
 class SettlePolicy:
@@ -81,7 +81,7 @@ class SettlePolicy:
 
     def observe(self, now: float, settled: Settled) -> None:
         self._is_urgent = settled.has_successors
-        self._not_before = self._began + (0.0 if settled.has_successors else PACE)
+        self._not_before = self._began + (0.0 if settled.has_successors else MIN_SETTLE_INTERVAL)
         self._retry_at = now + RETRY_PAUSE if settled.blocked else math.inf
         if settled.has_members:
             # While members end here all the time, none is the last one, and nobody waits for the count. A failure may stop its batch.

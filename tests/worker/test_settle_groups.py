@@ -1,0 +1,43 @@
+"""
+What each pause of the settler saves, in statements.
+"""
+
+from __future__ import annotations
+
+import pytest
+import sqlalchemy as sa
+
+from sqlqueue import batch
+from tests.support.internals import own_database, settle_policy
+from tests.support.stepped import SteppedWorker
+
+JOBS = 100
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(
+    ("pause", "kind", "seconds"),
+    [("MIN_SETTLE_INTERVAL", "plain", 0.004), ("GATHER_SECONDS", "ordered", 0.0002), ("FOLD_AFTER", "batch", 0.004)],
+)
+def test_short_jobs_need_far_more_statements_without_the_pause(queue, monkeypatch, pause, kind, seconds):
+    workers, sent = [], []
+    job = queue.job(name="job")(lambda: workers[-1].advance(seconds))
+    sa.event.listen(own_database(queue).engine, "before_cursor_execute", lambda *arguments: sent.append(None))
+
+    def statements():
+        jobs = [job.options(ordered_by=str(number % 8) if kind == "ordered" else None).bind() for number in range(JOBS)]
+        with queue.begin() as session:
+            if kind == "batch":
+                batch(jobs).push(session)
+            else:
+                queue.push_many(session, jobs)
+        with SteppedWorker(queue, concurrency=1) as worker:
+            workers.append(worker)
+            worker.stalled.add("maintenance")
+            sent.clear()
+            worker.run_until(lambda: worker.counts["done"] == JOBS)
+            return len(sent)
+
+    with_pause = statements()
+    monkeypatch.setattr(settle_policy, pause, 0)
+    assert statements() > 1.5 * with_pause
