@@ -26,7 +26,7 @@ from ._admin.job_queries import QueueStats, oldest_unfinished, queue_stats
 from ._admin.missing_keys import count_waiting_for_keys
 from ._admin.report_cache import Cache
 from ._admin.shards import COUNT_TIME_LIMIT, ask_shards
-from ._database.connections.reporting import OutOfTime, reporting
+from ._database.connections.reporting import reporting
 from ._jobs.registry import Registry
 from ._queue import Queue, parts_of
 from .errors import SqlQueueError
@@ -56,7 +56,7 @@ STATUSES: Mapping[type[FinalEvent], str] = {
 }
 COUNTED_TO = 10_000  # at each scrape. Larger counts are cached
 MAX_REMEMBERED_QUEUES = 1000
-SECONDS = (0.005, 0.025, 0.1, 0.5, 1, 5, 15, 60, 300, 1800)
+RUN_SECONDS_BUCKETS = (0.005, 0.025, 0.1, 0.5, 1, 5, 15, 60, 300, 1800)
 
 
 class Metrics:
@@ -78,7 +78,9 @@ class Metrics:
         shards = parts.shards or ({} if parts.database.shard is None else {parts.database.shard: queue})
         label = ["shard"] if shards else []
         runs = Counter("sqlqueue_runs", "Ended runs. Lost ones ended after their lease.", ["name", "status", *label], registry=None)
-        seconds = Histogram("sqlqueue_run_seconds", "How long handlers have run.", ["name", *label], registry=None, buckets=SECONDS)
+        seconds = Histogram(
+            "sqlqueue_run_seconds", "How long handlers have run.", ["name", *label], registry=None, buckets=RUN_SECONDS_BUCKETS
+        )
         errors = Counter("sqlqueue_settlement_errors", "Failed tries at writing the outcome of a job.", label, registry=self.registry)
 
         def on(kind: type[Event], count: Callable[..., object]) -> None:
@@ -225,16 +227,9 @@ class _Queues(Collector):
 
     def _count_all(self, key: Hashable, count: Callable[[Connection], T]) -> T | None:
         """
-        None if it takes too long. That is cached as well.
+        None if it takes too long.
         """
-
-        def or_none() -> T | None:
-            try:
-                return reporting(self._database.read, COUNT_TIME_LIMIT)(count)
-            except OutOfTime:
-                return None
-
-        return self._cache.get(key, or_none)[0]
+        return self._cache.get(key, lambda: reporting(self._database.read, COUNT_TIME_LIMIT)(count))[0]
 
     def _oldest_messages(self) -> Iterator[tuple[str, datetime | None]]:
         """

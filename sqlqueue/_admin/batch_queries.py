@@ -15,7 +15,7 @@ from .._workflows.counts import Change
 __all__ = ["BatchInfo", "get_batch", "list_batches"]
 
 
-MOST_FAILED_IDS = 1000
+MAX_FAILED_IDS = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class BatchInfo:
     pending: int
     """How many of them have not ended."""
     failed: int
-    """How many have failed for good. Retried ones count as pending."""
+    """How many have failed permanently. Retried ones count as pending."""
     skipped: int
     """How many have not run, because the batch was cancelled or stopped, or their queue was cleared."""
     failed_ids: tuple[int, ...]
@@ -80,7 +80,7 @@ def list_batches(connection: sa.Connection, tables: Tables, *where: sa.ColumnEle
     found = []
     for row in connection.execute(sa.select(*own, *unfolded).where(*where).order_by(batches.id.desc()).limit(limit)).all():
         counts = {name: getattr(row, name) + int(getattr(row, f"more_{name}")) for name in Change._fields}
-        query = sa.select(failed.id).where(failed.batch_id == row.id).order_by(failed.id).limit(MOST_FAILED_IDS)
+        query = sa.select(failed.id).where(failed.batch_id == row.id).order_by(failed.id).limit(MAX_FAILED_IDS)
         ids = connection.scalars(query).all() if counts["failed"] else ()
         flags = {"cancelled": row.cancelled_at is not None, "succeeded": row.succeeded_at is not None}
         finished_at = None if counts["pending"] else row.finished_at

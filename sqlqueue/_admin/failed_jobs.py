@@ -1,5 +1,5 @@
 """
-`queue.failed`: the jobs that ended for good without being done.
+`queue.failed`: the jobs that have failed permanently or were cancelled.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from .._telemetry.logs import log
 from ..errors import OptionError
 from . import failed_queries as driver
 from .failed_queries import FailedGroup, FailedJob
-from .search import JobFilter
+from .search import MAX_ID, JobFilter
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 __all__ = ["FailedFilters", "FailedJobs"]
 
 Ids = int | Iterable[int]
-LARGEST_ID = 2**63 - 1  # no job has a larger one, and some drivers fail over it
 MIN_RATE = 1 / (366 * 86_400)  # far below it, time.sleep overflows
 
 
@@ -48,7 +47,7 @@ class FailedFilters(TypedDict, total=False):
     error: str | None
     """A part of the error's class or message."""
     error_class: str | None
-    """Exactly this class. An empty text for jobs without one."""
+    """Exactly this class. An empty string for jobs without one."""
     fair_by: str | None
 
 
@@ -112,7 +111,7 @@ class FailedJobs:
         push. It holds its unique key again only if no other job has taken it meanwhile.
 
         Args:
-            rate: at most so many a second, for a partner that has just come back.
+            rate: at most this many a second, for a service that has just recovered.
             skip_cancelled: leave cancelled jobs among the failed ones, also if `id` names them.
 
         Raises:
@@ -141,13 +140,8 @@ class FailedJobs:
             OptionError: not exactly one of `id`, filters and `all`; or `error` is empty.
         """
         if filters.get("error") == "":  # such as an unset shell variable
-            raise OptionError("error is empty and would match nearly every failed job: give a text, or ask for all of them")
-        forgotten = 0
-        for group in self._selected(id, all, filters):
-            forgotten += self._database.write(
-                lambda connection, group=group: forget_failed(connection, self._tables, group)  # type: ignore[misc]
-            )
-        return forgotten
+            raise OptionError("error is empty and would match nearly every failed job: give a string, or ask for all of them")
+        return sum(self._database.write(partial(forget_failed, tables=self._tables, ids=ids)) for ids in self._selected(id, all, filters))
 
     def _matching(self, filters: FailedFilters) -> driver.Conditions:
         known = FailedFilters.__annotations__
@@ -172,9 +166,7 @@ class FailedJobs:
 
     def _by_filter(self, where: driver.Conditions) -> Iterator[Sequence[int]]:
         above = 0
-        while group := self._database.read(
-            lambda connection, above=above: driver.select_failed(connection, self._tables, where, above=above)  # type: ignore[misc]
-        ):
+        while group := self._database.read(partial(driver.select_failed, tables=self._tables, where=where, above=above)):
             yield group
             above = group[-1]
 
@@ -187,4 +179,4 @@ def _existing(id: Any) -> Sequence[int]:
     for number in ids:
         if type(number) is not int:
             raise OptionError(f"id must be an integer or several, got {type(number).__name__}")
-    return sorted(number for number in ids if 0 < number <= LARGEST_ID)
+    return sorted(number for number in ids if 0 < number <= MAX_ID)

@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 import sqlalchemy as sa
 
 from .._arguments.serialization import from_json, to_json
-from .._database import in_groups
+from .._database import MAX_IDS_PER_STATEMENT, in_groups
 from .._database.schema import Query, Tables, built_once
 from .._jobs.failure import Reason
 from .._jobs.own_headers import without_own_headers
@@ -29,8 +29,6 @@ __all__ = [
     "list_failed",
     "select_failed",
 ]
-
-GROUP = 500
 
 Conditions: TypeAlias = Sequence[sa.ColumnElement[bool]]
 
@@ -120,7 +118,7 @@ def select_failed(connection: sa.Connection, tables: Tables, where: Conditions, 
     The next ids above `above`, in id order, a group at a time.
     """
     failed = tables.failed.c
-    return list(connection.scalars(sa.select(failed.id).where(failed.id > above, *where).order_by(failed.id).limit(GROUP)))
+    return list(connection.scalars(sa.select(failed.id).where(failed.id > above, *where).order_by(failed.id).limit(MAX_IDS_PER_STATEMENT)))
 
 
 def cancelled_among(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> set[int]:

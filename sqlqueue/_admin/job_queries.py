@@ -19,7 +19,6 @@ from .records import JobRecord
 from .states import in_state
 
 __all__ = [
-    "GROUP",
     "JobInfo",
     "QueueStats",
     "by_state",
@@ -31,8 +30,6 @@ __all__ = [
     "oldest_unfinished",
     "queue_stats",
 ]
-
-GROUP = 500
 
 
 @dataclass(frozen=True, slots=True)

@@ -59,7 +59,7 @@ class Reencrypted:
     unknown_jobs: set[str] = field(default_factory=set)
     """Without their code it is not known which of their plain arguments are sensitive."""
     plain_unique_keys: int = 0
-    """Of sensitive jobs, from before encryption."""
+    """Values of sensitive jobs that were stored before encryption was turned on."""
     old_keys: list[KeyUse] = field(default_factory=list)
 
 
@@ -73,14 +73,14 @@ def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
     if not registry.keyring:
         raise NotConfigured("the queue has no encryption_keys")
     tables, report = database.tables, Reencrypted()
-    places = database.read(partial(encrypted_columns, tables=tables))
+    encrypted = database.read(partial(encrypted_columns, tables=tables))
     for _ in range(MAX_PASSES):  # a job may move to a table, or a part of one, that has been read
         report = Reencrypted(before := report.rewritten)
-        for columns in places:
+        for columns in encrypted:
             _Rewriter(database, registry, report, columns).run()
         if report.rewritten == before and not report.busy:
             break
-    report.old_keys = [database.read(partial(_count, tables=tables, places=places, id=id)) for id in registry.keyring.ids[1:]]
+    report.old_keys = [database.read(partial(_count, tables=tables, encrypted=encrypted, id=id)) for id in registry.keyring.ids[1:]]
     if names := [job.name for job in registry.jobs() if job.signature.sensitive]:
         plain = sa.or_(*(tables.keys.c.key.startswith(f"unique:{name}/arguments:", autoescape=True) for name in names))
         report.plain_unique_keys = database.read(lambda connection: connection.execute(_held(tables).where(plain)).scalar_one())
@@ -99,11 +99,11 @@ def encrypted_columns(connection: sa.Connection, tables: Tables) -> list[Sequenc
     ]
 
 
-def _count(connection: sa.Connection, tables: Tables, places: Sequence[Sequence[sa.Column[Any]]], id: str) -> KeyUse:
+def _count(connection: sa.Connection, tables: Tables, encrypted: Sequence[Sequence[sa.Column[Any]]], id: str) -> KeyUse:
     """
     One statement sees all tables at one moment, so it misses no job that moves between them.
     """
-    rows = [sa.select(sa.func.count()).where(sa.or_(*(column.contains(f"{id}:") for column in columns))) for columns in places]
+    rows = [sa.select(sa.func.count()).where(sa.or_(*(column.contains(f"{id}:") for column in columns))) for columns in encrypted]
     keys = _held(tables).where(tables.keys.c.key.startswith(f"{KEYED_PREFIX}{id}:"))
     *counts, unique_keys = connection.execute(sa.select(*(query.scalar_subquery() for query in (*rows, keys)))).one()
     return KeyUse(id, sum(counts), unique_keys)

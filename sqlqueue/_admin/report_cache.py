@@ -10,7 +10,9 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-__all__ = ["MAX_CACHE_SECONDS", "Cache"]
+from .._database.connections.reporting import OutOfTime
+
+__all__ = ["MAX_CACHE_SECONDS", "Cache", "unless_out_of_time"]
 
 T = TypeVar("T")
 CACHE_FROM = 0.25  # seconds that a count has to take before it is cached
@@ -35,9 +37,9 @@ class Cache:
         self._guard = threading.Lock()
         self._entries: dict[Hashable, _Entry] = {}
 
-    def get(self, key: Hashable, compute: Callable[[], T]) -> tuple[T, float]:
+    def get(self, key: Hashable, compute: Callable[[], T]) -> tuple[T | None, float]:
         """
-        Returns the value and its age in seconds.
+        Returns the value and its age in seconds. The value is None if it has run into its time limit, which is cached as well.
         """
         with self._guard:
             entry = self._entries[key] = self._entries.pop(key, _Entry())
@@ -46,7 +48,7 @@ class Cache:
         with entry.lock:
             if (began := time.monotonic()) < entry.expires_at:
                 return entry.value, began - entry.computed_at
-            entry.value, entry.computed_at = compute(), began
+            entry.value, entry.computed_at = unless_out_of_time(compute), began
             if (took := time.monotonic() - began) >= CACHE_FROM:
                 entry.expires_at = began + took + min(CACHE_FACTOR * took, MAX_CACHE_SECONDS)
             return entry.value, 0.0
@@ -54,3 +56,10 @@ class Cache:
     def clear(self) -> None:
         with self._guard:
             self._entries.clear()
+
+
+def unless_out_of_time(compute: Callable[[], T]) -> T | None:
+    try:
+        return compute()
+    except OutOfTime:
+        return None

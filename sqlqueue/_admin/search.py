@@ -35,7 +35,7 @@ from .states import FINISHED, QUEUED_FILTERS, check_state, in_state, is_kept, st
 
 __all__ = ["MAX_ID", "JobFilter", "Search"]
 
-MAX_ID = 2**63 - 1
+MAX_ID = 2**63 - 1  # some drivers raise for a larger one
 MAX_ROWS_PER_READ = 500
 MAX_PROBED_LANES = 100
 MAX_PROBED_JOBS = 900  # from 1,000 values on, MariaDB turns IN into a table scan
@@ -76,7 +76,7 @@ class JobFilter:
             if (value := getattr(self, name)) is not None:
                 check(value, name)
         if isinstance(self.key, str) and self.name is None:
-            raise OptionError("key: a text is a key of one job, so give its name as well; or Key(…) for a key that jobs share")
+            raise OptionError("key: a string is a key of one job, so give its name as well; or Key(…) for a key that jobs share")
         if SURROGATE.search(str(self.key.text if isinstance(self.key, Key) else self.key)):
             raise OptionError("key must be valid UTF-8")
 

@@ -13,6 +13,7 @@ import sqlalchemy as sa
 
 from .._database import after, database_of, now, queue_list
 from .._database.controls import TROUBLE, remove_control, set_control
+from .._database.expressions import microseconds
 from .._database.schema import Tables, built_once
 from .._version import __version__
 
@@ -153,7 +154,7 @@ def _alive(tables: Tables) -> sa.ColumnElement[bool]:
 
 
 def _ago(seconds: float) -> sa.ColumnElement[datetime]:
-    return after(sa.literal(-int(seconds * 1_000_000), sa.BigInteger()))
+    return after(sa.literal(-microseconds(seconds), sa.BigInteger()))
 
 
 @built_once

@@ -140,10 +140,10 @@ def set_seen(connection: sa.Connection, tables: Tables, schedules: Sequence[Sche
     Say when these rules were last in the code of a running worker. Without `wait` it passes over locked rows.
     """
     table = tables.schedules
-    if not (schedules := [one for one in schedules if wait or lock_row(connection, table, one.name)]):
+    if not (schedules := [schedule for schedule in schedules if wait or lock_row(connection, table, schedule.name)]):
         return
     statement = sa.update(table).where(table.c.name == sa.bindparam("schedule"), table.c.rule == sa.bindparam("text"))
-    rows = [{"schedule": one.name, "text": one.rule.text} for one in sorted(schedules, key=lambda one: one.name)]
+    rows = [{"schedule": schedule.name, "text": schedule.rule.text} for schedule in sorted(schedules, key=lambda schedule: schedule.name)]
     connection.execute(statement.values(seen_at=moment), rows)
 
 

@@ -142,10 +142,10 @@ def _cron(expression: str, zone: tzinfo) -> Rule:
 
 def _explain(expression: str) -> str:
     fields = expression.split()
-    for place, count in zip(range(len(fields) - 4, -1, -1), (24, 60, 60), strict=False):
-        start, _, step = fields[place].partition("/")
+    for index, count in zip(range(len(fields) - 4, -1, -1), (24, 60, 60), strict=False):
+        start, _, step = fields[index].partition("/")
         if start in ("*", "0") and step.isdigit() and count % int(step):  # cronsim would call */90 "every 90th minute"
-            fields[place] = ",".join(map(str, range(0, count, int(step))))
+            fields[index] = ",".join(map(str, range(0, count, int(step))))
     try:
         return CronSim(" ".join(fields), EPOCH).explain()
     except Exception:  # it runs some expressions that it cannot explain
@@ -160,6 +160,6 @@ def _interval(every: object) -> Rule:
     def next_after(moment: datetime) -> datetime:
         return EPOCH + ((moment - EPOCH) // interval + 1) * interval
 
-    size, unit = next((one for one in ((86_400, "day"), (3600, "hour"), (60, "minute")) if length % one[0] == 0), (1, "second"))
+    size, unit = next((pair for pair in ((86_400, "day"), (3600, "hour"), (60, "minute")) if length % pair[0] == 0), (1, "second"))
     number = f"{length:g}" if float(f"{length:g}") == length else f"{length:.15g}"  # the spelling of release 0.2, unless it rounds
     return Rule(f"every {number} s", f"Every {unit}" if length == size else f"Every {length / size:.15g} {unit}s", next_after)

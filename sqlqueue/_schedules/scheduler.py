@@ -30,7 +30,7 @@ __all__ = ["Scheduler"]
 T = TypeVar("T")
 
 CONFIRM_EVERY = LIVE / 4  # so that a rule outlasts a few failed confirmations
-HANDOVER = timedelta(seconds=5)
+HANDOVER_TIME = timedelta(seconds=5)
 """After a worker has stopped, the others with its rule have this long to confirm it."""
 
 
@@ -107,16 +107,16 @@ class Scheduler:
         Let this worker's rules expire in a few seconds. Workers of release 0.2 understand that, too.
         """
         if schedules := list(self._declared.by_name.values()):
-            seen_at = (moment or self._database.now()) - LIVE + HANDOVER
+            seen_at = (moment or self._database.now()) - LIVE + HANDOVER_TIME
             self._database.write(lambda connection: set_seen(connection, self._tables, schedules, seen_at, wait=True))
 
     def _run_declared(self, schedules: Sequence[Schedule], moment: datetime | None) -> None:
-        def look(connection: sa.Connection) -> tuple[datetime, dict[str, sa.Row[Any]]]:
+        def read_rows(connection: sa.Connection) -> tuple[datetime, dict[str, sa.Row[Any]]]:
             return moment or read_clock(connection), {row.name: row for row in connection.execute(sa.select(self._tables.schedules))}
 
-        present, rows = self._database.read(look)
-        ours = [one for one in schedules if one.name in rows and rows[one.name].rule == one.rule.text]
-        if stale := [one for one in ours if present - rows[one.name].seen_at > CONFIRM_EVERY]:
+        present, rows = self._database.read(read_rows)
+        ours = [schedule for schedule in schedules if schedule.name in rows and rows[schedule.name].rule == schedule.rule.text]
+        if stale := [schedule for schedule in ours if present - rows[schedule.name].seen_at > CONFIRM_EVERY]:
             self._database.write(lambda connection: set_seen(connection, self._tables, stale, present, wait=False))
         jobs = cache(self._declared.jobs)
         for schedule in schedules:

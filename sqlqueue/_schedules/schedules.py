@@ -1,5 +1,5 @@
 """
-`queue.schedules`: make schedules at run time, look at them and steer them.
+`queue.schedules`: create schedules at run time, and list, pause and run them.
 """
 
 from __future__ import annotations
@@ -140,7 +140,7 @@ class Schedules:
         if not _is_name(name):
             return None
         declared, stored = self._read(lambda query: query.where(self._tables.stored_schedules.c.name == name))
-        return next((one for one in (*declared, *stored) if one.name == name), None)
+        return next((info for info in (*declared, *stored) if info.name == name), None)
 
     async def get_async(self, name: str) -> ScheduleInfo | None:
         """
@@ -155,8 +155,8 @@ class Schedules:
         Args:
             search: only those with this in their name, in any letter case.
             failing: only those that cannot push.
-            limit: at most so many.
-            offset: leave out so many at the start.
+            limit: return at most this many.
+            offset: skip this many at the start.
         """
         check_integer(offset, "offset", least=0, most=MAX_LIMIT)
         count = MAX_LIMIT if limit is None else check_integer(limit, "limit", most=MAX_LIMIT)
@@ -167,8 +167,8 @@ class Schedules:
         wanted += [columns.error.is_not(None)] if failing else []
 
         def read(connection: sa.Connection) -> builtins.list[ScheduleInfo]:
-            declared = sorted(list_declared(connection, self._tables), key=lambda one: one.name)
-            declared = [one for one in declared if search.lower() in one.name.lower() and (one.error or not failing)]
+            declared = sorted(list_declared(connection, self._tables), key=lambda info: info.name)
+            declared = [info for info in declared if search.lower() in info.name.lower() and (info.error or not failing)]
             first, skipped = declared[offset : offset + count], max(offset - len(declared), 0)
             return first + list_stored(
                 connection,
@@ -187,7 +187,7 @@ class Schedules:
         declared, stored = self._read(
             lambda query: query.where(~columns.paused, columns.error.is_(None)).order_by(columns.available_at).limit(limit)
         )
-        return sorted((one for one in (*declared, *stored) if one.state == "active"), key=lambda one: one.next_at)[:limit]
+        return sorted((info for info in (*declared, *stored) if info.state == "active"), key=lambda info: info.next_at)[:limit]
 
     def pause(self, name: str) -> bool:
         """

@@ -49,7 +49,7 @@ __all__ = [
 ]
 
 GROUP_SIZE = 500
-RETRY_AFTER_LOCK = timedelta(seconds=0.5)  # at the workers' next look
+RETRY_AFTER_LOCK = timedelta(seconds=0.5)  # at the workers' next poll
 MAX_BYTES = 256 * 1024
 TRACE_HEADERS = ("traceparent", "tracestate", "sentry-trace")
 """Not stored: every future run would join the trace of the request that made the schedule."""

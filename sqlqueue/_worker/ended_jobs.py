@@ -32,7 +32,7 @@ class EndedJobs:
 
     def wake_at(self, count: float) -> None:
         """
-        Set the wakeup when so many jobs are here.
+        Set the wakeup when this many jobs have ended.
         """
         self._wake_at = count
 

@@ -1,5 +1,5 @@
 """
-The place of the current directory in `sys.path`: after the standard library, and before installed packages.
+The position of the current directory in `sys.path`: after the standard library, and before installed packages.
 """
 
 from __future__ import annotations

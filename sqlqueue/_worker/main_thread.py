@@ -36,7 +36,7 @@ class MainThread:
     def owning_process(self, watchdog: float | None = None) -> Iterator[None]:
         """
         Args:
-            watchdog: print all stacks and exit 1 if `sleep` is not called for so many seconds, because a handler holds the GIL.
+            watchdog: print all stacks and exit 1 if `sleep` is not called for this many seconds, because a handler holds the GIL.
         """
         self._watchdog = watchdog if threading.current_thread() is threading.main_thread() else None
         with in_main_thread(self._signals):

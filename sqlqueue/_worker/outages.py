@@ -40,7 +40,7 @@ class OutageMonitor:
     def __init__(self, patience: float, clock: Callable[[], float]) -> None:
         self._clock = clock
         self.patience = patience
-        """Seconds that a database may be away before the worker ends; infinite for a worker inside another program."""
+        """Seconds that a database may be unreachable before the worker ends; infinite for a worker inside another program."""
         self.lacks_connections = False
         """The worker or a job could not connect. The listener resets it."""
         self._failing_since: float | None = None
@@ -97,7 +97,7 @@ class OutageMonitor:
 
     def _current_failures(self) -> dict[Duty, _Failure]:
         now, asking = self._clock(), {duty for duty, _ in list(self._asking.values())}
-        return {duty: one for duty, one in dict(self._failures).items() if duty in asking or now - one.last <= RETRIED_WITHIN}
+        return {duty: found for duty, found in dict(self._failures).items() if duty in asking or now - found.last <= RETRIED_WITHIN}
 
     def limit_patience(self) -> None:
         """
@@ -111,7 +111,7 @@ class OutageMonitor:
         A statement or a check has failed: log it, and let the caller try again.
 
         Raises:
-            UnusableDatabase: to try again does not help, or no statement has succeeded for too long.
+            UnusableDatabase: retrying cannot help, or no statement has succeeded for too long.
         """
         now = self._clock()
         self.lacks_connections |= is_lack_of_connection(error)
@@ -132,7 +132,7 @@ class OutageMonitor:
 
     def check(self) -> None:
         """
-        Log lasting trouble, and look whether threads have been waiting for an answer for too long. Sends nothing to the database.
+        Log lasting trouble, and check whether threads have been waiting for an answer for too long. Sends nothing to the database.
 
         Raises:
             UnusableDatabase: no thread has had an answer for too long.

@@ -51,7 +51,7 @@ class Services:
     deadline. Whoever calls those and serves `slots` is the worker: the supervisor's threads, `queue.drain()`, or a simulation.
 
     Args:
-        patience: seconds for which the database may be away at the start.
+        patience: seconds for which the database may be unreachable at the start.
         restart: called when an operator asks for one. By default the worker stops.
     """
 

@@ -1,5 +1,5 @@
 """
-Settings of the process while a worker runs in its main thread: signal handlers, the garbage collector, the turns of threads.
+Settings of the process while a worker runs in its main thread: signal handlers, the garbage collector, the GIL's switch interval.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def in_main_thread(signals: SimpleQueue[int | None]) -> Iterator[None]:
         # of a worker with short jobs.
         gc.freeze()
     if switches:
-        # A claim and a settlement wait for three answers of the database each. At 5 ms for a turn of each thread that runs a handler, two
+        # A claim and a settlement wait for three answers of the database each. If each handler thread holds the GIL for 5 ms, two
         # workers with short jobs starve while their slots are busy.
         sys.setswitchinterval(SWITCH_INTERVAL)
     numbers = [getattr(signal, name) for name in NAMES if hasattr(signal, name)]

@@ -87,7 +87,7 @@ class Slots:
 
     def wake_at(self, busy: int) -> None:
         """
-        Set the wakeup once, when so few jobs are left.
+        Set the wakeup once, when `busy` has dropped to this number.
         """
         self._wake_at = busy
 

@@ -41,5 +41,7 @@ def summarize(dump: str) -> str:
     """
     The same in one line, for the log.
     """
-    stacks = (" < ".join(f"{one.function} ({one.file}:{one.line})" for one in frames[:MAX_FRAMES]) for frames in handler_stacks(dump))
-    return "; and at ".join(dict.fromkeys(stacks)) or "an unknown place"
+    stacks = (
+        " < ".join(f"{frame.function} ({frame.file}:{frame.line})" for frame in frames[:MAX_FRAMES]) for frames in handler_stacks(dump)
+    )
+    return "; and at ".join(dict.fromkeys(stacks)) or "an unknown location"

@@ -106,7 +106,7 @@ def check_named_shards(registry: Registry, declared: DeclaredSchedules, shards: 
             raise OptionError(f"shard: schedule {name} names a shard that the queue does not have")
     for job in registry.jobs() if shards else ():
         if (target := registry.code(job.name).on_failure) is not None:
-            own, its = (registry.push_options(one.name, NO_PUSH_OPTIONS).shard for one in (job, target))
+            own, its = (registry.push_options(declared.name, NO_PUSH_OPTIONS).shard for declared in (job, target))
             if its not in (None, own):
                 raise OptionError(
                     f"{job.name}: on_failure is {target.name}, which names shard {its}, but is pushed on the shard of the failed job. "

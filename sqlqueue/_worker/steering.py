@@ -35,7 +35,7 @@ class Steering:
     _wake: Callable[[], object]
     _has_children: Callable[[], bool]
     _asked: str | None = None
-    _has_looked: bool = False
+    _has_polled: bool = False
 
     def run(self) -> float | None:
         """
@@ -46,9 +46,9 @@ class Steering:
         if self._finder.pause(paused := paused_queues(controls)):
             self._wake()
         self._in_flight.cancel({(int(name.removeprefix(CANCEL)), token) for name, token in controls.items() if name.startswith(CANCEL)})
-        if self._has_looked and controls.get(RESTART) != self._asked:
+        if self._has_polled and controls.get(RESTART) != self._asked:
             self._restart()
-        self._asked, self._has_looked = controls.get(RESTART), True
+        self._asked, self._has_polled = controls.get(RESTART), True
         # A job can wait for long even after it has got a slot: for a pooled connection, or for the lifespan.
         jobs = self._in_flight.running()
         batches = {held.delivery.batch for held in jobs if held.delivery.batch is not None}

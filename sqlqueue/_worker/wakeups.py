@@ -34,7 +34,7 @@ class Wakeup:
 
 class SocketWakeup(Wakeup):
     """
-    One that a thread can sleep on. A socket, as the claimer waits for one of the database's at the same time.
+    A wakeup that a thread can block on. It is a socket, because the claimer also waits on a database connection.
     """
 
     def __init__(self) -> None:

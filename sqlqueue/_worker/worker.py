@@ -87,9 +87,9 @@ class Worker:
             so it is at least `concurrency`. The default is 100.
         lease: how long a claim lasts, in seconds or as a timedelta. The worker renews it while the job runs.
         stop_when_empty: stop when no job is due and none runs here.
-        max_jobs: stop after so many jobs.
-        max_time: stop claiming after so many seconds.
-        max_memory: stop when the process uses more than so many MiB.
+        max_jobs: stop after this many jobs.
+        max_time: stop claiming after this many seconds.
+        max_memory: stop when the process uses more than this many MiB.
         wait_for_database: how many seconds `run()` waits for the database at the start.
         shutdown_timeout: how many seconds running jobs have to finish after a signal or `stop()`. Then they are returned to the queue, due
             in 5 s, and have used no attempt. Async handlers are cancelled. Without it the worker waits as long as they take.
@@ -102,7 +102,7 @@ class Worker:
             attempt, and runs again when its lease ends. In the main thread, `run()` also ends the process with exit code 1 when a
             handler has held the GIL for longer than the lease.
         isolated: run every handler in a child process, except for chunked ones and jobs with `isolated=False`.
-        max_child_memory: replace a child process that uses more than so many MiB after a job. The default is `max_memory`.
+        max_child_memory: replace a child process that uses more than this many MiB after a job. The default is `max_memory`.
         queue_factory: a top-level function that returns the configured queue in a child process. Needed for isolated jobs if importing
             their modules does not set the queue up.
 
@@ -181,7 +181,7 @@ class Worker:
         Run jobs until a limit, a signal or `stop()`. Returns the exit code: 0, or 1 if running jobs were returned to the queue.
 
         In the main thread it catches SIGTERM, SIGINT and SIGQUIT. It also keeps the garbage collector away from objects that exist already,
-        and lets threads take shorter turns (`sys.setswitchinterval`). After a 1 some handlers are still running in their threads. End the
+        and lowers the GIL's switch interval (`sys.setswitchinterval`). After a 1 some handlers are still running in their threads. End the
         process with `os._exit`, which does not wait for them.
 
         Raises:
@@ -360,5 +360,5 @@ def _async_count(given: int | None, concurrency: int) -> int:
     if given is None:
         return max(DEFAULT_ASYNC, concurrency)
     if check_integer(given, "async_concurrency", most=MAX_ASYNC) < concurrency:
-        raise OptionError(f"async_concurrency must be at least the concurrency, {concurrency}: async jobs may take all places")
+        raise OptionError(f"async_concurrency must be at least the concurrency, {concurrency}: async jobs may take all slots")
     return given

@@ -267,7 +267,7 @@ def setting(name: str) -> tuple[str, str] | None:
         settings = tomllib.loads(path.read_text(encoding="utf-8")).get("tool", {}).get("sqlqueue", {}) if path.is_file() else {}
     except (ValueError, OSError) as error:
         raise WrongUsage(f"pyproject.toml cannot be read: {error}") from error
-    if not (isinstance(settings, dict) and settings.keys() <= {"app", "url"} and all(type(one) is str for one in settings.values())):
+    if not (isinstance(settings, dict) and settings.keys() <= {"app", "url"} and all(type(item) is str for item in settings.values())):
         raise WrongUsage("pyproject.toml: [tool.sqlqueue] can have app and url, and both are strings")
     return (settings[name], f"{name} in pyproject.toml") if name in settings else None
 

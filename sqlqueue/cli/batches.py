@@ -14,12 +14,11 @@ from .._admin.batch_queries import BatchInfo
 from .._admin.polling import poll_intervals
 from .._queue import Queue
 from .app import Failure, main, open_queue, takes_database
-from .job_options import LIMIT
-from .output import add_to_total, cut, format_time, plural, print_fields, print_json, print_lines, printable, table, terminal_width
+from .job_options import JOB_ID, LIMIT, takes_json
+from .output import add_to_total, format_time, plural, print_fields, print_json, print_table
 
 __all__ = ["batches"]
 
-BATCH_ID = click.IntRange(1, 2**63 - 1)
 BAR_WIDTH = 30
 
 
@@ -33,27 +32,27 @@ def batches() -> None:
 @batches.command("list")
 @click.option("--unfinished", is_flag=True, help="Only batches with members that have not ended.")
 @click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
-@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@takes_json
 @takes_database
 def list_batches(unfinished: bool, limit: int, as_json: bool) -> None:
     """
     List batches, the newest first.
     """
-    found, width = open_queue().batches.list(unfinished=unfinished, limit=limit + 1), terminal_width()
+    found = open_queue().batches.list(unfinished=unfinished, limit=limit + 1)
     found, has_more = found[:limit], len(found) > limit
     if as_json:
         print_json([asdict(batch) | {"progress": batch.progress} for batch in found])
         return
     add_to_total("listed", len(found))
-    rows = [(one.id, printable(one.name) or "-", _state(one), f"{one.progress} %", one.total, one.failed, one.skipped) for one in found]
+    rows = [(info.id, info.name or "-", _state(info), f"{info.progress} %", info.total, info.failed, info.skipped) for info in found]
     head = ("id", "name", "state", "ended", "members", "failed", "skipped")
-    print_lines(cut(line, width) for line in (table(head, rows, numbers=(0, 3, 4, 5, 6)) if rows else ["no batches"]))
+    print_table(head, rows, "no batches", numbers=(0, 3, 4, 5, 6))
     if has_more:
         click.echo("there are more: --limit shows them")
 
 
 @batches.command()
-@click.argument("id", type=BATCH_ID)
+@click.argument("id", type=JOB_ID)
 @click.option("--watch", is_flag=True, help="Show a progress bar until the batch has finished.")
 @takes_database
 def show(id: int, watch: bool) -> None:
@@ -88,7 +87,7 @@ def show(id: int, watch: bool) -> None:
 
 
 @batches.command()
-@click.argument("id", type=BATCH_ID)
+@click.argument("id", type=JOB_ID)
 @takes_database
 def cancel(id: int) -> None:
     """

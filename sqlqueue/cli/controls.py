@@ -26,7 +26,7 @@ def clear(queues: Sequence[str], force: bool) -> None:
     """
     names = check_queues(queues)
     if not force:
-        raise WrongUsage(f"clear deletes the queued jobs of {', '.join(names)} for good: add --force if you want that")
+        raise WrongUsage(f"clear deletes the queued jobs of {', '.join(names)} permanently: add --force if you want that")
     queue = open_queue()
     with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in names:
@@ -82,7 +82,7 @@ def _suggest(name: str, known: Sequence[str], fact: str) -> None:
     """
     Any name is a valid queue, so a typing error would look like success.
     """
-    spellings = {one.lower(): one for one in known}
+    spellings = {spelling.lower(): spelling for spelling in known}
     if name not in known and (similar := difflib.get_close_matches(name.lower(), spellings, 1, cutoff=0.75)):
         meant = spellings[similar[0]]
         click.echo(printable(f"did you mean {meant}? {name} is another queue, and only {meant} {fact}"))

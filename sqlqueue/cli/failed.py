@@ -29,6 +29,7 @@ from .output import (
     print_fields,
     print_json,
     print_lines,
+    print_table,
     printable,
     table,
     terminal_width,
@@ -97,15 +98,14 @@ def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:
 
 
 def _list_groups(limit: int, as_json: bool, filters: dict[str, Any]) -> None:
-    found, width = open_queue().failed.groups(**filters, limit=limit + 1), terminal_width()
+    found = open_queue().failed.groups(**filters, limit=limit + 1)
     groups = found[:limit]
     if as_json:
         print_json([asdict(group) for group in groups])
         return
-    add_to_total("jobs in these groups", sum(one.count for one in groups))
-    rows = [(one.count, one.name, one.reason, printable(one.error_class or "-"), format_time(one.last_failed_at)) for one in groups]
-    head = ("jobs", "name", "reason", "error", "last")
-    print_lines(cut(line, width) for line in (table(head, rows, numbers=[0]) if rows else ["no failed jobs"]))
+    add_to_total("jobs in these groups", sum(group.count for group in groups))
+    rows = [(group.count, group.name, group.reason, group.error_class or "-", format_time(group.last_failed_at)) for group in groups]
+    print_table(("jobs", "name", "reason", "error", "last"), rows, "no failed jobs", numbers=[0])
     if len(found) > limit:
         click.echo("there are more groups: --limit shows them")
 
@@ -211,7 +211,7 @@ def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: b
         # Jobs that fail while the question is open were not confirmed.
         filters, everything = filters | {"before": newest[0].failed_at + timedelta(microseconds=1)}, False
         count = failures.count(**filters)
-        click.confirm(f"Delete {plural(count, 'failed job')} for good? (--yes does not ask)", abort=True, err=True)
+        click.confirm(f"Delete {plural(count, 'failed job')} permanently? (--yes does not ask)", abort=True, err=True)
     _change(failures.forget, "deleted", ids, filters, everything)
 
 

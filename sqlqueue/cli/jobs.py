@@ -28,17 +28,7 @@ from .app import Failure, WrongUsage, main, open_queue, takes_database, user_cod
 from .controls import clear, pause, restart, resume
 from .failed import failed
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
-from .output import (
-    add_to_total,
-    cut,
-    describe_progress,
-    format_time,
-    print_fields,
-    print_json,
-    print_lines,
-    table,
-    terminal_width,
-)
+from .output import add_to_total, describe_progress, format_time, print_fields, print_json, print_lines, print_table, table
 from .status import health, status, workers
 
 # With the commands that release 0.2 had here, which programs may import.
@@ -141,8 +131,7 @@ def list_jobs(
         )
         for row, job in zip(rows, found, strict=False)
     ]
-    width = terminal_width()
-    print_lines(cut(line, width) for line in (table(head, cells, numbers=[0]) if cells else ["no jobs"]))
+    print_table(head, cells, "no jobs", numbers=[0])
     if len(rows) > limit:
         click.echo("there are more: raise --limit" if sort == "duration" else f"there are more: add --before-id {found[-1].id}")
 
@@ -181,18 +170,18 @@ def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None
     """
     found = open_queue().job_stats(since=since, queue=queue)
     if as_json:
-        print_json([asdict(one) | {"runs": one.runs, "failure_rate": one.failure_rate} for one in found])
+        print_json([asdict(stats) | {"runs": stats.runs, "failure_rate": stats.failure_rate} for stats in found])
         return
-    add_to_total("runs", sum(one.runs for one in found))
+    add_to_total("runs", sum(stats.runs for stats in found))
     head = ("name", "runs", "failure rate", "run median", "run p95", "wait median", "wait p95")
     rows = [
         (
-            one.name,
-            one.runs,
-            format_share(one.failure_rate),
-            *map(format_duration, (one.run_median, one.run_p95, one.wait_median, one.wait_p95)),
+            stats.name,
+            stats.runs,
+            format_share(stats.failure_rate),
+            *map(format_duration, (stats.run_median, stats.run_p95, stats.wait_median, stats.wait_p95)),
         )
-        for one in found
+        for stats in found
     ]
     print_lines(table(head, rows, numbers=range(1, 7)) if rows else ["no runs in this time"])
 

@@ -93,11 +93,12 @@ class MetricFiles:
         with self._lock:
             totals, gauges = self._read()
             if self._is_ours and self._runs_jobs:
-                gauges += self._own_readings(here, {one.name: one.mode for one in gauges})
+                gauges += self._own_readings(here, {reading.name: reading.mode for reading in gauges})
         families: dict[str, Metric] = {}
-        for one in _combine(gauges):
-            labels = one.labels | {"pid": one.pid} if one.mode.endswith("all") else one.labels
-            families.setdefault(one.name, Metric(one.name, one.documentation, "gauge")).add_sample(one.name, labels, one.value)
+        for reading in _combine(gauges):
+            labels = reading.labels | {"pid": reading.pid} if reading.mode.endswith("all") else reading.labels
+            gauge = families.setdefault(reading.name, Metric(reading.name, reading.documentation, "gauge"))
+            gauge.add_sample(reading.name, labels, reading.value)
         return [*(_sum(here, totals) if self._is_ours else [*here, *totals]), *families.values()]
 
     def _read(self) -> tuple[list[Metric], list[_Reading]]:
@@ -140,12 +141,12 @@ class MetricFiles:
         """
         readings, known, self._own_gauges = [], self._own_gauges, {}
         for family in here:
-            for one in family.samples if family.type == "gauge" else ():
-                key = (one.name, *sorted(one.labels.items()))
+            for sample in family.samples if family.type == "gauge" else ():
+                key = (sample.name, *sorted(sample.labels.items()))
                 value, set_at = known.get(key, (0.0, 0.0))
-                self._own_gauges[key] = value, set_at = one.value, set_at if one.value == value else self._scraped_at
-                if mode := modes.get(one.name):
-                    readings.append(_Reading(one.name, family.documentation, mode, one.labels, str(os.getpid()), value, set_at))
+                self._own_gauges[key] = value, set_at = sample.value, set_at if sample.value == value else self._scraped_at
+                if mode := modes.get(sample.name):
+                    readings.append(_Reading(sample.name, family.documentation, mode, sample.labels, str(os.getpid()), value, set_at))
         self._scraped_at = time.time()
         return readings
 
@@ -167,17 +168,17 @@ def _combine(readings: Iterable[_Reading]) -> list[_Reading]:
     One reading for each series, by the gauge's `multiprocess_mode`.
     """
     series: dict[tuple[object, ...], _Reading] = {}
-    for one in readings:
-        mode = one.mode.removeprefix("live")
-        key = (one.name, one.pid if mode == "all" else None, *sorted(one.labels.items()))
+    for reading in readings:
+        mode = reading.mode.removeprefix("live")
+        key = (reading.name, reading.pid if mode == "all" else None, *sorted(reading.labels.items()))
         if (known := series.get(key)) is None or mode == "all":
-            series[key] = one
+            series[key] = reading
         elif mode == "sum":
-            series[key] = one._replace(value=known.value + one.value)
+            series[key] = reading._replace(value=known.value + reading.value)
         elif mode == "mostrecent":
-            series[key] = one if one.set_at > known.set_at else known
+            series[key] = reading if reading.set_at > known.set_at else known
         else:
-            series[key] = (min if mode == "min" else max)(known, one, key=lambda reading: reading.value)
+            series[key] = (min if mode == "min" else max)(known, reading, key=lambda reading: reading.value)
     return list(series.values())
 
 
@@ -188,11 +189,11 @@ def _sum(first: Iterable[Metric], second: Iterable[Metric]) -> list[Metric]:
     families = {family.name: family for family in first}
     for family in second:
         known = families.get(family.name)
-        samples = {(one.name, *sorted(one.labels.items())): one for one in known.samples} if known else {}
+        samples = {(sample.name, *sorted(sample.labels.items())): sample for sample in known.samples} if known else {}
         families[family.name] = total = Metric(family.name, family.documentation, family.type)
-        for one in family.samples:
-            key = (one.name, *sorted(one.labels.items()))
-            samples[key] = type(one)(one.name, one.labels, one.value + (samples[key].value if key in samples else 0))
+        for sample in family.samples:
+            key = (sample.name, *sorted(sample.labels.items()))
+            samples[key] = type(sample)(sample.name, sample.labels, sample.value + (samples[key].value if key in samples else 0))
         total.samples = list(samples.values())
     return list(families.values())
 

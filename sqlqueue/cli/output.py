@@ -30,6 +30,7 @@ __all__ = [
     "print_fields",
     "print_json",
     "print_lines",
+    "print_table",
     "printable",
     "table",
     "terminal_width",
@@ -161,7 +162,14 @@ def print_json(value: object) -> None:
     if (collected := click.get_current_context().meta.get(COLLECTED)) is not None:
         collected.json = value
         return
-    click.echo(json.dumps(value, indent=2, default=lambda one: one.isoformat() if isinstance(one, datetime) else str(one)))
+    click.echo(json.dumps(value, indent=2, default=lambda item: item.isoformat() if isinstance(item, datetime) else str(item)))
+
+
+def print_table(head: Sequence[str], rows: Sequence[Sequence[object]], empty: str, *, numbers: Iterable[int] = ()) -> None:
+    """
+    Print a table whose lines are cut to the terminal, or `empty` if it has no rows.
+    """
+    print_lines((cut(line, terminal_width()) for line in table(head, rows, numbers=numbers)) if rows else [empty])
 
 
 def print_lines(lines: Iterable[str]) -> None:

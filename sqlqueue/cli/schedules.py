@@ -39,7 +39,7 @@ def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool)
     """
     queue = open_queue()
     if as_json:
-        print_json([asdict(one) for one in queue.schedules.list(search=search, failing=failing, limit=limit)])
+        print_json([asdict(info) for info in queue.schedules.list(search=search, failing=failing, limit=limit)])
         return
     limit = limit or DEFAULT_LIMIT
     found = queue.schedules.list(search=search, failing=failing, limit=limit + 1)
@@ -47,8 +47,8 @@ def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool)
     if not found:
         click.echo("no schedule matches" if search or failing else f"no schedules: {WRITTEN_BY}")
         return
-    head, *lines = table(("name", "due", "state", "last", "job", "next", "in words"), [_cells(one) for one in found[:limit]])
-    print_lines([head, *(printable(text) for line, one in zip(lines, found, strict=False) for text in (line, *_remarks(one)))])
+    head, *lines = table(("name", "due", "state", "last", "job", "next", "in words"), [_cells(info) for info in found[:limit]])
+    print_lines([head, *(printable(text) for line, info in zip(lines, found, strict=False) for text in (line, *_remarks(info)))])
     if len(found) > limit:
         click.echo(f"these are the first {limit}: use --search or --limit to see others")
 
@@ -109,9 +109,9 @@ def forget(name: str) -> None:
     click.echo(f"{name} is deleted")
 
 
-def _cells(one: ScheduleInfo) -> tuple[object, ...]:
-    next_at = format_time(one.next_at) if one.active and not one.paused else "-"
-    return one.name, one.rule, one.state, format_time(one.last_at), one.last_job_id or "-", next_at, one.description
+def _cells(info: ScheduleInfo) -> tuple[object, ...]:
+    next_at = format_time(info.next_at) if info.active and not info.paused else "-"
+    return info.name, info.rule, info.state, format_time(info.last_at), info.last_job_id or "-", next_at, info.description
 
 
 def _remarks(schedule: ScheduleInfo) -> Iterator[str]:

@@ -22,8 +22,8 @@ from .app import Failure, main, open_queue, takes_database
 from .job_options import takes_json
 from .output import add_to_total, cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
 
-MOST_BATCHES, MOST_RUNNING = 10, 20
-WATCH_PAUSE = 2.0
+MAX_SHOWN_BATCHES, MAX_SHOWN_JOBS = 10, 20
+REFRESH_SECONDS = 2.0
 
 
 @main.command()
@@ -39,7 +39,7 @@ def status(watch: bool, as_json: bool) -> None:
     if as_json:
         stats, workers = queue.stats(), queue.workers()
         queues = [asdict(row) | {"oldest_due_seconds": age} for row, age in zip(stats, _ages(queue, stats), strict=True)]
-        batches = queue.batches.list(unfinished=True, limit=MOST_BATCHES)
+        batches = queue.batches.list(unfinished=True, limit=MAX_SHOWN_BATCHES)
         unfinished = [{"id": batch.id, "name": batch.name, "progress": batch.progress} for batch in batches]
         report = {"queues": queues, "failed": queue.failed.count(), "unfinished_batches": unfinished, "counted_to": None}
         report["total"] = sum(row.total for row in stats)
@@ -69,10 +69,10 @@ def _status(queue: Queue) -> list[str]:
     running = sum(len(worker.running) for worker in live)
     at_least = "at least " if any(len(worker.running) >= MAX_LISTED for worker in live) else ""
     lines.append(f"{plural(len(live), 'worker')} with {at_least}{plural(running, 'running job')}" if live else "no workers")
-    batches = queue.batches.list(unfinished=True, limit=MOST_BATCHES + 1)
-    for batch in batches[:MOST_BATCHES]:
+    batches = queue.batches.list(unfinished=True, limit=MAX_SHOWN_BATCHES + 1)
+    for batch in batches[:MAX_SHOWN_BATCHES]:
         lines.append(f"batch {batch.id} {printable(batch.name)}".rstrip() + f": {batch.progress} % of {plural(batch.total, 'member')}")
-    return [*lines, "and more: sqlqueue batches list --unfinished"] if len(batches) > MOST_BATCHES else lines
+    return [*lines, "and more: sqlqueue batches list --unfinished"] if len(batches) > MAX_SHOWN_BATCHES else lines
 
 
 def _ages(queue: Queue, stats: Sequence[QueueStats]) -> list[float | None]:
@@ -85,13 +85,13 @@ def _ages(queue: Queue, stats: Sequence[QueueStats]) -> list[float | None]:
 
 def _watch(queue: Queue, height: int) -> None:
     """
-    Write the status again and again in the same place.
+    Redraw the status until Ctrl-C.
     """
     seen, rates = {worker.name: worker for worker in queue.workers()}, dict[str, float]()
     took = 0.0
     with suppress(KeyboardInterrupt):
         while True:
-            time.sleep(min(max(WATCH_PAUSE, 5 * took), MAX_CACHE_SECONDS))  # counting a long backlog must not keep the database busy
+            time.sleep(min(max(REFRESH_SECONDS, 5 * took), MAX_CACHE_SECONDS))  # counting a long backlog must not keep the database busy
             began = time.monotonic()
             found = {worker.name: worker for worker in queue.workers() if worker.alive}
             for name, worker in found.items():
@@ -101,7 +101,8 @@ def _watch(queue: Queue, height: int) -> None:
             seen = found
             running = [f"  {id} {name}" for worker in found.values() for id, name in worker.running.items()]
             lines = [*_status(queue), f"{sum(rates[name] for name in rates.keys() & found.keys()):.1f} runs end in a second"]
-            lines += [*running[:MOST_RUNNING], f"  and {len(running) - MOST_RUNNING} more"] if len(running) > MOST_RUNNING else running
+            hidden = len(running) - MAX_SHOWN_JOBS
+            lines += [*running[:MAX_SHOWN_JOBS], f"  and {hidden} more"] if hidden > 0 else running
             # Up to the first line of last time, and delete from there.
             click.echo(f"\x1b[{height}F\x1b[J", nl=False, color=True)
             print_lines(cut(line, terminal_width()) for line in lines)

@@ -71,12 +71,12 @@ def build_chart(periods: Iterable[Period], moment: datetime, span: Range) -> Cha
         if 0 <= (index := (period.at - start) // length) < len(counts):
             for series in SERIES:
                 counts[index][series] += getattr(period, series)
-    highest = max(MAX_INTERVALS, *(sum(one.values()) for one in counts))
+    highest = max(MAX_INTERVALS, *(sum(interval.values()) for interval in counts))
     step = next(size for power in itertools.count() for digit in (1, 2, 5) if (size := digit * 10**power) * MAX_INTERVALS >= highest)
     top, width = -(-highest // step) * step, 100 / len(counts)
     starts = [start + index * length for index in range(len(counts))]
     return Chart(
-        bars=[_bar((index + 0.1) * width, starts[index], one, top) for index, one in enumerate(counts) if any(one.values())],
+        bars=[_bar((index + 0.1) * width, starts[index], interval, top) for index, interval in enumerate(counts) if any(interval.values())],
         bar_width=0.8 * width,
         x_ticks=[
             (index * width, f"{at:%H:%M}" if at.hour or at.minute else f"{at:%b} {at.day}")
@@ -84,7 +84,7 @@ def build_chart(periods: Iterable[Period], moment: datetime, span: Range) -> Cha
             if not (at - MIDNIGHT) % timedelta(minutes=span.tick_minutes)
         ],
         y_ticks=[(100 - 100 * value / top, _short(value)) for value in range(0, top + 1, step)],
-        totals={series: sum(one[series] for one in counts) for series in SERIES},
+        totals={series: sum(interval[series] for interval in counts) for series in SERIES},
     )
 
 

@@ -49,7 +49,7 @@ def job_counts(view: View) -> Rendering:
     view.parameters.pop("state", None)  # all tabs share one entry of the cache
     counts: dict[str, int] = {}
     if (found := view.attempt("the counts", lambda: view.search().count(view.filter()), cached=True)) is not None:
-        counts = {tab: found[tab] for tab in TABS} | {"all": found.total(), "finished": sum(found[one] for one in FINISHED)}
+        counts = {tab: found[tab] for tab in TABS} | {"all": found.total(), "finished": sum(found[state] for state in FINISHED)}
     return "tabs.html", {"tabs": TABS, "state": state, "counts": counts, "given": _given(view)}
 
 

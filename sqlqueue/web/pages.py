@@ -31,7 +31,7 @@ from .view import PAGE_SIZE, NotFound, Page, Rendering, View
 
 __all__ = ["PAGES", "shards_page"]
 
-FEW = 5
+TOP_N = 5  # the rows of each list in the overview
 FALLBACK_COUNT_LIMIT = 10_000
 SORT_KEYS = ("run_p95", "run_median", "wait_p95", "wait_median", "runs", "failure_rate", "name")
 
@@ -42,20 +42,20 @@ def _overview(view: View) -> Rendering:
     alive = [worker for worker in workers if worker.alive]
     queues = _queues(view, moment, alive)  # first: it takes `cache_age` for the age of its own counts
     recently = [view.parts.database.tables.failed.c.failed_at >= moment - timedelta(hours=1)]
-    counting, grouping = partial(count_failed, where=recently, limit=None), partial(group_failed, where=recently, limit=FEW)
+    counting, grouping = partial(count_failed, where=recently, limit=None), partial(group_failed, where=recently, limit=TOP_N)
     periods = view.attempt("the chart", lambda: view.read(partial(read_history, since=moment - span.length)), cached=True)
     return "overview.html", {
         "title": "Overview",
         "live": True,
         **queues,
-        "old_transactions": view.read(lambda connection, _: list(database_of(connection.dialect).old_transactions(connection)))[:FEW],
+        "old_transactions": view.read(lambda connection, _: list(database_of(connection.dialect).old_transactions(connection)))[:TOP_N],
         "workers": alive,
         "dead": len(workers) - len(alive),
         "failures": view.attempt("the recent failures", lambda: view.read(grouping), cached=True),
         "failed_count": view.attempt("the number of failed jobs", lambda: view.read(counting), cached=True),
-        "fair_keys": view.attempt("the largest backlogs", lambda: view.read(partial(largest_backlogs, limit=2 * FEW)), cached=True),
-        "batches": queue.batches.list(unfinished=True, limit=FEW),
-        "schedules": queue.schedules.upcoming(FEW),
+        "fair_keys": view.attempt("the largest backlogs", lambda: view.read(partial(largest_backlogs, limit=2 * TOP_N)), cached=True),
+        "batches": queue.batches.list(unfinished=True, limit=TOP_N),
+        "schedules": queue.schedules.upcoming(TOP_N),
         "moment": moment,
         "ranges": RANGES,
         "span": span,
@@ -133,7 +133,7 @@ def _performance(view: View) -> Rendering:
         raise OptionError(f"sort must be one of {', '.join(SORT_KEYS)}")
     since = period_of(view.parts.database.now() - span.length)
     found = view.attempt("the statistics", lambda: view.read(partial(read_job_stats, since=since)), cached=True) or []
-    rows = sorted(found, key=lambda one: one.name if key == "name" else -(getattr(one, key) or 0))
+    rows = sorted(found, key=lambda stats: stats.name if key == "name" else -(getattr(stats, key) or 0))
     return "performance.html", {
         "title": "Performance",
         "live": True,

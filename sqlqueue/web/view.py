@@ -9,10 +9,10 @@ from typing import Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
 
-from .._admin.report_cache import Cache
+from .._admin.report_cache import Cache, unless_out_of_time
 from .._admin.search import MAX_ID, JobFilter, Search
 from .._admin.search_terms import check_search_text, parse_search
-from .._database.connections.reporting import OutOfTime, reporting
+from .._database.connections.reporting import reporting
 from .._database.schema import Tables
 from .._jobs.options import Key
 from .._jobs.parsing import parse_timestamp
@@ -78,15 +78,8 @@ class View:
         """
         The answer, or None if it takes too long. Then the page says that `what` is left out.
         """
-
-        def or_none() -> T | None:
-            try:
-                return compute()
-            except OutOfTime:
-                return None
-
         key = what, self.parts.database.shard, *(self.parameters.get(name) for name in (*FILTER_FIELDS, "range", "patient"))
-        value, age = self._cache.get(key, or_none) if cached else (or_none(), 0.0)
+        value, age = self._cache.get(key, compute) if cached else (unless_out_of_time(compute), 0.0)
         self.cache_age = max(self.cache_age, age)
         if value is None:
             self.left_out.append(what)
