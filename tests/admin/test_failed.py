@@ -341,7 +341,7 @@ queue._database.close()
 
 
 def test_everything_is_more_than_one_group(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(driver, "GROUP", 4)
+    monkeypatch.setattr(driver, "MAX_IDS_PER_STATEMENT", 4)
     ids = put_failed(observer, queue, 10)
     assert queue.failed.retry(all=True) == 10
     assert sorted(jobs_in(observer, queue)) == ids
