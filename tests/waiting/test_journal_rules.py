@@ -17,6 +17,19 @@ from tests.support.workers import push
 pytestmark = pytest.mark.databases("postgresql")
 
 
+@pytest.fixture(scope="module")
+def private_url(server):
+    """On a shared server, a long transaction of any other test would count as an old snapshot."""
+    with server_with(server.name, "-c", "max_prepared_transactions=1") as url:
+        yield url
+
+
+@pytest.fixture
+def url(private_url):
+    execute(private_url, "TRUNCATE sqlqueue_jobs, sqlqueue_turns, sqlqueue_keys, sqlqueue_controls")
+    return private_url
+
+
 def connect(url):
     return sa.create_engine(url, poolclass=sa.NullPool, isolation_level="AUTOCOMMIT")
 
@@ -51,8 +64,8 @@ def assert_later_job_waits(worker):
     assert SteppedWorker(queue, ["default", "other"], stop_when_empty=True).run() == {"done": 2}
 
 
-def test_a_job_of_a_prepared_transaction_precedes_later_pushes(server):
-    with server_with(server.name, "-c", "max_prepared_transactions=1") as url, Queue(url) as queue, old_snapshot(url):
+def test_a_job_of_a_prepared_transaction_precedes_later_pushes(url):
+    with Queue(url) as queue, old_snapshot(url):
         job = queue.job(name="job", ordered_by="key")(lambda: None)
         with SteppedWorker(queue, ["default"]) as worker, sa.create_engine(url, poolclass=sa.NullPool).connect() as connection:
             run_rounds(worker)
@@ -65,10 +78,8 @@ def test_a_job_of_a_prepared_transaction_precedes_later_pushes(server):
             assert_later_job_waits(worker)
 
 
-def test_jobs_keep_their_order_when_a_failover_has_lowered_the_ids(fresh_database):
-    url = fresh_database.url
+def test_jobs_keep_their_order_when_a_failover_has_lowered_the_ids(url):
     with Queue(url) as queue:
-        queue.metadata.create_all(connect(url))
         job = queue.job(name="job", ordered_by="key")(lambda: None)
         execute(url, "SELECT setval(pg_get_serial_sequence('sqlqueue_jobs', 'id'), 1000000)")
         with SteppedWorker(queue, ["default"]) as worker:
@@ -84,12 +95,13 @@ def test_jobs_keep_their_order_when_a_failover_has_lowered_the_ids(fresh_databas
                 assert_later_job_waits(worker)
 
 
-def test_a_lowered_limit_counts_the_holders_of_its_old_slots_and_leaves_no_rows(queue, database, observer):
-    queue.job(name="job", limit=3)(lambda: None)
-    with Queue(database.url) as deployed:
+def test_a_lowered_limit_counts_the_holders_of_its_old_slots_and_leaves_no_rows(url):
+    observer = connect(url)
+    with Queue(url) as queue, Queue(url) as deployed:
+        queue.job(name="job", limit=3)(lambda: None)
         deployed.job(name="job", limit=1)(lambda: None)
         with SteppedWorker(deployed) as new:
-            with old_snapshot(database.url):
+            with old_snapshot(url):
                 run_rounds(new)
                 with SteppedWorker(queue, concurrency=3) as old:
                     run_rounds(old)
