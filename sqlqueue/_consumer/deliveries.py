@@ -22,6 +22,8 @@ from .._jobs.options import check_integer, check_queue_name
 from .._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp
+from .._runs.held_job import HeldJob
+from .._runs.report import NO_REPORT, RunReport
 from .._telemetry.event_bus import Listeners
 from ..errors import LockTimeout, OptionError, StaleDelivery
 from .consumer import Consumer, host_name
@@ -111,8 +113,9 @@ class Deliveries:
         try:
             delivery.payload = self._registry.keyring.decrypt(delivery.payload)
         except (MissingKey, TamperedValue) as error:
+            outcome = judge_undecrypted(held := HeldJob(delivery, delivery.claimed_at), error)
             with suppress(StaleDelivery):
-                self._settle("release", delivery, judge_undecrypted(delivery, error))
+                self._settle("release", delivery, outcome, held.report)
             return False
         return True
 
@@ -129,8 +132,8 @@ class Deliveries:
         failure = None if error is None else self._failure(delivery, error)
         status = Status.RELEASED if failure is None else Status.RETRYING
         outcome = Outcome(status, seconds(delay, "delay", maximum=LONGEST_DELAY), failure)
-        delivery.note_start()
-        self._settle("release", delivery, fail_if_too_late(delivery, outcome))
+        report = NO_REPORT if delivery.batch is None else RunReport(findings=delivery.findings._replace(has_started=True))
+        self._settle("release", delivery, fail_if_too_late(delivery, outcome), report)
 
     def fail(self, delivery: Delivery, error: BaseException | str) -> None:
         """
@@ -155,10 +158,10 @@ class Deliveries:
                 raise LockTimeout(f"job {delivery.id} could not be renewed: its row is locked by another transaction")
             time.sleep(BLOCKED_PAUSE)
 
-    def _settle(self, operation: str, delivery: Delivery, outcome: Outcome) -> None:
+    def _settle(self, operation: str, delivery: Delivery, outcome: Outcome, report: RunReport = NO_REPORT) -> None:
         until = self._clock() + DEFAULT_LEASE / 6
         while True:
-            results = self.consumer.writer.settle([Settlement(delivery, outcome)], worker=host_name())
+            results = self.consumer.writer.settle([Settlement(delivery, outcome, report)], worker=host_name())
             if results.settled:
                 self.follow_up(FollowUp(results.batches))
                 self._listeners.emit_outcome(delivery, host_name(), outcome)

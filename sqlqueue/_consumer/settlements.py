@@ -23,6 +23,7 @@ from .._jobs.outcomes import Outcome, Status
 from .._lifecycle.failed_rows import failed_tokens
 from .._lifecycle.findings import store_findings
 from .._lifecycle.transition import Transition, needs_row
+from .._runs.report import NO_REPORT, RunReport
 from .._waiting.admission import Admission
 from .._waiting.cancelled import end_cancelled_leases
 from .._waiting.gate import gated, keys_of
@@ -38,6 +39,7 @@ class Settlement(NamedTuple):
 
     delivery: Delivery
     outcome: Outcome
+    report: RunReport = NO_REPORT
 
 
 @dataclass(slots=True)
@@ -86,7 +88,7 @@ def settle(
     done: list[Delivery] = []
     others: dict[int, Settlement] = {}
     for settlement in group:
-        delivery, outcome = settlement
+        delivery, outcome, _ = settlement
         if outcome.committed:
             transition.completed_by_handler(delivery)
             results.settled.add(delivery.id)
@@ -98,7 +100,7 @@ def settle(
     locked = lock_leases(connection, tables, others) if others else ()
     ours = [others[id] for id, token, is_held in locked if is_held and token == others[id].delivery.token]
     staying = [one for one in ours if one.outcome.status not in LEAVING]
-    endings = [Ending.of(delivery, outcome, worker) for delivery, outcome in ours if outcome.status in LEAVING]
+    endings = [Ending.of(delivery, outcome, worker, report) for delivery, outcome, report in ours if outcome.status in LEAVING]
     results.blocked = transition.remove(endings, ignore_locked_keys=is_last_try)
     results.settled |= {one.delivery.id for one in ours} - results.blocked
     results.has_woken = _put_back(connection, tables, staying, worker)
@@ -117,13 +119,13 @@ def _put_back(connection: sa.Connection, tables: Tables, staying: Sequence[Settl
     released: list[dict[str, Any]] = []
     returned: list[Delivery] = []
     errors: dict[int, tuple[int, str | None, str]] = {}
-    for delivery, outcome in staying:
+    for delivery, outcome, report in staying:
         if outcome.status is Status.RETURNED:
             returned.append(delivery)
             continue
         values: dict[str, Any] = {"row": delivery.id, "delay": microseconds(outcome.delay)}
         if outcome.failure is None:  # it was no attempt
-            values |= {"unused": 1, "error": None, "reason": delivery.wait_reason and f"wait:{delivery.wait_reason}"}
+            values |= {"unused": 1, "error": None, "reason": report.wait_reason and f"wait:{report.wait_reason}"}
         else:
             values |= {
                 "unused": 0,
@@ -133,7 +135,8 @@ def _put_back(connection: sa.Connection, tables: Tables, staying: Sequence[Settl
             errors[delivery.id] = delivery.attempt, worker, outcome.failure.last_error
         released.append(values)
     append_errors(connection, tables, errors)
-    store_findings(connection, tables, {one.id: one.findings for one, _ in staying if one.findings != one.stored_findings})
+    learned = {job.id: found for job, _, report in staying if (found := report.findings or job.findings) != job.stored_findings}
+    store_findings(connection, tables, learned)
     if released:
         connection.execute(_releasing(tables), released)
     if returned:
@@ -146,10 +149,10 @@ def _give_up_slots(admission: Admission, staying: Sequence[Settlement]) -> None:
     """
     Free the slots of jobs that stay, and park those that found no slot when they started.
     """
-    for delivery, _ in staying:
-        admission.settled(delivery, stays=True)
-    at_once = [delivery for delivery, outcome in staying if outcome.status is Status.RELEASED and not outcome.delay]
-    admission.park_refused([(one, one.blocked_by) for one in at_once if one.blocked_by is not None])
+    for one in staying:
+        admission.settled(one.delivery, stays=True)
+    at_once = [one for one in staying if one.outcome.status is Status.RELEASED and not one.outcome.delay]
+    admission.park_refused([(one.delivery, one.report.blocked_by) for one in at_once if one.report.blocked_by is not None])
 
 
 def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> None:
@@ -175,7 +178,7 @@ def _sort_out_rest(
     rows = {row.id: row for row in look_at_leases(connection, tables, rest)}
     failed = failed_tokens(connection, tables, sorted(rest)) if repeated else {}
     for id in rest:
-        (delivery, outcome), row = by_id[id], rows.get(id)
+        (delivery, outcome, _), row = by_id[id], rows.get(id)
         mine = row is not None and row.reserved_token == delivery.token
         if mine and row is not None and row.held:
             results.blocked.add(id)

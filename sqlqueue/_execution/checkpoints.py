@@ -93,7 +93,9 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
             _halt(run, error)
         run.halted_by = RuntimeError("the handler went on after its checkpoint was interrupted")
         raise
-    run.cursor, run.delivery.attempt = cursor, attempt
+    run.cursor = cursor
+    if attempt != run.delivery.attempt:
+        run.held.note(attempt=attempt)
     run.host.report_state()
     if run.held.lost or run.host.is_stopping:
         _halt(run, Release())
@@ -143,10 +145,10 @@ def _write(run: HandlerRun, cursor: str, attempt: int, connection: sa.Connection
             values["headers"] = to_json(from_json(stored or "{}") | {CHECKPOINT_HEADER: "true"})
         follows = database.remembers_reads(connection)
         result = connection.execute(_saving(tables, ours, renews=renews, follows=follows), values)
-        if follows:
-            delivery.place = result.scalar()
-        if not (delivery.place if follows else result.rowcount):
+        if not (found := result.scalar() if follows else result.rowcount):
             raise StaleDelivery("checkpoint", delivery.id)
+        if follows:
+            run.held.note(place=found)
 
 
 def _lease(run: HandlerRun) -> dict[str, Any]:

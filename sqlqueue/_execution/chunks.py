@@ -124,14 +124,14 @@ class _ChunkRun:
             self.outcomes.update(dict.fromkeys(members, RETURNED))
             return None
         outcome = self._call_with(run := HandlerRun(lead, self._host, members))
-        if lead.delivery.blocked_by is not None and not outcome.delay:  # the queue's WithoutOverlapping could park only the first job
+        if lead.report.blocked_by is not None and not outcome.delay:  # the queue's WithoutOverlapping could park only the first job
             outcome = replace(outcome, delay=BLOCKED_DELAY)
         if outcome.failure is not None or outcome.status is Status.DISCARDED:
             for job in members:  # middleware may release the next call, or the worker may stop
-                job.delivery.learn(max_call=(len(members) + 1) // 2 if len(members) > 1 else min(job.delivery.findings.max_call, 1))
+                job.learn(max_call=(len(members) + 1) // 2 if len(members) > 1 else min(job.findings.max_call, 1))
             if fault_of(len(members)) is Fault.UNKNOWN:
                 for job in members:  # the handler may have changed its items
-                    job.delivery.payload = from_json(job.delivery.payload_text)
+                    job.delivery = replace(job.delivery, payload=from_json(job.delivery.payload_text))
                 self._patience -= 1
                 return outcome
         self._patience = MAX_FAILURES_IN_A_ROW if _is_answer(lead.delivery, outcome) else self._patience - 1
@@ -158,7 +158,8 @@ class _ChunkRun:
         outcome = self._call(run)
         for job in members:
             job.has_lock = job.has_lock if outcome.committed else lambda: False
-            job.delivery.started, job.delivery.ended = lead.delivery.started, lead.delivery.ended
+            if lead.report.started is not None:
+                job.note(started=lead.report.started, ended=lead.report.ended)
         return outcome
 
     def _back_off(self, jobs: Sequence[HeldJob], error: Outcome) -> None:
@@ -166,10 +167,10 @@ class _ChunkRun:
         Nothing works, so the failures say nothing about the items. When the outage is over, one call will do for all.
         """
         for job in jobs:
-            job.delivery.learn(max_call=0)
+            job.learn(max_call=0)
         if waiting := [run[0] for run in self._runs(jobs)]:
             why = "it was discarded" if error.failure is None else one_line(error.failure.last_error)
-            outcomes = retry_for_free(self._registry, [job.delivery for job in waiting], Fault.UNKNOWN, why, delay=error.asked_delay)
+            outcomes = retry_for_free(self._registry, waiting, Fault.UNKNOWN, why, delay=error.asked_delay)
             for job, outcome in zip(waiting, outcomes, strict=True):
                 self._end(job, outcome)
 
@@ -203,7 +204,7 @@ def _probes(jobs: Sequence[HeldJob]) -> list[HeldJob]:
     """
     The jobs to try alone: twice as many after each backoff, and all if that would leave few.
     """
-    count = FIRST_PROBES << min(max(job.delivery.findings.free_retries for job in jobs), len(jobs))
+    count = FIRST_PROBES << min(max(job.findings.free_retries for job in jobs), len(jobs))
     if len(jobs) <= 3 * count:
         return list(jobs)
     # Spread out, and every other one shifted: bad items may come in blocks, or at regular intervals.

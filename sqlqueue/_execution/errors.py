@@ -9,12 +9,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from .._jobs.backoff import InvalidDelay, read_delay
-from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason, chain, one_line
 from .._jobs.faults import retry_for_free, use_attempt
 from .._jobs.findings import EXCUSED, Fault
 from .._jobs.outcomes import Discard, Fail, NotStarted, Outcome, Release, Retry, Status, cause_of, fail_if_too_late
 from .._jobs.registry import Registry
+from .._runs.held_job import HeldJob
 from ..errors import JobTimeout, StaleDelivery
 
 __all__ = ["judge_error"]
@@ -23,25 +23,25 @@ ALWAYS_RETRIED = (Retry, Release, InvalidDelay, StaleDelivery)
 
 
 def judge_error(
-    registry: Registry, deliveries: Sequence[Delivery], error: BaseException, fault: Fault | None, *, is_handlers: bool, is_sensitive: bool
+    registry: Registry, jobs: Sequence[HeldJob], error: BaseException, fault: Fault | None, *, is_handlers: bool, is_sensitive: bool
 ) -> Outcome:
     """
     If it is not known which of several jobs is at fault, the outcome is what the first would get alone.
 
     Args:
-        deliveries: those of the call.
+        jobs: the jobs of the call.
         fault: see `HandlerRun.fault`.
         is_handlers: the handler has raised, so `retry_on` applies. It does not to errors before its call or at its commit.
         is_sensitive: the error's message may quote a `Sensitive` argument.
     """
-    delivery, kind = deliveries[0], type(error)  # not isinstance: an exception may lie about its class
+    delivery, kind = jobs[0].delivery, type(error)  # not isinstance: an exception may lie about its class
     if issubclass(kind, Discard):
         return Outcome(Status.DISCARDED)
     delay = _asked_delay(error) if issubclass(kind, Release | Retry) else None
     if issubclass(kind, Release) and delay is not None:
         return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {delay:g} s"))
     if issubclass(kind, NotStarted):
-        return retry_for_free(registry, deliveries, Fault.QUEUE, one_line(str(error)))[0]
+        return retry_for_free(registry, jobs, Fault.QUEUE, one_line(str(error)))[0]
 
     options = registry.code(delivery.name)
     if issubclass(kind, Fail):
@@ -56,7 +56,7 @@ def judge_error(
     if (origin := cause_of(error)) is not error:
         failure = replace(Failure.from_exception(origin, reason, with_message=not is_sensitive), traceback=failure.traceback)
     if fault in EXCUSED:
-        return retry_for_free(registry, deliveries, fault, one_line(failure.last_error), delay=delay)[0]
+        return retry_for_free(registry, jobs, fault, one_line(failure.last_error), delay=delay)[0]
     return use_attempt(registry, delivery, failure, is_final=is_final, delay=delay)
 
 

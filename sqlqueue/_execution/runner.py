@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import contextvars
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Any, Protocol
@@ -154,13 +154,13 @@ class _Call:
         self._database = app.database
         self._registry = app.registry
         self._run = run
-        self._delivery = delivery = run.held.delivery
+        self._held, delivery = run.held, run.held.delivery
         self._options = app.registry.code(delivery.name)
         self._timeout = delivery.timeout or self._options.timeout
         self._timeouts = timeouts
         self._caught = caught
         self._chunked: ChunkedJob | None = None
-        self._deliveries = [delivery]
+        self._jobs: Sequence[HeldJob] = [run.held]
         self._watch: Watch | None = None
         self._trace: tracing.RunTrace | None = None
         self._is_sensitive = self._has_begun = self._has_raised = False
@@ -173,26 +173,26 @@ class _Call:
         """
         Find the job, restore its arguments, and wrap its handler in middleware. Returns the function to call, or to await for an async job.
         """
-        run = self._run
-        job = self._registry.find(self._delivery.name)
+        run, delivery = self._run, self._held.delivery
+        job = self._registry.find(delivery.name)
         signature = job.signature
         if tracing.tracer is not None:
-            self._trace = tracing.RunTrace(tracing.tracer, self._delivery, is_sensitive=bool(signature.sensitive))
+            self._trace = tracing.RunTrace(tracing.tracer, delivery, is_sensitive=bool(signature.sensitive))
         if isinstance(job, ChunkedJob):
-            run.members = run.members or [run.held]
-            self._chunked, self._deliveries = job, [member.delivery for member in run.members]
+            run.members = self._jobs = run.members or self._jobs
+            self._chunked = job
             self._timeout = self._options.timeout  # a push by name may have had its own
             arguments = job.decode_items(self._payloads())
         else:
-            arguments = signature.decode(self._payloads()[0] if RESERVED in (payload := self._delivery.payload) else payload)
+            arguments = signature.decode(self._payloads()[0] if RESERVED in delivery.payload else delivery.payload)
         # Not before: an error about arguments that do not fit may be recorded, as it quotes no values.
         self._is_sensitive = bool(signature.sensitive)
         run.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
-        if self._registry.keeps_jobs and self._registry.retention(self._delivery.name):
-            self._delivery.started = self._delivery.clock()
+        if self._registry.keeps_jobs and self._registry.retention(delivery.name):
+            self._held.note(started=delivery.clock())
         layers = self._layers()
-        frees_key = any(one.until_started for one in self._deliveries) if self._chunked else self._delivery.until_started
-        if not (layers or frees_key or signature.takes_context) and job.name == self._delivery.name:
+        frees_key = any(held.delivery.until_started for held in self._jobs) if self._chunked else delivery.until_started
+        if not (layers or frees_key or signature.takes_context) and job.name == delivery.name:
             make_current(run)
             return self._caller(signature, in_session, signature.bind(job.function, arguments))
         context = context_of(run)
@@ -215,25 +215,25 @@ class _Call:
         The decrypted payloads. A job of a chunk that cannot be decrypted has a call of its own.
         """
         try:
-            return [self._registry.keyring.decrypt(delivery.payload) for delivery in self._deliveries]
+            return [self._registry.keyring.decrypt(held.delivery.payload) for held in self._jobs]
         except (MissingKey, TamperedValue) as error:
-            self._refusal = judge_undecrypted(self._delivery, error)
+            self._refusal = judge_undecrypted(self._held, error)
             raise
 
     def _after_middleware(self, call: CallNext) -> Any:
         """
         Middleware may have waited for any time.
         """
-        self._refuse_unless(all(held.may_start for held in self._run.members or (self._run.held,)))
+        self._refuse_unless(all(held.may_start for held in self._jobs))
         return call()
 
     def _begin(self) -> None:
-        run = self._run
-        self._refuse_unless(all(map(HeldJob.begin, run.members)) if run.members else run.held.begin())
+        self._refuse_unless(all(map(HeldJob.begin, self._jobs)))
         self._has_begun = True
-        for delivery in self._deliveries:
-            delivery.note_start()
-        run.host.report_state()
+        for held in self._jobs:
+            if held.delivery.batch is not None:
+                held.learn(has_started=True)
+        self._run.host.report_state()
 
     def _refuse_unless(self, may_start: bool) -> None:
         if not may_start:
@@ -253,7 +253,7 @@ class _Call:
         options = self._options
         if self._chunked and not self._chunked.uses_middleware:
             return ()
-        of_queue = self._registry.queue_middleware.get(self._delivery.queue, ())
+        of_queue = self._registry.queue_middleware.get(self._held.delivery.queue, ())
         return (
             *self._registry.header_readers,
             # Outside of the others: a job that waits for its place should use up nothing else.
@@ -270,7 +270,7 @@ class _Call:
             if self._timeout is None:
                 return self._checked(handler())
             kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
-            self._watch = watch = kind(self._timeouts, self._timeout, self._delivery)
+            self._watch = watch = kind(self._timeouts, self._timeout, self._held.delivery)
             run.shielded = watch.shielded
             return self._checked(watch.run(handler))
         except BaseException as error:
@@ -285,7 +285,7 @@ class _Call:
         try:
             if self._timeout is None:
                 return self._checked(await handler())
-            self._watch = watch = AsyncWatch(self._timeouts, self._timeout, self._delivery)
+            self._watch = watch = AsyncWatch(self._timeouts, self._timeout, self._held.delivery)
             return self._checked(await watch.run(handler()))
         except BaseException as error:
             self._has_raised = not issubclass(type(error), Discard | asyncio.CancelledError)
@@ -320,13 +320,13 @@ class _Call:
                     with contextlib.suppress(Exception):
                         session.sync.invalidate()
 
-        complete = partial(complete_in_handler, tables=self._database.tables, registry=self._registry, deliveries=self._deliveries)
+        complete = partial(complete_in_handler, tables=self._database.tables, registry=self._registry, jobs=self._jobs)
         try:
             result = in_session(self._database, self._run, kind, work, complete)
         except BaseException as error:
             if self._run.has_advanced:  # a long job may meet any number of conflicts
-                self._delivery.learn(free_retries=0)
-            self._run.fault = blame(self._registry, self._deliveries, self._run.fault)  # before middleware judges the error
+                self._held.learn(free_retries=0)
+            self._run.fault = blame(self._registry, self._jobs, self._run.fault)  # before middleware judges the error
             self._excuse_lack_of_connection(error)
             raise
         finally:  # not before: listeners of the session may enqueue at its last flush
@@ -341,31 +341,31 @@ class _Call:
         run, is_lacking = self._run, any(map(is_lack_of_connection, chain(error)))
         if is_lacking and run.fault not in (Fault.CONFLICT, Fault.FAILOVER):
             if run.has_advanced:
-                self._delivery.learn(free_retries=0)
-            run.fault = blame(self._registry, self._deliveries, Fault.NO_CONNECTION) if self._has_begun else Fault.QUEUE
+                self._held.learn(free_retries=0)
+            run.fault = blame(self._registry, self._jobs, Fault.NO_CONNECTION) if self._has_begun else Fault.QUEUE
         return is_lacking
 
-    def _note_end(self) -> None:
+    def _note_end(self, value: object = None) -> None:
         """
         For the record of a kept job, which is written later.
         """
-        progress = self._run.held.progress
-        self._delivery.ended, self._delivery.progress = self._delivery.clock(), None if progress is None else to_json(asdict(progress))
+        held = self._held
+        progress = None if held.progress is None else to_json(asdict(held.progress))
+        result, problem = (None, None) if value is None else encode_result(self._registry.find(held.delivery.name).signature, value)
+        held.report = held.report._replace(ended=held.delivery.clock(), progress=progress, result=result, result_error=problem)
 
     def _checked(self, result: Any) -> Any:
         if self._run.sessions is not None:
             self._run.sessions.handler_returned()
-        if self._delivery.started is not None:
-            self._note_end()
         if self._run.halted_by is not None:  # the handler has swallowed it
             raise Halted
         raise_outcome(result)
         if self._run.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
             raise Release
-        if self._chunked:  # its return value is no result of any one job
-            self._run.item_outcomes = result if type(result) is ItemOutcomes else None
-        elif result is not None and (delivery := self._delivery).started is not None:
-            delivery.result, delivery.result_error = encode_result(self._registry.find(delivery.name).signature, result)
+        if self._chunked and type(result) is ItemOutcomes:
+            self._run.item_outcomes = result
+        if self._held.report.started is not None:
+            self._note_end(None if self._chunked else result)  # a chunk's return value is no result of any one job
         return result
 
     @property
@@ -386,14 +386,14 @@ class _Call:
             return self._refusal if self._trace is None else self._trace.end(self._refusal)
         if error is not None and self._is_committed:
             log.warning(
-                "job %d (%s) is done; then its middleware raised %s", *self._run.held.label, type(error).__name__, job=self._delivery
+                "job %d (%s) is done; then its middleware raised %s", *self._held.label, type(error).__name__, job=self._held.delivery
             )
             error = None
         if error is None:
             is_plain = not (self._timed_out or self._is_committed)  # most are, and to make an outcome takes 1.5 µs
             outcome = DONE if is_plain else Outcome(Status.DONE, timed_out=self._timed_out, committed=self._is_committed)
             return outcome if self._trace is None else self._trace.end(outcome)
-        if self._delivery.started is not None:
+        if self._held.report.started is not None:
             self._note_end()
         if type(error) is Halted:  # from a checkpoint in middleware
             error = self._run.halted_by or error
@@ -401,14 +401,12 @@ class _Call:
             self._caught(cause_of(error))
         is_handlers = self._has_raised and self._run.halted_by is None  # a failed checkpoint is not its error
         is_lacking = self._excuse_lack_of_connection(error)
-        outcome = judge_error(
-            self._registry, self._deliveries, error, self._run.fault, is_handlers=is_handlers, is_sensitive=self._is_sensitive
-        )
+        outcome = judge_error(self._registry, self._jobs, error, self._run.fault, is_handlers=is_handlers, is_sensitive=self._is_sensitive)
         outcome, error = replace(outcome, timed_out=self._timed_out, lacked_connection=is_lacking), cause_of(error)
         if self._trace is not None:
             # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.
-            is_own = len(self._deliveries) == 1 and not self._run.held.lost
-            outcome = self._trace.end(outcome, error if is_own else None, may_be_killed=self._run.host.is_child)
+            is_own = len(self._jobs) == 1 and not self._held.lost
+            outcome = self._trace.end(outcome, error if is_own else None, self._held.delivery, may_be_killed=self._run.host.is_child)
         trace = outcome.failure and outcome.failure.traceback  # none after a Release that came too late for the deadline
         if not trace or self._is_sensitive:
             return outcome
@@ -422,6 +420,6 @@ class _Call:
         """
         if self._is_committed or self._timed_out:
             return self.judge(error)
-        if self._options.on_worker_lost == "fail" and self._run.held.has_begun:
+        if self._options.on_worker_lost == "fail" and self._held.has_begun:
             return self.judge(Fail("the program has cancelled its handler, and it must not be repeated"))
         return self.judge(Release())

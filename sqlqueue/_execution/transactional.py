@@ -26,12 +26,11 @@ from .._database.heartbeats import overdue_workers
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.shards import has_row, leads_elsewhere
-from .._jobs.delivery import Delivery
 from .._jobs.failure import chain
 from .._jobs.findings import Fault
 from .._jobs.outcomes import NotStarted
 from .._lifecycle.in_handler import lock_deliveries, lock_delivery, needs_lock
-from .._runs.handler_run import HandlerRun, Host, Store
+from .._runs.handler_run import HandlerRun, Store
 from .._runs.held_job import HeldJob
 from .._telemetry.logs import log
 from ..errors import NotTransactional, StaleDelivery
@@ -66,14 +65,13 @@ def run_in_session(
         NotStarted: `work` did not run, or it is not known whether that of a chunk was committed.
         StaleDelivery: the job was not ours any more when it was to be completed.
     """
-    delivery = run.delivery
     opened, connection, is_locked = _begin(partial(open_session, database, kind), database, run)
-    transaction = _Transaction(database.tables, delivery, opened.sync, connection, run.host, is_locked=is_locked)
+    transaction = _Transaction(database.tables, run, opened.sync, connection, is_locked=is_locked)
     run.held.has_lock, opened.commit_page = transaction.has_lock, transaction.commit_page
     try:
         if run.held.lost and not is_locked:
             raise NotStarted("its lease ended before there was one")
-        if delivery.expires_within(0):
+        if run.held.delivery.expires_within(0):
             raise NotStarted("its deadline passed before there was one")
         if run.held.is_withdrawn:
             raise NotStarted("its queue was paused or its batch stopped before there was one")
@@ -106,21 +104,14 @@ class _Transaction:
     """
 
     def __init__(
-        self,
-        tables: Tables,
-        delivery: Delivery,
-        session: Session | sa.Connection,
-        connection: sa.Connection,
-        host: Host,
-        *,
-        is_locked: bool,
+        self, tables: Tables, run: HandlerRun, session: Session | sa.Connection, connection: sa.Connection, *, is_locked: bool
     ) -> None:
         self._tables = tables
-        self._delivery = delivery
+        self._held = run.held
         self._session = session
         self._is_locked = is_locked
-        self._is_marked = host.is_child
-        self._is_borrowed = connection is host.test_connection
+        self._is_marked = run.host.is_child
+        self._is_borrowed = connection is run.host.test_connection
         self._is_between_pages = False
         self._yield_at = time.monotonic() + YIELD_EVERY
         self._adopt(connection)
@@ -183,11 +174,9 @@ class _Transaction:
             self._adopt(connection := _connection_of(self._session, self._tables))
             database_of(connection.dialect).guard(connection)
             if self._is_marked:
-                mark(connection, (self._delivery.id, self._delivery.token))
-            if self._is_locked and not lock_delivery(
-                connection, self._tables, self._delivery.id, self._delivery.token, self._delivery.place
-            ):
-                raise StaleDelivery("continue", self._delivery.id)
+                mark(connection, self._held.lease)
+            if self._is_locked and not lock_delivery(connection, self._tables, *self._held.lease, self._held.delivery.place):
+                raise StaleDelivery("continue", self._held.delivery.id)
         except Exception as error:
             if is_temporary(error):
                 raise NotStarted(str(getattr(error, "orig", None) or error)) from error
@@ -212,7 +201,7 @@ def _note_cause(run: HandlerRun, error: BaseException, transaction: sa.Transacti
     # The row may have been renewed since the snapshot of a handler that has changed its isolation level, or it is in another database.
     if is_conflict or (isinstance(error, StaleDelivery) and len(run.members) <= 1):
         for job in run.members or [run.held]:
-            job.delivery.learn(needs_lock=True)
+            job.learn(needs_lock=True)
 
 
 def _may_follow_lost_run(run: HandlerRun) -> bool:
@@ -280,7 +269,7 @@ def _begin(
         if host.is_child:
             mark(connection, (delivery.id, delivery.token))
         # Without a store the job has no row.
-        is_locked = host.store is not None and (delivery.findings.needs_lock or needs_lock(connection))
+        is_locked = host.store is not None and (run.held.findings.needs_lock or needs_lock(connection))
         if is_locked and not lock_delivery(connection, tables, delivery.id, delivery.token, delivery.place):
             raise NotTransactional(
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "

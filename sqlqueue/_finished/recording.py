@@ -32,8 +32,6 @@ def encode_result(signature: Signature, value: object) -> tuple[str | None, str 
     """
     A return value as JSON, or why it is not kept. Never raises: the job is done, and must not run again because of it.
     """
-    if value is None:
-        return None, None
     try:
         serializer = signature.result_serializer()
         if serializer.is_sensitive:
@@ -95,13 +93,13 @@ def _redacted_payloads(connection: sa.Connection, tables: Tables, registry: Regi
 def _portions(group: Sequence[Ending], payloads: dict[int, str]) -> Iterator[list[tuple[Any, ...]]]:
     rows: list[tuple[Any, ...]] = []
     size = 0
-    for one in group:
-        run, payload = one.delivery, payloads.get(one.id)
-        clock = 0.0 if run is None else run.clock()
-        started = None if run is None else int(((run.started or run.claimed_at) - clock) * 1e6)
-        result, problem = (run.result, run.result_error) if run is not None and one.status is Status.DONE else (None, None)
-        ended, progress = (0, None) if run is None else (int(((run.ended or clock) - clock) * 1e6), run.progress)
-        rows.append((one.id, started, ended, one.attempts if type(one.attempts) is int else None, payload, result, problem, progress))
+    for job in group:
+        delivery, report, payload = job.delivery, job.report, payloads.get(job.id)
+        now = 0.0 if delivery is None else delivery.clock()
+        started = None if delivery is None else int(((report.started or delivery.claimed_at) - now) * 1e6)
+        ended, attempts = int(((report.ended or now) - now) * 1e6), job.attempts if type(job.attempts) is int else None
+        result, problem = (report.result, report.result_error) if job.status is Status.DONE else (None, None)
+        rows.append((job.id, started, ended, attempts, payload, result, problem, report.progress))
         size += len(payload or "") + len(result or "")
         if size > MAX_STATEMENT_BYTES:
             yield rows

@@ -55,7 +55,8 @@ class Delivery:
     """Whether it holds that key only until its handler starts."""
     batch: int | None = None
     """The id of the batch that the job is a member of."""
-    # The remaining fields are the worker's bookkeeping, and not part of the API.
+    # The remaining fields are not part of the API. Only the claim assigns fields: a run writes a `RunReport` instead.
+    # The unused ones keep the constructor as it was released.
     is_chained: bool = field(default=False, repr=False, compare=False)
     """Whether other links of a chain follow."""
     ordered_by: str | None = field(default=None, repr=False, compare=False)
@@ -75,38 +76,32 @@ class Delivery:
     """Since when it could be claimed, as the driver reads a timestamp."""
     callback_of: int | None = field(default=None, repr=False, compare=False)
     limits: tuple[Limit, ...] = field(default=(), repr=False, compare=False)
-    """Those of which it holds a slot."""
-    blocked_by: Limit | None = field(default=None, repr=False, compare=False)
-    """The limit that had no slot for it when it started. Its settlement parks it."""
-    wait_reason: str | None = field(default=None, repr=False, compare=False)
-    """What it waits for, if its run has used no attempt."""
+    """The limits of which it holds a slot."""
+    blocked_by: Limit | None = field(default=None, repr=False, compare=False)  # unused
+    wait_reason: str | None = field(default=None, repr=False, compare=False)  # unused
     chunk: int | None = field(default=None, repr=False, compare=False)
     """The id of the first job of its chunk."""
     payload_text: str = field(default="", repr=False, compare=False)
-    """Of a job in a chunk, which may be read more than once."""
+    """The stored payload of a job in a chunk, which may be decoded more than once."""
     handovers_began: float | None = field(default=None, repr=False, compare=False)
     """If a settlement has leased it: when the first of its predecessors was claimed."""
-    started: float | None = field(default=None, repr=False, compare=False)
-    """When its run began, if finished jobs are kept."""
-    result: str | None = field(default=None, repr=False, compare=False)
-    """The handler's return value as JSON, if it is kept."""
-    result_error: str | None = field(default=None, repr=False, compare=False)
-    ended: float | None = field(default=None, repr=False, compare=False)
-    """When its handler ended, if finished jobs are kept."""
-    progress: str | None = field(default=None, repr=False, compare=False)
-    """Its last progress as JSON, likewise."""
+    started: float | None = field(default=None, repr=False, compare=False)  # unused
+    result: str | None = field(default=None, repr=False, compare=False)  # unused
+    result_error: str | None = field(default=None, repr=False, compare=False)  # unused
+    ended: float | None = field(default=None, repr=False, compare=False)  # unused
+    progress: str | None = field(default=None, repr=False, compare=False)  # unused
     failure_of: int | None = field(default=None, repr=False, compare=False)
     timeout: float | None = field(default=None, repr=False, compare=False)
-    """That of its push."""
+    """The timeout that was given at its push."""
     clock: Callable[[], float] = field(default=time.monotonic, repr=False, compare=False)
     """The monotonic clock of whoever has claimed it. All times above that are numbers are by this one."""
     findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
-    """Its settlement stores them, if the job stays in the table."""
+    """What earlier runs have shown."""
     stored_findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
     created: datetime | str | None = field(default=None, repr=False, compare=False)
     """When it was pushed, as the driver reads a timestamp."""
     place: str | None = field(default=None, repr=False, compare=False)
-    """Where PostgreSQL has last been seen to keep its row."""
+    """Its row's ctid, on PostgreSQL."""
     fair_key: str | None = field(default=None, repr=False, compare=False)
     """As the claim has read it."""
 
@@ -139,15 +134,17 @@ class Delivery:
     def last_attempt(self) -> bool:
         return self.attempt >= self.max_attempts
 
+    def expires_within(self, seconds: float) -> bool:
+        """
+        Whether its deadline passes in that time.
+        """
+        return self.expires is not None and self.expires <= self.clock() + seconds
+
+    # Release 0.4 had these two. The package itself uses `HeldJob.learn`.
+
     def learn(self, **findings: Any) -> None:
         self.findings = self.findings._replace(**findings)
 
     def note_start(self) -> None:
         if self.batch is not None:
             self.learn(has_started=True)
-
-    def expires_within(self, seconds: float) -> bool:
-        """
-        Whether its deadline passes in that time.
-        """
-        return self.expires is not None and self.expires <= self.clock() + seconds

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from .._runs.report import NO_REPORT, RunReport
 from .delivery import Delivery
 from .failure import Failure
 from .outcomes import Outcome, Status
@@ -36,7 +37,8 @@ class Ending(NamedTuple):
     waited_for: str | None = None
     """`reserved_by` of a row without a lease, which may name what it is parked for."""
     priority: int = 0
+    report: RunReport = NO_REPORT
 
     @staticmethod
-    def of(one: Delivery, outcome: Outcome, worker: str | None = None) -> Ending:
-        return Ending(one.id, one.name, outcome.status, one.unique, one.batch, one.is_chained, one, outcome.failure, worker)
+    def of(job: Delivery, outcome: Outcome, worker: str | None = None, report: RunReport = NO_REPORT) -> Ending:
+        return Ending(job.id, job.name, outcome.status, job.unique, job.batch, job.is_chained, job, outcome.failure, worker, report=report)

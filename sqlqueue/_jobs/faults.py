@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from .._arguments.encryption import MissingKey, TamperedValue
+from .._runs.held_job import HeldJob
 from .._telemetry.logs import log
 from .backoff import Exponential, delay_after
 from .delivery import Delivery
@@ -55,22 +56,22 @@ def fault_of(jobs: int) -> Fault:
     return Fault.OWN if jobs == 1 else Fault.UNKNOWN
 
 
-def blame(registry: Registry, deliveries: Sequence[Delivery], cause: Fault | None) -> Fault:
+def blame(registry: Registry, jobs: Sequence[HeldJob], cause: Fault | None) -> Fault:
     """
     Decide whose fault the error of one call was.
 
     Args:
         cause: a conflict, a failover, a lost run or a lack of connections, if the error came from one.
     """
-    if cause is None or not all(_may_retry_for_free(registry, one, cause) for one in deliveries):
-        return fault_of(len(deliveries))
+    if cause is None or not all(_may_retry_for_free(registry, job, cause) for job in jobs):
+        return fault_of(len(jobs))
     return cause
 
 
-def _may_retry_for_free(registry: Registry, delivery: Delivery, cause: Fault) -> bool:
-    starts_once = delivery.max_attempts == 1 or registry.code(delivery.name).on_worker_lost == "fail"
+def _may_retry_for_free(registry: Registry, job: HeldJob, cause: Fault) -> bool:
+    starts_once = job.delivery.max_attempts == 1 or registry.code(job.delivery.name).on_worker_lost == "fail"
     # A handler may have effects outside its transaction. After a failover even these jobs run again, as the manual promises.
-    return delivery.findings.free_retries < MAX_FREE_RETRIES and not (starts_once and cause is not Fault.FAILOVER)
+    return job.findings.free_retries < MAX_FREE_RETRIES and not (starts_once and cause is not Fault.FAILOVER)
 
 
 def use_attempt(registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool, delay: float | None = None) -> Outcome:
@@ -87,41 +88,39 @@ def use_attempt(registry: Registry, delivery: Delivery, failure: Failure, *, is_
     return fail_if_too_late(delivery, Outcome(Status.RETRYING, pause, failure, f"again in {pause:.1f} s: {text}", asked_delay=delay))
 
 
-def retry_for_free(
-    registry: Registry, deliveries: Sequence[Delivery], fault: Fault, why: str, *, delay: float | None = None
-) -> list[Outcome]:
+def retry_for_free(registry: Registry, jobs: Sequence[HeldJob], fault: Fault, why: str, *, delay: float | None = None) -> list[Outcome]:
     """
     The outcomes of jobs that are not at fault, or not known to be. They get one delay, or jitter would scatter a chunk.
     """
     if fault is Fault.QUEUE:
         note = f"again in {DATABASE_DELAY:g} s, there was no transaction for it: {why}"
-        return [Outcome(Status.RETRYING, DATABASE_DELAY, note=note)] * len(deliveries)
-    for one in deliveries:
-        one.learn(free_retries=one.findings.free_retries + 1)
-        one.wait_reason = WAIT_REASONS[fault]
+        return [Outcome(Status.RETRYING, DATABASE_DELAY, note=note)] * len(jobs)
+    for job in jobs:
+        job.learn(free_retries=job.findings.free_retries + 1)
+        job.note(wait_reason=WAIT_REASONS[fault])
     if delay is None and fault in (Fault.FAILOVER, Fault.LOST_RUN):
         delay = DATABASE_DELAY if fault is Fault.FAILOVER else LOST_RUN_DELAY
     elif delay is None:
-        count = max(one.findings.free_retries for one in deliveries)
-        delay = delay_after(CONNECT_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(deliveries[0].name), count)
+        count = max(job.findings.free_retries for job in jobs)
+        delay = delay_after(CONNECT_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(jobs[0].delivery.name), count)
         delay = min(delay, CONFLICT_BACKOFF(count)) if fault is Fault.CONFLICT else delay
-    delays = [0.0 if one.expires_within(delay) else delay for one in deliveries]  # no job misses its deadline for another's fault
+    delays = [0.0 if job.delivery.expires_within(delay) else delay for job in jobs]  # no job misses its deadline for another's fault
     return [
         Outcome(Status.RETRYING, own, note=f"again in {own:.1f} s and no attempt, after a {WAIT_REASONS[fault]}: {why}") for own in delays
     ]
 
 
-def judge_undecrypted(delivery: Delivery, error: MissingKey | TamperedValue) -> Outcome:
+def judge_undecrypted(job: HeldJob, error: MissingKey | TamperedValue) -> Outcome:
     """
     The outcome of a job whose arguments cannot be decrypted. No handler can cause a missing key, so it may wait without limit.
     """
     if isinstance(error, TamperedValue):
         return Outcome(Status.FAILED, failure=Failure(Reason.DAMAGED, None, str(error)), note=str(error))
-    delivery.learn(key_misses=delivery.findings.key_misses + 1)
-    delivery.wait_reason = MISSING_KEY
-    delay = delay_after(KEY_BACKOFF, delivery.findings.key_misses)
-    delay = MIN_REFUSED_DELAY if delivery.expires_within(delay) else delay  # another worker may have the key
-    log.error("job %d (%s) cannot run here, and is due again in %.1f s: %s", delivery.id, delivery.name, delay, error, job=delivery)
+    job.learn(key_misses=job.findings.key_misses + 1)
+    job.note(wait_reason=MISSING_KEY)
+    delay = delay_after(KEY_BACKOFF, job.findings.key_misses)
+    delay = MIN_REFUSED_DELAY if job.delivery.expires_within(delay) else delay  # another worker may have the key
+    log.error("job %d (%s) cannot run here, and is due again in %.1f s: %s", *job.label, delay, error, job=job.delivery)
     return Outcome(Status.RELEASED, delay, note=str(error))
 
 
@@ -140,7 +139,7 @@ def wait_for_broker(delivery: Delivery, delay: float) -> Outcome:
     return fail_if_too_late(delivery, Outcome(Status.RELEASED, delay, note=f"due again in {delay:g} s"))
 
 
-def wait_or_fail(delivery: Delivery, reason: str, *, waited: float, limit: float) -> Outcome:
+def wait_or_fail(job: HeldJob, reason: str, *, waited: float, limit: float) -> Outcome:
     """
     The outcome of a broker's answer that is the message's own fault only if it lasts, such as an unknown topic.
 
@@ -149,5 +148,5 @@ def wait_or_fail(delivery: Delivery, reason: str, *, waited: float, limit: float
     """
     if waited >= limit:
         return refuse(reason)
-    delivery.wait_reason = "refusal of its broker"
-    return wait_for_broker(delivery, min(max(waited, MIN_REFUSED_DELAY), MAX_REFUSED_DELAY, limit - waited))
+    job.note(wait_reason="refusal of its broker")
+    return wait_for_broker(job.delivery, min(max(waited, MIN_REFUSED_DELAY), MAX_REFUSED_DELAY, limit - waited))

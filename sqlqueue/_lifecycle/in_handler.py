@@ -17,6 +17,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
 from .._jobs.outcomes import DONE, Status
 from .._jobs.registry import Registry
+from .._runs.held_job import HeldJob
 from .._unique.freeing import FreedKeys, free_key_waiting
 from ..errors import ArgumentError, StaleDelivery
 from .transition import Transition, needs_row
@@ -64,7 +65,7 @@ def checked_place(connection: sa.Connection, tables: Tables, delivery: Delivery)
     return None if row.first() is None else delivery.place
 
 
-def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Registry, deliveries: Sequence[Delivery]) -> None:
+def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Registry, jobs: Sequence[HeldJob]) -> None:
     """
     Remove done jobs. Their worker hands on turns and slots after the commit: an old snapshot would not show who is next.
 
@@ -74,12 +75,12 @@ def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Reg
     database = database_of(connection.dialect)
     is_watched = database.remembers_reads(connection)
     with database.writing(connection), database.avoiding_scans(connection) if is_watched else nullcontext():
-        place = checked_place(connection, tables, deliveries[0]) if is_watched and len(deliveries) == 1 else None
-        match deliveries:
-            case [only] if only.batch is None and not needs_row(registry, only):  # the usual job
-                _delete_own_row(connection, tables, only, place)
-            case _:
-                _InHandler(connection, tables, registry, place).remove([Ending.of(delivery, DONE) for delivery in deliveries])
+        first, is_single = jobs[0].delivery, len(jobs) == 1
+        place = checked_place(connection, tables, first) if is_watched and is_single else None
+        if is_single and first.batch is None and not needs_row(registry, first):  # the usual job
+            _delete_own_row(connection, tables, first, place)
+        else:
+            _InHandler(connection, tables, registry, place).remove([Ending.of(job.delivery, DONE, report=job.report) for job in jobs])
 
 
 def lock_deliveries(connection: sa.Connection, tables: Tables, deliveries: Sequence[Delivery]) -> None:

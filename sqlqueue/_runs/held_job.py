@@ -6,10 +6,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
 from .._jobs.delivery import Delivery
+from .._jobs.findings import Findings
 from .._jobs.outcomes import Outcome
 from .._telemetry.logs import log
+from .report import NO_REPORT, RunReport
 
 __all__ = ["CANCELLED", "HeldJob", "Progress"]
 
@@ -43,6 +46,7 @@ class HeldJob:
     """
 
     delivery: Delivery
+    """Replaced by a copy when the run changes the row."""
     confirmed: float
     """When the lease was last known to be ours. It lasts `delivery.lease_seconds` from then on."""
 
@@ -67,6 +71,7 @@ class HeldJob:
     is_recalled: bool = False
 
     # Written by the handler's run.
+    report: RunReport = NO_REPORT
     has_begun: bool = False
     """Its handler has been called. A job that has `started` may still wait for middleware, the event loop or a connection."""
     progress: Progress | None = None
@@ -105,6 +110,21 @@ class HeldJob:
         A job past its deadline is only returned. The next claim fails it, by the database's clock.
         """
         return not (self.lost or self.is_withdrawn or self.lease_left < 0 or self.delivery.expires_within(0))
+
+    @property
+    def findings(self) -> Findings:
+        return self.report.findings or self.delivery.findings
+
+    def note(self, **changes: Any) -> None:
+        """
+        Set fields of the report.
+        """
+        self.report = report = self.report._replace(**changes)
+        if report.attempt or report.freed_key or report.limits or report.place:
+            self.delivery = report.applied_to(self.delivery)
+
+    def learn(self, **findings: Any) -> None:
+        self.note(findings=self.findings._replace(**findings))
 
     def begin(self) -> bool:
         """

@@ -63,22 +63,24 @@ class RunTrace:
 
     def __init__(self, tracer: Tracer, delivery: Delivery, *, is_sensitive: bool) -> None:
         self._tracer = tracer
-        self._delivery = delivery
         self._stack = ExitStack()
         self._mark_failed: Callable[[], object] = lambda: None
         with suppress(BaseException):
             self._mark_failed = self._stack.enter_context(tracer.run(delivery, is_sensitive=is_sensitive))
 
-    def end(self, outcome: Outcome, error: BaseException | None = None, *, may_be_killed: bool = False) -> Outcome:
+    def end(
+        self, outcome: Outcome, error: BaseException | None = None, job: Delivery | None = None, *, may_be_killed: bool = False
+    ) -> Outcome:
         """
         Args:
             error: what to report. None if the outcome is not certain to be this job's failure.
+            job: whose error it is. A checkpoint may have changed the attempt since the trace began.
             may_be_killed: this is a child process, so a report must not wait in memory.
         """
         with suppress(BaseException), self._stack:
             if outcome.failure is not None:
                 self._mark_failed()
-                if error is not None and self._tracer.report(fields_of(self._delivery), outcome, shortened(error)):
+                if error is not None and job is not None and self._tracer.report(fields_of(job), outcome, shortened(error)):
                     outcome = replace(outcome, is_reported=True)
                     if may_be_killed:
                         self._tracer.flush()

@@ -14,10 +14,10 @@ import sqlalchemy as sa
 from .._arguments.serialization import from_json
 from .._database import Database, database_of, in_groups
 from .._database.schema import Query, Tables, built_once
-from .._jobs.delivery import Delivery
 from .._jobs.findings import Findings
 from .._jobs.own_headers import CHECKPOINT_HEADER, FINDINGS_HEADER
 from .._jobs.workflows import Workflow, depth_of
+from .._runs.held_job import HeldJob
 from ..errors import ArgumentError, OptionError
 
 __all__ = ["RETRIED", "Stop", "check_may_add", "stopped_batches", "with_ancestors", "with_descendants"]
@@ -37,8 +37,9 @@ class Stop(IntEnum):
     AFTER_FAILURE = 1
     CANCELLED = 2
 
-    def skips(self, delivery: Delivery) -> bool:
-        return self._skips(delivery.attempt > 1, delivery.last_error, CHECKPOINT_HEADER in delivery.headers, delivery.findings)
+    def skips(self, job: HeldJob) -> bool:
+        delivery = job.delivery
+        return self._skips(delivery.attempt > 1, delivery.last_error, CHECKPOINT_HEADER in delivery.headers, job.findings)
 
     def skips_row(self, attempts: object, last_error: str | None, headers: str | None) -> bool:
         """

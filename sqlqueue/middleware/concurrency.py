@@ -54,9 +54,9 @@ class ConcurrencyLimit(SharedState):
             with released_in_trouble("its slot cannot be asked for", context):
                 has_slot = store.write(lambda connection, tables: Limits(connection, tables, job.host.watch).acquire(delivery, limit))
             if not has_slot:
-                delivery.blocked_by = limit
+                job.held.note(blocked_by=limit)
                 raise Release(jittered(self.release_after or 0))
-            delivery.limits += (limit,)
+            job.held.note(limits=(*delivery.limits, limit))
         job.held.has_place = True
         yield
 

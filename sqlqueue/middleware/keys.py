@@ -77,7 +77,7 @@ def note_wait(context: JobContext, reason: str) -> None:
     Tell operators why a job that is about to be released waits.
     """
     if (run := run_of(context)) is not None:
-        run.delivery.wait_reason = reason
+        run.held.note(wait_reason=reason)
 
 
 def jittered(delay: float, part: float = 0.25) -> float:
@@ -107,13 +107,13 @@ def _free_key(context: JobContext) -> Iterator[None]:
     later push of a change that the handler may not see makes another job.
     """
     if (run := run_of(context)) is not None and (store := run.host.store) is not None:
-        starting = [one for one in run.members or [run.held] if one.delivery.until_started]
+        starting = [job for job in run.members or [run.held] if job.delivery.until_started]
         with released_in_trouble("its unique key cannot be freed", context):
-            is_free = store.write(lambda connection, tables: all(start(connection, tables, *one.lease) for one in starting))
+            is_free = store.write(lambda connection, tables: all(start(connection, tables, *job.lease) for job in starting))
         if not is_free:  # a duplicate is being pushed at this moment
             raise Release(LOCKED_KEY_PAUSE)
-        for one in starting:
-            one.delivery.unique = False
+        for job in starting:
+            job.note(freed_key=True)
     yield
 
 

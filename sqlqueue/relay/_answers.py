@@ -11,6 +11,7 @@ from .._jobs.delivery import Delivery
 from .._jobs.failure import one_line
 from .._jobs.faults import refuse, wait_for_broker, wait_or_fail
 from .._jobs.outcomes import Outcome
+from .._runs.held_job import HeldJob
 from ._destination import Message, Receipts, overtaken
 
 __all__ = ["redacted", "sort_out", "time_limited"]
@@ -37,7 +38,7 @@ def sort_out(messages: Sequence[Message], receipts: Receipts) -> tuple[dict[Mess
     return failures, waiting
 
 
-def time_limited(waiting: Mapping[Message, Delivery], receipts: Receipts, *, uptime: float) -> dict[Message, Outcome]:
+def time_limited(waiting: Mapping[Message, HeldJob], receipts: Receipts, *, uptime: float) -> dict[Message, Outcome]:
     """
     The outcomes of messages whose answer is final if it lasts, and of those behind them in their keys. They do not delay the others.
 
@@ -46,19 +47,19 @@ def time_limited(waiting: Mapping[Message, Delivery], receipts: Receipts, *, upt
     """
     outcomes: dict[Message, Outcome] = {}
     heads: dict[str | None, Message] = {}
-    for message, delivery in waiting.items():
+    for message, job in waiting.items():
         head = heads.get(message.key)
         if message in receipts.fail_after or (head is not None and head.topic == message.topic):  # so a key's messages wait together
-            delivery.learn(refused_at=delivery.findings.refused_at or _age(message, delivery))
+            job.learn(refused_at=job.findings.refused_at or _age(message, job.delivery))
         if message in receipts.fail_after:
             # An outage starts the wait anew: a broker that has just come back may not know its topics yet.
-            waited = min((_age(message, delivery) - delivery.findings.refused_at) / 1000, uptime)
+            waited = min((_age(message, job.delivery) - job.findings.refused_at) / 1000, uptime)
             reason = redacted(receipts.postponed[message])
-            outcomes[message] = wait_or_fail(delivery, reason, waited=waited, limit=receipts.fail_after[message])
+            outcomes[message] = wait_or_fail(job, reason, waited=waited, limit=receipts.fail_after[message])
             if message.key is not None:
                 heads.setdefault(message.key, message)
         elif head is not None:
-            outcomes[message] = wait_for_broker(delivery, outcomes[head].delay)
+            outcomes[message] = wait_for_broker(job.delivery, outcomes[head].delay)
     return outcomes
 
 

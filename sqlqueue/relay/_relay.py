@@ -43,10 +43,9 @@ class Relay(ChunkedJob):
         def publish(context: JobContext, envelopes: list[Envelope]) -> ItemOutcomes:
             if (run := run_of(context)) is None:
                 raise TypeError("a relay cannot be called: use push(session, topic, body)")
-            deliveries = [job.delivery for job in run.members]
-            for delivery in deliveries:
-                delivery.wait_reason = "broker outage"  # recorded only if it is released
-            return sender.send({envelope.to_message(delivery): delivery for envelope, delivery in zip(envelopes, deliveries, strict=True)})
+            for job in run.members:
+                job.note(wait_reason="broker outage")  # recorded only if it is released
+            return sender.send({envelope.to_message(job.delivery): job for envelope, job in zip(envelopes, run.members, strict=True)})
 
         super().__init__(pusher, publish, name, row, code, size=size, uses_middleware=False)
         self._sender = sender

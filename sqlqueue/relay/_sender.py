@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 
 from .._jobs.chunked import ItemOutcomes
-from .._jobs.delivery import Delivery
 from .._jobs.faults import wait_for_broker
 from .._jobs.outcomes import Outcome
+from .._runs.held_job import HeldJob
 from ._answers import redacted, sort_out, time_limited
 from ._destination import Destination, Message, Receipts
 from ._pool import PublisherPool
@@ -44,12 +44,12 @@ class Sender:
     def close(self) -> None:
         self._pool.close()
 
-    def send(self, deliveries: Mapping[Message, Delivery]) -> ItemOutcomes:
+    def send(self, jobs: Mapping[Message, HeldJob]) -> ItemOutcomes:
         """
         Raises:
             Release: nothing was sent.
         """
-        messages = list(deliveries)
+        messages = list(jobs)
         if (captured := self.captured) is not None:
             captured.extend(messages)
             return ItemOutcomes()
@@ -58,10 +58,10 @@ class Sender:
             error = self._publish(messages, receipts)
             outcomes, waiting = sort_out(messages, receipts)
             if receipts.fail_after:
-                outcomes |= time_limited({message: deliveries[message] for message in waiting}, receipts, uptime=self._throttle.uptime)
+                outcomes |= time_limited({message: jobs[message] for message in waiting}, receipts, uptime=self._throttle.uptime)
                 if waits := [message for message in waiting if message in receipts.fail_after and outcomes[message].failure is None]:
                     self._throttle.warn(redacted(receipts.postponed[waits[0]]), is_down=False)
-            if left := {message: deliveries[message] for message in waiting if message not in outcomes}:
+            if left := {message: jobs[message] for message in waiting if message not in outcomes}:
                 reasons = (receipts.postponed[message] for message in left if message in receipts.postponed)
                 delay = self._throttle.failed(
                     redacted(error or next(reasons, "the destination did not confirm them")),
@@ -101,15 +101,15 @@ class Sender:
         return None
 
 
-def _released(left: Mapping[Message, Delivery], delay: float, *, has_raised: bool, after_probe: bool) -> dict[Message, Outcome]:
+def _released(left: Mapping[Message, HeldJob], delay: float, *, has_raised: bool, after_probe: bool) -> dict[Message, Outcome]:
     """
     An exception counts as an outage, but one message may cause it every time. So the first goes to the back and another one is the next
     probe. If a probe has got through and the rest has not, the next sends are smaller.
     """
     first, outcomes = next(iter(left)), {}
-    for message, delivery in left.items():
+    for message, job in left.items():
         goes_back = has_raised and (message.key or message) == (first.key or first)
-        outcomes[message] = wait_for_broker(delivery, delay + STEP_BACK * goes_back)
+        outcomes[message] = wait_for_broker(job.delivery, delay + STEP_BACK * goes_back)
         if has_raised:  # the wait for a topic starts anew, also for a worker that has not seen this outage
-            delivery.learn(refused_at=0, max_call=(len(left) + 1) // 2 if after_probe else delivery.findings.max_call)
+            job.learn(refused_at=0, max_call=(len(left) + 1) // 2 if after_probe else job.findings.max_call)
     return outcomes

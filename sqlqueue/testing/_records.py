@@ -11,11 +11,11 @@ from datetime import datetime
 from typing import Any, ClassVar, TypeVar, overload
 
 from .._arguments.serialization import read_value, without_reserved
-from .._jobs.delivery import Delivery
 from .._jobs.failure import Reason
 from .._jobs.options import Key
 from .._jobs.outcomes import Status
 from .._jobs.registry import Registry
+from .._runs.held_job import HeldJob
 from ..errors import SqlQueueError
 
 __all__ = ["Arguments", "JobRun", "PushedJob", "Recorded", "arguments_of", "result_of"]
@@ -81,13 +81,13 @@ def arguments_of(registry: Registry, name: str, payload: Mapping[str, Any], opti
         return Arguments(without_reserved(payload), payload, options)
 
 
-def result_of(registry: Registry, delivery: Delivery, status: str) -> Any:
+def result_of(registry: Registry, job: HeldJob, status: str) -> Any:
     """
     The return value of a run, after its way through JSON.
     """
-    if status != Status.DONE or delivery.result is None:
+    if status != Status.DONE or job.report.result is None:
         return None
-    return registry.find(delivery.name).signature.result_serializer().decode(read_value(delivery.result, "result"))
+    return registry.find(job.delivery.name).signature.result_serializer().decode(read_value(job.report.result, "result"))
 
 
 @dataclass(frozen=True, slots=True)

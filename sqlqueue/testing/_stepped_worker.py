@@ -125,5 +125,5 @@ class SteppedWorker:
         else:
             status, note = (Status.LOST, f"its lease had ended: {outcome.status}") if job.is_unwritten else (outcome.status, outcome.note)
         error = error if outcome is not None and outcome.status in (Status.FAILED, Status.RETRYING) else None
-        arguments, result = arguments_of(self._registry, delivery.name, delivery.payload), result_of(self._registry, delivery, status)
+        arguments, result = arguments_of(self._registry, delivery.name, delivery.payload), result_of(self._registry, job, status)
         return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error, result=result)

@@ -13,17 +13,12 @@ from typing import Any, NamedTuple
 from ..._jobs.delivery import Delivery
 from ..._jobs.outcomes import Outcome
 from ..._runs.held_job import HeldJob
+from ..._runs.report import RunReport
 from .exceptions import PackedError
 
 __all__ = ["AskLease", "Finished", "LeaseState", "Loaded", "Run", "RunState"]
 
-CHANGED_BY_RUN = (
-    *("attempt", "unique", "limits", "blocked_by", "wait_reason", "findings"),
-    *("started", "ended", "progress", "result", "result_error"),
-)
-"""The fields of a delivery that a run may change and its settlement needs."""
 _all_fields = attrgetter(*(field.name for field in fields(Delivery)))
-_changed_by_run = attrgetter(*CHANGED_BY_RUN)
 
 
 class Loaded(NamedTuple):
@@ -53,7 +48,7 @@ class RunState(NamedTuple):
     What the worker has to know if the child freezes or dies.
     """
 
-    delivery: tuple[Any, ...]
+    report: RunReport
     has_lock: bool
     has_place: bool
     is_committing: bool
@@ -61,11 +56,10 @@ class RunState(NamedTuple):
 
     @classmethod
     def of(cls, held: HeldJob, timeout_at: float) -> RunState:
-        return cls(_changed_by_run(held.delivery), held.has_lock(), held.has_place, held.is_committing, timeout_at)
+        return cls(held.report, held.has_lock(), held.has_place, held.is_committing, timeout_at)
 
     def apply(self, held: HeldJob) -> None:
-        for name, value in zip(CHANGED_BY_RUN, self.delivery, strict=True):
-            setattr(held.delivery, name, value)
+        held.note(**self.report._asdict())
         held.has_lock = lambda: self.has_lock
         held.has_place, held.is_committing = self.has_place, self.is_committing
 

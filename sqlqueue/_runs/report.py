@@ -1,0 +1,57 @@
+"""
+What running a job has produced, apart from its outcome.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from .._jobs.delivery import Delivery, Limit
+from .._jobs.findings import Findings
+
+__all__ = ["NO_REPORT", "RunReport"]
+
+
+class RunReport(NamedTuple):
+    """
+    The settlement reads it, and the child process of an isolated job sends it back whole. Most jobs share `NO_REPORT`.
+    """
+
+    # What the run has already written to the database, so that the delivery is out of date.
+    attempt: int | None = None
+    """A checkpoint has given back the attempt that a dead worker had cost."""
+    freed_key: bool = False
+    """The unique key was freed when the handler started."""
+    limits: tuple[Limit, ...] = ()
+    """All limits of which the job holds a slot, if it took one at its start."""
+    place: str | None = None
+    """The row's ctid after a checkpoint."""
+
+    # For a job that stays in the table.
+    blocked_by: Limit | None = None
+    """The limit that had no free slot when the job started. The settlement parks the job."""
+    wait_reason: str | None = None
+    """What the job waits for, if the run has used no attempt."""
+    findings: Findings | None = None
+    """They replace those of the delivery."""
+
+    # For the record of a finished job, if it is kept. Times are by the clock of the delivery.
+    started: float | None = None
+    ended: float | None = None
+    progress: str | None = None
+    """The last progress, as JSON."""
+    result: str | None = None
+    """The handler's return value, as JSON."""
+    result_error: str | None = None
+    """Why that value is not kept."""
+
+    def applied_to(self, delivery: Delivery) -> Delivery:
+        """
+        A copy of the delivery that describes its row as the run has left it.
+        """
+        attempt, limits, place = self.attempt or delivery.attempt, self.limits or delivery.limits, self.place or delivery.place
+        return replace(delivery, attempt=attempt, unique=delivery.unique and not self.freed_key, limits=limits, place=place)
+
+
+NO_REPORT = RunReport()
