@@ -150,11 +150,11 @@ class Settler:
             again = self._settle(list(first.values()), is_last_try=is_last_try)
             return again + [held for held in group if first[held.delivery.id] is not held]
         settlements = [
-            Settlement(held.delivery, outcome)
+            Settlement(held.delivery, outcome, held.report)
             for held in group
             if (outcome := held.outcome) is not None and (not outcome.committed or held.delivery.has_followers)
         ]
-        results, holders = Results(), gated([one for one, _ in settlements])
+        results, holders = Results(), gated([one for one, _, _ in settlements])
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
             if settlements:
@@ -170,9 +170,9 @@ class Settler:
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
         self._batches |= results.batches
         self._reporter.finish(group, results, problem)
-        following = len({one.id for one in holders} | {one.id for one, _ in settlements if one.is_chained})
-        has_failures = Status.FAILED in [outcome.status for _, outcome in settlements]
-        self._outages.lacks_connections |= True in [outcome.lacked_connection for _, outcome in settlements]
+        following = len({one.id for one in holders} | {one.id for one, _, _ in settlements if one.is_chained})
+        has_failures = Status.FAILED in [outcome.status for _, outcome, _ in settlements]
+        self._outages.lacks_connections |= True in [outcome.lacked_connection for _, outcome, _ in settlements]
         self._has_freed_jobs |= following > len(results.successors) or results.has_released or (has_failures and results.has_woken)
         self._settled = Settled(0, following > 0, bool(results.batches) or self._settled.has_members, has_failures)
         return [held for held in group if held.delivery.id in results.blocked]

@@ -54,5 +54,5 @@ class Steering:
         batches = {held.delivery.batch for held in jobs if held.delivery.batch is not None}
         stopped = database.read(lambda connection: stopped_batches(connection, tables, batches)) if batches else {}
         for held in jobs:
-            held.is_withdrawn = held.delivery.queue in paused or stopped.get(held.delivery.batch, Stop.NONE).skips(held.delivery)
+            held.is_withdrawn = held.delivery.queue in paused or stopped.get(held.delivery.batch, Stop.NONE).skips(held)
         return STEER_EVERY / 2 if self._has_children() else None  # a cancellation kills an isolated job within a second
