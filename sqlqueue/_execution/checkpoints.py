@@ -24,7 +24,7 @@ from .._database.schema import Tables, built_once
 from .._database.versions import has_v2, require_v2
 from .._jobs.failure import chain
 from .._jobs.outcomes import NotStarted, Release
-from .._jobs.own_headers import CHECKPOINT_HEADER
+from .._jobs.own_headers import CHECKPOINT
 from .._lifecycle.in_handler import OURS, OURS_AT_PLACE, checked_place
 from .._runs.handler_run import HandlerRun
 from ..errors import StaleDelivery
@@ -142,7 +142,7 @@ def _write(run: HandlerRun, cursor: str, attempt: int, connection: sa.Connection
             values["lease"] = microseconds(delivery.lease_seconds)
         if run.cursor is None:
             stored = connection.scalar(sa.select(tables.jobs.c.headers).where(sa.text(ours)), lease)  # a delivery does not show all of them
-            values["headers"] = to_json(from_json(stored or "{}") | {CHECKPOINT_HEADER: "true"})
+            values["headers"] = to_json(from_json(stored or "{}") | CHECKPOINT.entry(True))
         follows = database.remembers_reads(connection)
         result = connection.execute(_saving(tables, ours, renews=renews, follows=follows), values)
         if not (found := result.scalar() if follows else result.rowcount):

@@ -31,7 +31,7 @@ from .._jobs.faults import blame, judge_undecrypted
 from .._jobs.findings import Fault
 from .._jobs.middleware import raise_grouped_outcome, raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
-from .._jobs.own_headers import CHECKPOINT_HEADER
+from .._jobs.own_headers import CHECKPOINT
 from .._jobs.registry import Registry
 from .._jobs.signature import Signature
 from .._lifecycle.in_handler import complete_in_handler
@@ -93,7 +93,7 @@ def run_delivery(
     # In a copy: context variables that any part of the job sets must not reach the next job of this thread.
     variables = contextvars.copy_context()
     try:
-        if CHECKPOINT_HEADER in run.held.delivery.headers:
+        if CHECKPOINT.name in run.held.delivery.headers:
             load_cursor(run)
         variables.run(variables.run(call.prepare, in_session, loop))
     except BaseException as error:  # sys.exit() and KeyboardInterrupt of a handler end the job, not the worker
@@ -131,7 +131,7 @@ async def run_delivery_async(
         ended(RETURNED)
         return
     try:
-        if CHECKPOINT_HEADER in run.held.delivery.headers:
+        if CHECKPOINT.name in run.held.delivery.headers:
             await in_thread(partial(load_cursor, run))
         try:
             await call.prepare(in_session)()

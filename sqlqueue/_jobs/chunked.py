@@ -14,7 +14,7 @@ from ..errors import OptionError, RegistrationError
 from .job import JobFunction, PushTarget
 from .options import HandlerOptions, PushOptions, PushOptionValues, check_integer
 from .outcomes import Outcome
-from .own_headers import FINDINGS_HEADER
+from .own_headers import FINDINGS
 from .signature import Signature
 
 __all__ = ["ITEM", "ChunkedJob", "ItemOutcomes", "significant_headers"]
@@ -108,4 +108,4 @@ def significant_headers(headers: Mapping[str, object]) -> list[tuple[str, str]]:
     """
     Those that have to be equal for items to share a call.
     """
-    return sorted((name, str(value)) for name, value in headers.items() if name not in TRACING_HEADERS and name != FINDINGS_HEADER)
+    return sorted((name, str(value)) for name, value in headers.items() if name not in TRACING_HEADERS and name != FINDINGS.name)

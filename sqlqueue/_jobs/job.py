@@ -14,7 +14,7 @@ from .._arguments.serialization import to_json
 from ..errors import ArgumentError, RegistrationError
 from .context import JobContext
 from .options import NO_PUSH_OPTIONS, HandlerOptions, Key, PushOptions, PushOptionValues, check_text
-from .own_headers import CHECKPOINT_HEADER, FAILURE_HEADER, without_own_headers
+from .own_headers import CHECKPOINT, FAILURE_OF, without_own_headers
 from .signature import Signature
 from .stored_keys import Spellings, stored_key
 
@@ -280,8 +280,8 @@ class Job(Generic[P, R_co]):
         This job as the `on_failure` of another, with that one's stored arguments and headers. Workers call it.
         """
         options, inherited = self._push_options(), without_own_headers(headers)
-        inherited.pop(CHECKPOINT_HEADER, None)
-        headers = {**inherited, **(options.headers or {}), FAILURE_HEADER: str(id)}
+        inherited.pop(CHECKPOINT.name, None)
+        headers = {**inherited, **(options.headers or {}), **FAILURE_OF.entry(id)}
         return BoundJob(self.name, payload, replace(options, headers=headers), self._pusher)
 
     def _push_options(self) -> PushOptions:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
 from ..errors import OptionError
 from .backoff import Backoff, Exponential, seconds
 from .middleware import Around
-from .own_headers import TIMEOUT_HEADER, without_own_headers
+from .own_headers import TIMEOUT, without_own_headers
 from .signature import signature_of
 
 if TYPE_CHECKING:
@@ -293,7 +293,7 @@ class PushOptions:
 
     @property
     def stored_headers(self) -> Mapping[str, str] | None:
-        return self.headers if self.timeout is None else {**(self.headers or {}), TIMEOUT_HEADER: f"{self.timeout:.6f}"}
+        return self.headers if self.timeout is None else {**(self.headers or {}), **TIMEOUT.entry(self.timeout)}
 
     @classmethod
     def of(cls, options: Mapping[str, Any]) -> PushOptions:

@@ -1,36 +1,49 @@
 """
-The headers in which sqlqueue keeps what has no column. Handlers, listeners and reports do not see them.
+The headers in which sqlqueue keeps what has no column, with their codecs.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from typing import TypeVar
+from collections.abc import Callable, Mapping
+from typing import Generic, NamedTuple, TypeVar
 
 from .delivery import Delivery
 from .findings import Findings
 
-__all__ = [
-    "CALLBACK_HEADER",
-    "CHECKPOINT_HEADER",
-    "FAILURE_HEADER",
-    "FINDINGS_HEADER",
-    "TIMEOUT_HEADER",
-    "take_own_headers",
-    "without_own_headers",
-]
-
-CALLBACK_HEADER = "sqlqueue-callback-of"
-FAILURE_HEADER = "sqlqueue-failure-of"
-TIMEOUT_HEADER = "sqlqueue-timeout"
-FINDINGS_HEADER = "sqlqueue-faults"
-CHECKPOINT_HEADER = "sqlqueue-checkpoint"
-"""This one is visible, as it was in release 0.3."""
-HIDDEN = frozenset((CALLBACK_HEADER, FAILURE_HEADER, FINDINGS_HEADER, TIMEOUT_HEADER))
-SECONDS = re.compile(r"[0-9]{1,10}(\.[0-9]+)?")
+__all__ = ["CALLBACK_OF", "CHECKPOINT", "FAILURE_OF", "FINDINGS", "TIMEOUT", "take_own_headers", "without_own_headers"]
 
 T = TypeVar("T")
+
+
+class OwnHeader(NamedTuple, Generic[T]):
+    name: str
+    encode: Callable[[T], str]
+    decode: Callable[[str], T]
+    """Never raises. It treats a value that sqlqueue has not written like a missing header."""
+
+    def entry(self, value: T) -> dict[str, str]:
+        return {self.name: self.encode(value)}
+
+    def read(self, headers: Mapping[str, object]) -> T:
+        return self.decode(str(headers.get(self.name, "")))
+
+
+def _id(text: str) -> int | None:
+    return int(text) if text.isdecimal() and len(text) < 20 else None
+
+
+def _seconds(text: str) -> float:
+    return float(text) if re.fullmatch(r"[0-9]{1,10}(\.[0-9]+)?", text) else 0.0
+
+
+CALLBACK_OF = OwnHeader("sqlqueue-callback-of", str, _id)
+FAILURE_OF = OwnHeader("sqlqueue-failure-of", str, _id)
+TIMEOUT = OwnHeader("sqlqueue-timeout", "{:.6f}".format, _seconds)
+FINDINGS = OwnHeader("sqlqueue-faults", Findings.to_text, Findings.from_text)
+CHECKPOINT = OwnHeader("sqlqueue-checkpoint", lambda _: "true", bool)
+HIDDEN = frozenset(header.name for header in (CALLBACK_OF, FAILURE_OF, TIMEOUT, FINDINGS))
+"""Handlers, listeners and reports do not see these. They do see `CHECKPOINT`, as in release 0.3."""
 
 
 def without_own_headers(headers: Mapping[str, T]) -> dict[str, T]:
@@ -39,18 +52,9 @@ def without_own_headers(headers: Mapping[str, T]) -> dict[str, T]:
 
 def take_own_headers(delivery: Delivery) -> None:
     """
-    Move them from a delivery's headers into its fields. A value that we have not written is ignored.
+    Move the hidden headers of a job that is being claimed into its fields.
     """
-    headers = delivery.headers
-    if HIDDEN.isdisjoint(headers):
-        return
-    delivery.headers = without_own_headers(headers)
-    delivery.callback_of, delivery.failure_of = _id(headers.get(CALLBACK_HEADER, "")), _id(headers.get(FAILURE_HEADER, ""))
-    if SECONDS.fullmatch(timeout := headers.get(TIMEOUT_HEADER, "")):
-        delivery.timeout = float(timeout) or None
-    if FINDINGS_HEADER in headers:
-        delivery.findings = delivery.stored_findings = Findings.from_text(headers[FINDINGS_HEADER])
-
-
-def _id(text: str) -> int | None:
-    return int(text) if text.isdecimal() and len(text) < 20 else None
+    if not HIDDEN.isdisjoint(headers := delivery.headers):
+        delivery.headers, delivery.timeout = without_own_headers(headers), TIMEOUT.read(headers) or None
+        delivery.callback_of, delivery.failure_of = CALLBACK_OF.read(headers), FAILURE_OF.read(headers)
+        delivery.findings = delivery.stored_findings = FINDINGS.read(headers)

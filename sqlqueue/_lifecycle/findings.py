@@ -13,7 +13,7 @@ from .._arguments.serialization import from_json, to_json
 from .._database import Database, by_primary_key, database_of
 from .._database.schema import Query, Tables, built_once
 from .._jobs.findings import NO_FINDINGS, Findings
-from .._jobs.own_headers import FINDINGS_HEADER
+from .._jobs.own_headers import FINDINGS
 from ..errors import ArgumentError
 
 __all__ = ["store_findings"]
@@ -30,9 +30,9 @@ def store_findings(connection: sa.Connection, tables: Tables, findings: Mapping[
     # A delivery does not show all headers, and a checkpoint may have added one.
     for id, text in connection.execute(_reading(tables, database_of(connection.dialect)), {"ids": sorted(findings)}).all():
         with suppress(ArgumentError):  # a damaged row stays as it is
-            headers = from_json(text or "{}") | {FINDINGS_HEADER: findings[id].to_text()}
+            headers = from_json(text or "{}") | FINDINGS.entry(findings[id])
             if findings[id] == NO_FINDINGS:
-                del headers[FINDINGS_HEADER]
+                del headers[FINDINGS.name]
             changes.append({"row": id, "text": to_json(headers) if headers else None})
     if changes:
         connection.execute(_writing(tables), changes)

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from .._database import Database, database_of, now, wake_workers
 from .._database.schema import EARLIEST, LATEST, Query, Tables, built_once
 from .._jobs.findings import NO_FINDINGS
-from .._jobs.own_headers import FINDINGS_HEADER
+from .._jobs.own_headers import FINDINGS
 from .._unique.taking import KeyPolicy, own_keys, reserve_keys, take_back_key
 from .._waiting.admission import Admission
 from .._workflows.batches import erase_success
@@ -101,5 +101,5 @@ def _new_deadline(row: sa.Row[Any]) -> datetime | None:
 @built_once
 def _locking(tables: Tables, database: Database) -> Query:
     columns = (tables.failed.c[name] for name in ("id", "queue", "unique_key", "token", "deadline", "created_at", "batch_id", "ordered_by"))
-    has_findings = tables.failed.c.headers.contains(FINDINGS_HEADER).label("has_findings")
+    has_findings = tables.failed.c.headers.contains(FINDINGS.name).label("has_findings")
     return database.lock_by_key(sa.select(*columns, has_findings, now().label("now")), tables.failed)

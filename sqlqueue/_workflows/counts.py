@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from .._database import MAX_IDS_PER_STATEMENT, database_of, in_groups, now
 from .._database.schema import Tables
 from .._jobs.outcomes import Status
-from .._jobs.own_headers import CALLBACK_HEADER
+from .._jobs.own_headers import CALLBACK_OF
 from .._jobs.workflows import CALLBACKS, Workflow, unpack, with_headers
 
 __all__ = ["Change", "Folded", "append_changes", "count_endings", "fold", "missing_members", "unfolded_batches"]
@@ -100,7 +100,7 @@ def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
         values["stopped_at"] = now()
     connection.execute(sa.update(batches).where(batches.c.id == id).values(values))
 
-    following = [(with_headers(unpack(text), {CALLBACK_HEADER: str(id)}), None) for name in due if (text := getattr(batch, name))]
+    following = [(with_headers(unpack(text), CALLBACK_OF.entry(id)), None) for name in due if (text := getattr(batch, name))]
     continues = succeeds and batch.chain is not None  # then the next link is still the same member of the parent
     if continues:
         following.append((unpack(batch.chain), batch.batch_id))
