@@ -17,7 +17,7 @@ from .._database.queue_database import QueueDatabase
 from .._jobs.backoff import seconds
 from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED, Failure
-from .._jobs.faults import judge_undecrypted
+from .._jobs.faults import RESOURCE_BACKOFF, judge_undecrypted
 from .._jobs.options import check_integer, check_queue_name
 from .._jobs.outcomes import DONE, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry
@@ -32,15 +32,14 @@ from .renewals import renew_leases
 from .requests import ClaimRequest
 from .settlements import Settlement
 
-__all__ = ["DEFAULT_LEASE", "Deliveries", "Queues", "check_lease", "check_queues", "check_weights"]
+__all__ = ["DEFAULT_LEASE", "LOCKED_ROW_PAUSE", "Deliveries", "Queues", "check_lease", "check_queues", "check_weights"]
 
 DEFAULT_LEASE = 60.0
-SHORTEST_LEASE, LONGEST_LEASE = 1.0, 86_400.0
+MIN_LEASE, MAX_LEASE = 1.0, 86_400.0
 MAX_CLAIMED = 1000
-LONGEST_DELAY = 10 * 366 * 86_400
-BLOCKED_PAUSE = 0.05
+MAX_RELEASE_DELAY = 10 * 366 * 86_400
+LOCKED_ROW_PAUSE = 0.05  # between the tries of a caller that waits for a renewal or a settlement
 REPAIR_INTERVAL = 10.0
-SKIP_SECONDS = 1.0  # for how long a claim looks for jobs behind those that it cannot decrypt
 MAX_WEIGHT = 1000
 
 Queues: TypeAlias = str | Sequence[str] | Mapping[str, int] | None
@@ -88,7 +87,8 @@ class Deliveries:
             request = ClaimRequest(names, limit, length, host_name(), never_rerun=never_rerun, starting=True, weights=weights)
             claimed = self._claim(request)
             deliveries = [delivery for delivery in claimed if self._decrypt(delivery)]
-            if claimed and not deliveries and time.monotonic() < until + SKIP_SECONDS:
+            # Look behind jobs that cannot be decrypted, but only until the first of them are due again.
+            if claimed and not deliveries and time.monotonic() < until + RESOURCE_BACKOFF.base:
                 continue  # an empty list would say that no job is due
             left = until - time.monotonic()
             if deliveries or left <= 0:
@@ -131,7 +131,7 @@ class Deliveries:
         """
         failure = None if error is None else self._failure(delivery, error)
         status = Status.RELEASED if failure is None else Status.RETRYING
-        outcome = Outcome(status, seconds(delay, "delay", maximum=LONGEST_DELAY), failure)
+        outcome = Outcome(status, seconds(delay, "delay", maximum=MAX_RELEASE_DELAY), failure)
         report = NO_REPORT if delivery.batch is None else RunReport(findings=delivery.findings._replace(has_started=True))
         self._settle("release", delivery, fail_if_too_late(delivery, outcome), report)
 
@@ -156,7 +156,7 @@ class Deliveries:
                 raise StaleDelivery("renew", delivery.id)
             if self._clock() > until:
                 raise LockTimeout(f"job {delivery.id} could not be renewed: its row is locked by another transaction")
-            time.sleep(BLOCKED_PAUSE)
+            time.sleep(LOCKED_ROW_PAUSE)
 
     def _settle(self, operation: str, delivery: Delivery, outcome: Outcome, report: RunReport = NO_REPORT) -> None:
         until = self._clock() + DEFAULT_LEASE / 6
@@ -171,7 +171,7 @@ class Deliveries:
                 raise StaleDelivery(operation, delivery.id)
             if self._clock() > until:
                 raise LockTimeout(f"cannot {operation} job {delivery.id}: another transaction holds its row or its unique key")
-            time.sleep(BLOCKED_PAUSE)
+            time.sleep(LOCKED_ROW_PAUSE)
 
     def _failure(self, delivery: Delivery, error: BaseException | str) -> Failure:
         is_sensitive = self._registry.is_sensitive(delivery.name)
@@ -217,4 +217,4 @@ def check_lease(lease: float | timedelta | None) -> float:
     Raises:
         OptionError: not a duration from 1 second to a day.
     """
-    return DEFAULT_LEASE if lease is None else seconds(lease, "lease", minimum=SHORTEST_LEASE, maximum=LONGEST_LEASE)
+    return DEFAULT_LEASE if lease is None else seconds(lease, "lease", minimum=MIN_LEASE, maximum=MAX_LEASE)

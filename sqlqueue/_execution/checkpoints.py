@@ -23,6 +23,7 @@ from .._database.expressions import microseconds
 from .._database.schema import Tables, built_once
 from .._database.versions import has_v2, require_v2
 from .._jobs.failure import chain
+from .._jobs.faults import RETRY_DELAY
 from .._jobs.outcomes import NotStarted, Release
 from .._jobs.own_headers import CHECKPOINT
 from .._lifecycle.in_handler import OURS, OURS_AT_PLACE, checked_place
@@ -30,8 +31,6 @@ from .._runs.handler_run import HandlerRun
 from ..errors import StaleDelivery
 
 __all__ = ["Halted", "load_cursor", "raise_if_halted", "save_checkpoint"]
-
-CONNECT_PAUSE = 0.5
 
 
 class Halted(BaseException):
@@ -114,7 +113,7 @@ def _write_when_connected(run: HandlerRun, operation: Callable[[sa.Connection, T
             may_wait = run.host.is_child and not (run.held.lost or run.host.is_stopping) and time.monotonic() < until
             if not (may_wait and is_lack_of_connection(error)):
                 raise
-        time.sleep(CONNECT_PAUSE)
+        time.sleep(RETRY_DELAY)
 
 
 def _halt(run: HandlerRun, cause: Exception) -> NoReturn:

@@ -17,7 +17,7 @@ from .._arguments.serialization import RESERVED, from_json
 from .._jobs.chunked import significant_headers
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Reason, one_line
-from .._jobs.faults import fault_of, retry_for_free
+from .._jobs.faults import RETRY_DELAY, fault_of, retry_for_free
 from .._jobs.findings import Fault
 from .._jobs.outcomes import RETURNED, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry
@@ -26,7 +26,6 @@ from .._runs.held_job import HeldJob
 
 __all__ = ["into_runs", "run_chunk"]
 
-BLOCKED_DELAY = 1.0
 FIRST_PROBES = 4
 MAX_FAILURES_IN_A_ROW = 64
 """Once a call has worked, it takes this many failures to suspect an outage. Nine bad items in ten rarely cause as many."""
@@ -125,7 +124,7 @@ class _ChunkRun:
             return None
         outcome = self._call_with(run := HandlerRun(lead, self._host, members))
         if lead.report.blocked_by is not None and not outcome.delay:  # the queue's WithoutOverlapping could park only the first job
-            outcome = replace(outcome, delay=BLOCKED_DELAY)
+            outcome = replace(outcome, delay=RETRY_DELAY)
         if outcome.failure is not None or outcome.status is Status.DISCARDED:
             for job in members:  # middleware may release the next call, or the worker may stop
                 job.learn(max_call=(len(members) + 1) // 2 if len(members) > 1 else min(job.findings.max_call, 1))

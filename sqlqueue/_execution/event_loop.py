@@ -26,7 +26,6 @@ __all__ = ["HandlerLoop", "current_task_canceller", "is_cancelled_with_host"]
 Work: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
 Task: TypeAlias = "asyncio.Task[None]"
 
-START_TIMEOUT = 60.0
 CLEANUP_TIMEOUT = 2.0  # seconds that cancelled handlers get before the lifespan is closed under them
 
 _host: ContextVar[Task | None] = ContextVar("sqlqueue_host_task", default=None)
@@ -97,7 +96,7 @@ class HandlerLoop:
         started: Future[asyncio.AbstractEventLoop] = Future()
         self._thread = threading.Thread(target=self._run_loop, args=(started,), name="sqlqueue-loop", daemon=True)
         contextvars.Context().run(self._thread.start)  # it must not inherit the context of the job that needs it first
-        return started.result(START_TIMEOUT)
+        return started.result()  # the thread sets it before it does any I/O, also if it fails
 
     # --- in the thread of the loop
 

@@ -10,11 +10,11 @@ import time
 from collections.abc import Callable
 from typing import TypeAlias
 
+from .._jobs.faults import SETUP_RETRY_DELAY
 from .._telemetry.logs import log
 
-__all__ = ["REOPEN_PAUSE", "Lifespan", "LifespanFactory"]
+__all__ = ["Lifespan", "LifespanFactory"]
 
-REOPEN_PAUSE = 5.0
 OPEN_TIMEOUT = 60.0
 
 LifespanFactory: TypeAlias = Callable[[], contextlib.AbstractAsyncContextManager[object]]
@@ -47,7 +47,7 @@ class Lifespan:
         if self._factory is None:
             return
         if self._holder is None or (self._holder.done() and time.monotonic() >= self._reopen_at):
-            self._reopen_at = time.monotonic() + REOPEN_PAUSE
+            self._reopen_at = time.monotonic() + SETUP_RETRY_DELAY
             self._opened = asyncio.get_running_loop().create_future()
             self._holder = asyncio.create_task(_hold(self._factory, self._opened))
         await asyncio.wait_for(asyncio.shield(self._opened), OPEN_TIMEOUT)

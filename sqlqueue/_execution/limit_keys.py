@@ -19,7 +19,7 @@ from ..middleware.concurrency import ConcurrencyLimit, WithoutOverlapping
 
 __all__ = ["find_limits"]
 
-MAX_SECONDS = 0.5  # key functions are the application's, and the claim's transaction is open
+KEY_FUNCTIONS_SECONDS = 0.5  # key functions are the application's, and the claim's transaction is open
 
 
 class _NoHost(Host):
@@ -33,7 +33,7 @@ def find_limits(registry: Registry, deliveries: Sequence[Delivery], clock: Calla
     Set `limits` of each job. A limit that is left out here is checked when the job starts.
     """
     layers = {kind: found for kind in {(one.name, one.queue) for one in deliveries} if (found := _limiting_layers(registry, *kind))}
-    until = clock() + MAX_SECONDS
+    until = clock() + KEY_FUNCTIONS_SECONDS
     for delivery in deliveries if layers else ():
         if (delivery.name, delivery.queue) in layers and clock() < until:
             with suppress(BaseException):  # it is raised again in the run, where it is the job's failure

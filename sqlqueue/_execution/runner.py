@@ -27,7 +27,7 @@ from .._finished.recording import encode_result
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import CallNext, Layer, context_of, make_current
 from .._jobs.failure import chain, forget_variables, shortened
-from .._jobs.faults import blame, judge_undecrypted
+from .._jobs.faults import SETUP_RETRY_DELAY, blame, judge_undecrypted
 from .._jobs.findings import Fault
 from .._jobs.middleware import raise_grouped_outcome, raise_outcome, wrap
 from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, Status, cause_of
@@ -50,7 +50,7 @@ from .event_loop import HandlerLoop, is_cancelled_with_host
 from .gevent_timeouts import GreenletWatch, threads_are_greenlets
 from .greenlets import await_only, greenlet_spawn
 from .handler_sessions import HandlerSession, SessionType
-from .lifespan import REOPEN_PAUSE, Lifespan
+from .lifespan import Lifespan
 from .timeouts import AsyncWatch, ThreadWatch, Timeouts, Watch
 from .transactional import InSession, run_in_session
 
@@ -125,7 +125,7 @@ async def run_delivery_async(
         if not lifespan.is_open:
             await lifespan.open()
     except BaseException:  # logged there. The job has not run, so it has used no attempt
-        ended(Outcome(Status.RELEASED, REOPEN_PAUSE))
+        ended(Outcome(Status.RELEASED, SETUP_RETRY_DELAY))
         return
     if not run.held.may_start:  # the lifespan may have taken long to open
         ended(RETURNED)

@@ -33,8 +33,7 @@ PATIENCE = 30.0
 """Seconds that a handler has to react before it counts as stuck."""
 BUSY_PAUSE = 0.05
 """Seconds until the next try to interrupt a handler that must not be interrupted now."""
-LONGEST_WAIT = 3600.0
-FRAMES = 12
+MAX_FRAMES = 12
 
 
 class Watch:
@@ -249,7 +248,7 @@ class Timeouts:
                 else:
                     watch.due = now + (PATIENCE if watch.interrupt() else BUSY_PAUSE)
             self._next_due = min((watch.due for watch in list(self._running)), default=math.inf)
-            self._changed.wait(min(max(self._next_due - time.monotonic(), 0.0), LONGEST_WAIT))
+            self._changed.wait(min(max(self._next_due - time.monotonic(), 0.0), threading.TIMEOUT_MAX))
             self._changed.clear()
 
     def _report(self, watch: Watch) -> None:
@@ -315,5 +314,5 @@ def places(frames: Iterable[FrameType]) -> str:
     """
     The places of frames in the code, the innermost first.
     """
-    places = [f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{frame.f_lineno})" for frame in islice(frames, FRAMES)]
+    places = [f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{frame.f_lineno})" for frame in islice(frames, MAX_FRAMES)]
     return " < ".join(places) or "an unknown place"

@@ -13,7 +13,7 @@ __all__ = ["Histogram"]
 
 # Both are part of the stored format.
 BUCKETS_PER_DOUBLING = 8  # a bucket's middle is within 4.5 % of its values
-SHORTEST = 0.0001
+MIN_BUCKET_SECONDS = 0.0001
 LAST_BUCKET = 400
 
 
@@ -28,7 +28,7 @@ class Histogram:
         self.counts: Counter[int] = Counter()
 
     def add(self, seconds: float, weight: int = 1) -> None:
-        self.counts[round(math.log2(seconds / SHORTEST) * BUCKETS_PER_DOUBLING) if seconds > SHORTEST else 0] += weight
+        self.counts[round(math.log2(seconds / MIN_BUCKET_SECONDS) * BUCKETS_PER_DOUBLING) if seconds > MIN_BUCKET_SECONDS else 0] += weight
 
     def add_stored(self, text: str) -> None:
         """
@@ -49,5 +49,5 @@ class Histogram:
         for bucket in sorted(self.counts):
             left -= self.counts[bucket]
             if left <= 0:
-                return SHORTEST * math.exp2(bucket / BUCKETS_PER_DOUBLING)
+                return MIN_BUCKET_SECONDS * math.exp2(bucket / BUCKETS_PER_DOUBLING)
         return None

@@ -18,15 +18,15 @@ from typing import TypeAlias
 from ..errors import OptionError
 from .parsing import parse_duration
 
-__all__ = ["Backoff", "Exponential", "Fixed", "InvalidDelay", "Steps", "delay_after", "read_delay", "seconds"]
+__all__ = ["MAX_DELAY", "MAX_DURATION", "Backoff", "Exponential", "Fixed", "InvalidDelay", "Steps", "delay_after", "read_delay", "seconds"]
 
 Backoff: TypeAlias = Callable[[int], float | int | timedelta]
 """
 Takes the number of the attempt that failed, from 1, and answers how long to wait.
 """
 
-_LONGEST_DURATION = timedelta(days=36_525).total_seconds()
-_LONGEST_DELAY = timedelta(days=30).total_seconds()
+MAX_DURATION = timedelta(days=36_525).total_seconds()
+MAX_DELAY = timedelta(days=30).total_seconds()  # for which a backoff or built-in middleware holds a job back
 
 # 2.0**1023 is the last power of two that a float holds. Every cap is reached long before.
 _LAST_DOUBLING = 1000
@@ -34,7 +34,7 @@ _LAST_DOUBLING = 1000
 _logger = logging.getLogger("sqlqueue")
 
 
-def seconds(value: object, name: str, *, minimum: float = 0, maximum: float = _LONGEST_DURATION) -> float:
+def seconds(value: object, name: str, *, minimum: float = 0, maximum: float = MAX_DURATION) -> float:
     """
     Read a duration, seconds or a timedelta, or raise ``OptionError`` that names the option.
     """
@@ -162,9 +162,9 @@ def delay_after(policy: Backoff, attempt: int) -> float:
     except BaseException as error:  # whatever user code does here, the job must go back on its queue
         _warn(policy, attempt, error, "waiting as the default policy does")
         delay = Exponential()(attempt)
-    if delay > _LONGEST_DELAY:
+    if delay > MAX_DELAY:
         _warn(policy, attempt, OverflowError(), "waiting 30 days")
-    return min(delay, _LONGEST_DELAY)
+    return min(delay, MAX_DELAY)
 
 
 def _warn(policy: Backoff, attempt: int, error: BaseException, remedy: str) -> None:

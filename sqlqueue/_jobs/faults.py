@@ -20,6 +20,10 @@ from .registry import Registry
 
 __all__ = [
     "MISSING_KEY",
+    "OUTAGE_BACKOFF",
+    "RESOURCE_BACKOFF",
+    "RETRY_DELAY",
+    "SETUP_RETRY_DELAY",
     "blame",
     "fault_of",
     "judge_undecrypted",
@@ -32,12 +36,17 @@ __all__ = [
 
 MAX_FREE_RETRIES = 10
 """A handler can cause a conflict or a failover's error every time, for example with a READ ONLY transaction."""
-DATABASE_DELAY = 1.0
+RETRY_DELAY = 1.0
+"""Until the next try of a job that could not go on for no fault of its own, if no backoff applies."""
+SETUP_RETRY_DELAY = 5.0
+"""Likewise, after the lifespan or a child process has failed to start. Each try runs the application's start-up code."""
 LOST_RUN_DELAY = 10.0  # with the free retries, longer than the locks of a vanished worker last with the default lease
 CONFLICT_BACKOFF = Exponential(base=0.1, cap=2, jitter=0.75)
-CONNECT_BACKOFF = Exponential(base=1, cap=60, jitter=0)
-KEY_BACKOFF = Exponential(base=1, cap=60, jitter=0.25)
-MIN_REFUSED_DELAY, MAX_REFUSED_DELAY = 0.25, 15.0
+RESOURCE_BACKOFF = Exponential(base=1, cap=60, jitter=0)
+"""While a worker lacks what the job needs: a connection, or an encryption key."""
+OUTAGE_BACKOFF = Exponential(base=0.5, cap=15)
+"""While a broker does not take a message."""
+MIN_REFUSED_DELAY = 0.25
 MISSING_KEY = "missing encryption key"
 WAIT_REASONS = {
     Fault.UNKNOWN: "failed call of its chunk",
@@ -93,16 +102,16 @@ def retry_for_free(registry: Registry, jobs: Sequence[HeldJob], fault: Fault, wh
     The outcomes of jobs that are not at fault, or not known to be. They get one delay, or jitter would scatter a chunk.
     """
     if fault is Fault.QUEUE:
-        note = f"again in {DATABASE_DELAY:g} s, there was no transaction for it: {why}"
-        return [Outcome(Status.RETRYING, DATABASE_DELAY, note=note)] * len(jobs)
+        note = f"again in {RETRY_DELAY:g} s, there was no transaction for it: {why}"
+        return [Outcome(Status.RETRYING, RETRY_DELAY, note=note)] * len(jobs)
     for job in jobs:
         job.learn(free_retries=job.findings.free_retries + 1)
         job.note(wait_reason=WAIT_REASONS[fault])
     if delay is None and fault in (Fault.FAILOVER, Fault.LOST_RUN):
-        delay = DATABASE_DELAY if fault is Fault.FAILOVER else LOST_RUN_DELAY
+        delay = RETRY_DELAY if fault is Fault.FAILOVER else LOST_RUN_DELAY
     elif delay is None:
         count = max(job.findings.free_retries for job in jobs)
-        delay = delay_after(CONNECT_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(jobs[0].delivery.name), count)
+        delay = delay_after(RESOURCE_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(jobs[0].delivery.name), count)
         delay = min(delay, CONFLICT_BACKOFF(count)) if fault is Fault.CONFLICT else delay
     delays = [0.0 if job.delivery.expires_within(delay) else delay for job in jobs]  # no job misses its deadline for another's fault
     return [
@@ -118,7 +127,7 @@ def judge_undecrypted(job: HeldJob, error: MissingKey | TamperedValue) -> Outcom
         return Outcome(Status.FAILED, failure=Failure(Reason.DAMAGED, None, str(error)), note=str(error))
     job.learn(key_misses=job.findings.key_misses + 1)
     job.note(wait_reason=MISSING_KEY)
-    delay = delay_after(KEY_BACKOFF, job.findings.key_misses)
+    delay = delay_after(RESOURCE_BACKOFF, job.findings.key_misses)
     delay = MIN_REFUSED_DELAY if job.delivery.expires_within(delay) else delay  # another worker may have the key
     log.error("job %d (%s) cannot run here, and is due again in %.1f s: %s", *job.label, delay, error, job=job.delivery)
     return Outcome(Status.RELEASED, delay, note=str(error))
@@ -149,4 +158,4 @@ def wait_or_fail(job: HeldJob, reason: str, *, waited: float, limit: float) -> O
     if waited >= limit:
         return refuse(reason)
     job.note(wait_reason="refusal of its broker")
-    return wait_for_broker(job.delivery, min(max(waited, MIN_REFUSED_DELAY), MAX_REFUSED_DELAY, limit - waited))
+    return wait_for_broker(job.delivery, min(max(waited, MIN_REFUSED_DELAY), OUTAGE_BACKOFF.cap, limit - waited))

@@ -31,6 +31,7 @@ __all__ = [
     "DEFAULT_BACKOFF",
     "DEFAULT_QUEUE",
     "JOB_NAME",
+    "MIN_DURATION",
     "NO_HANDLER_OPTIONS",
     "NO_PUSH_OPTIONS",
     "SURROGATE",
@@ -54,7 +55,7 @@ QUEUE_NAME = re.compile(r"[A-Za-z0-9_-]{1,80}")
 MAX_ATTEMPTS = 1_000_000
 MAX_LIMIT = 1000  # a row each
 HEADERS_LENGTH = 16 * 1024
-SHORTEST_TIMEOUT = 0.001
+MIN_DURATION = 0.001  # of an option that must not be zero
 SURROGATE = re.compile("[\ud800-\udfff]")
 
 # Between these every database stores an instant, and every session reads it as a datetime, whatever its time zone is.
@@ -162,7 +163,7 @@ def _check_deadline(value: object, name: str) -> datetime | float:
 
 
 def _check_timeout(value: object, name: str) -> float:
-    return seconds(value, name, minimum=SHORTEST_TIMEOUT)
+    return seconds(value, name, minimum=MIN_DURATION)
 
 
 def _check_unique(value: object, name: str) -> object:

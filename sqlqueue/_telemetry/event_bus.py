@@ -36,7 +36,7 @@ __all__ = ["Listeners", "ShardListeners", "complain", "plain_function"]
 F = TypeVar("F", bound=Callable[..., Any])
 
 Listener = Callable[[Any], object]
-LONG = 1.0
+SLOW_LISTENER_SECONDS = 1.0
 KINDS = tuple(kind for name in events.__all__ if not (kind := getattr(events, name)).__subclasses__())
 
 
@@ -90,7 +90,7 @@ class Listeners:
                 listener(event)
             except BaseException as error:  # sys.exit() of a listener ends the listener
                 complain(f"a listener to {kind.__name__}", listener, error)
-            if (took := time.monotonic() - began) > LONG:
+            if (took := time.monotonic() - began) > SLOW_LISTENER_SECONDS:
                 log.warning("%s took %.1f s for a %s: everything else in its thread waited", name_of(listener), took, kind.__name__)
 
     def emit_progress(self, delivery: Delivery, worker: str, said: Progress | None) -> None:

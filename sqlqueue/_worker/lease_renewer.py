@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from .._consumer.deliveries import LOCKED_ROW_PAUSE
 from .._consumer.leases import Notes
 from .._consumer.renewals import renew_leases
 from .._database import DATABASE_ERRORS, first_line, in_groups
@@ -19,8 +20,6 @@ from .outages import OutageMonitor
 from .policy import leases
 
 __all__ = ["LeaseRenewer"]
-
-BLOCKED_PAUSE = 0.05
 
 
 @dataclass(eq=False)
@@ -63,7 +62,7 @@ class LeaseRenewer:
                 log.warning("job %d could not be renewed by its handler: %s", held.delivery.id, first_line(error), job=held.delivery)
             if time.monotonic() > until:
                 break
-            time.sleep(BLOCKED_PAUSE)
+            time.sleep(LOCKED_ROW_PAUSE)
         return False
 
     def expire_unconfirmed(self, now: float) -> None:

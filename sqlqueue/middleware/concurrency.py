@@ -8,15 +8,15 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
 
-from .._jobs.backoff import seconds
+from .._jobs.backoff import MAX_DELAY, seconds
 from .._jobs.context import JobContext
 from .._jobs.delivery import Limit
-from .._jobs.options import Key, check_key
+from .._jobs.options import MIN_DURATION, Key, check_key
 from .._jobs.outcomes import Release
 from .._runs.handler_run import HandlerRun, Store
 from .._waiting.limit_rows import SUFFIX_LENGTH
 from .._waiting.limits import Limits
-from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, released_in_trouble
+from .keys import AnyKey, SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["ConcurrencyLimit", "WithoutOverlapping"]
 
@@ -29,7 +29,7 @@ class ConcurrencyLimit(SharedState):
     kind: str = "limit"
     of_job: bool = True
     """A text as a key belongs to this job only."""
-    expire_after: float = LONGEST
+    expire_after: float = MAX_DELAY
     release_after: float | None = None
     is_known_at_claim: bool = True
     """False if the key depends on what outer middleware does, or blocked jobs are not parked."""
@@ -90,7 +90,7 @@ class WithoutOverlapping(ConcurrencyLimit):
     ) -> None:
         super().__init__(1, None if key is None else check_key("key", key))
         if expire_after is not None:
-            self.expire_after: float = seconds(expire_after, "expire_after", minimum=0.001)
+            self.expire_after: float = seconds(expire_after, "expire_after", minimum=MIN_DURATION)
         if release_after is not None:
-            self.release_after: float | None = seconds(release_after, "release_after", maximum=LONGEST)
+            self.release_after: float | None = seconds(release_after, "release_after", maximum=MAX_DELAY)
             self.is_known_at_claim = False

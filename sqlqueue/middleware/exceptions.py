@@ -11,18 +11,18 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from .._jobs.backoff import seconds
+from .._jobs.backoff import MAX_DELAY, seconds
 from .._jobs.context import JobContext, run_of
 from .._jobs.failure import words_of
 from .._jobs.findings import EXCUSED
 from .._jobs.middleware import Around
-from .._jobs.options import Key, check_integer, check_key
+from .._jobs.options import MIN_DURATION, Key, check_integer, check_key
 from .._jobs.outcomes import Discard, Fail, NotStarted, Release, Retry, cause_of
 from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from ..errors import OptionError
 from ._rates import closed_for, forget_exceptions, note_exception
-from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
+from .keys import AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
 
 __all__ = ["FailOn", "SkipIf", "ThrottlesExceptions"]
 
@@ -58,8 +58,8 @@ class ThrottlesExceptions(SharedState):
         on: type[Exception] | tuple[type[Exception], ...] = Exception,
     ) -> None:
         self._limit = check_integer(limit, "limit", most=MOST)
-        self._per = seconds(per, "per", minimum=0.001, maximum=LONGEST)
-        self._pause = self._per if pause is None else seconds(pause, "pause", minimum=0.001, maximum=LONGEST)
+        self._per = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
+        self._pause = self._per if pause is None else seconds(pause, "pause", minimum=MIN_DURATION, maximum=MAX_DELAY)
         self._key: AnyKey | None = None if key is None else check_key("key", key)
         self._on = _check_exceptions("on", on if isinstance(on, tuple) else (on,))
 

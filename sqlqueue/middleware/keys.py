@@ -8,7 +8,6 @@ import random
 from abc import abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from datetime import timedelta
 from typing import TypeAlias
 
 from sqlalchemy.exc import DBAPIError
@@ -16,6 +15,7 @@ from sqlalchemy.exc import TimeoutError as PoolTimeout
 
 from .._database import ErrorKind, kind_of
 from .._jobs.context import JobContext, run_of
+from .._jobs.faults import RETRY_DELAY
 from .._jobs.middleware import Around
 from .._jobs.options import Key
 from .._jobs.outcomes import Release
@@ -24,11 +24,9 @@ from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from .._unique.freeing import LOCKED_KEY_PAUSE, start
 
-__all__ = ["LONGEST", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "note_wait", "released_in_trouble"]
+__all__ = ["AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "note_wait", "released_in_trouble"]
 
 AnyKey: TypeAlias = "str | Key | Callable[[JobContext], str | int]"
-LONGEST = timedelta(days=30).total_seconds()
-TROUBLE_DELAY = 1.0
 TRANSIENT = (ErrorKind.CONFLICT, ErrorKind.LOST, ErrorKind.UNAVAILABLE)
 
 
@@ -97,8 +95,8 @@ def released_in_trouble(what: str, context: JobContext) -> Iterator[None]:
     except (DBAPIError, PoolTimeout) as error:
         if isinstance(error, DBAPIError) and kind_of(error) not in TRANSIENT:
             raise
-        log.warning("job %d (%s) waits %g s: %s: %s", context.id, context.name, TROUBLE_DELAY, what, type(error).__name__)
-        raise Release(jittered(TROUBLE_DELAY)) from None
+        log.warning("job %d (%s) waits %g s: %s: %s", context.id, context.name, RETRY_DELAY, what, type(error).__name__)
+        raise Release(jittered(RETRY_DELAY)) from None
 
 
 def _free_key(context: JobContext) -> Iterator[None]:

@@ -13,22 +13,21 @@ from dataclasses import dataclass
 from datetime import timedelta
 from weakref import WeakKeyDictionary
 
-from .._jobs.backoff import seconds
+from .._jobs.backoff import MAX_DELAY, MAX_DURATION, seconds
 from .._jobs.context import JobContext
-from .._jobs.options import Key, check_integer, check_key
+from .._jobs.options import MIN_DURATION, Key, check_integer, check_key
 from .._jobs.outcomes import Release
 from .._runs.handler_run import HandlerRun, Store
 from .._waiting.snapshots import SnapshotWatch
 from ..errors import OptionError
 from ._rates import Permit, Rate, take_permits
-from .keys import LONGEST, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
+from .keys import AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
 
 __all__ = ["RateLimited"]
 
-AHEAD = timedelta(milliseconds=100)
-LAPSES = 0.25  # seconds after which a permit that was not used is given up
-MOST = 1_000_000
-LONGEST_BURST = timedelta(days=3653)
+MAX_PERMIT_WAIT = timedelta(milliseconds=100)
+PERMIT_SECONDS = 0.25  # seconds after which a permit that was not used is given up
+MAX_COUNT = 1_000_000
 
 
 class RateLimited(SharedState):
@@ -59,13 +58,13 @@ class RateLimited(SharedState):
         burst: int = 1,
     ) -> None:
         for name, value in (("limit", limit), ("burst", burst)):
-            check_integer(value, name, most=MOST)
-        length = seconds(per, "per", minimum=0.001, maximum=LONGEST)
+            check_integer(value, name, most=MAX_COUNT)
+        length = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
         # Rounded up, to start no more often than was said.
         interval = timedelta(microseconds=math.ceil(length * 1_000_000 / limit))
-        if burst > LONGEST_BURST // interval:
-            raise OptionError("burst must be smaller: at this rate it would take more than ten years to reach it")
-        self._rate = Rate(interval, burst, AHEAD)
+        if burst * interval.total_seconds() > MAX_DURATION:
+            raise OptionError("burst must be smaller: at this rate it would take more than 100 years to reach it")
+        self._rate = Rate(interval, burst, MAX_PERMIT_WAIT)
         self._key: AnyKey | None = None if key is None else check_key("key", key)
         self._turns: WeakKeyDictionary[Store, threading.Lock] = WeakKeyDictionary()
         """One for each database, so that a shard that does not answer holds up no other."""
@@ -85,10 +84,10 @@ class RateLimited(SharedState):
             permit, answered = self._ask(store, watch, key)
         if not permit.granted:
             note_wait(context, "rate limit")
-            raise Release(max(permit.wait, 0.0) + jittered(AHEAD.total_seconds() / 8, 1))
+            raise Release(max(permit.wait, 0.0) + jittered(MAX_PERMIT_WAIT.total_seconds() / 8, 1))
         left = answered + permit.wait - time.monotonic()
-        if left < -LAPSES:
-            raise Release(jittered(AHEAD.total_seconds()))
+        if left < -PERMIT_SECONDS:
+            raise Release(jittered(MAX_PERMIT_WAIT.total_seconds()))
         return max(left, 0.0)
 
     def _ask(self, store: Store, watch: SnapshotWatch | None, key: str) -> tuple[Permit, float]:
@@ -106,7 +105,7 @@ class RateLimited(SharedState):
                 for one, permit in zip(group, permits, strict=True):
                     one.permit, one.answered = permit, time.monotonic()
         if ticket.permit is None:
-            raise Release(jittered(AHEAD.total_seconds()))  # the thread that asked for this one has failed, and logged it
+            raise Release(jittered(MAX_PERMIT_WAIT.total_seconds()))  # the thread that asked for this one has failed, and logged it
         return ticket.permit, ticket.answered
 
 

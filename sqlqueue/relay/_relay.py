@@ -10,9 +10,10 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from .._jobs.backoff import Exponential, delay_after
+from .._jobs.backoff import delay_after
 from .._jobs.chunked import ChunkedJob, ItemOutcomes
 from .._jobs.context import JobContext, run_of
+from .._jobs.faults import OUTAGE_BACKOFF
 from .._jobs.job import BoundJob, Pushed, PushTarget
 from .._jobs.messages import BoundMessage
 from .._jobs.options import HandlerOptions, PushOptions, check_integer
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
 
 __all__ = ["OUTAGE_BACKOFF", "Relay", "add_relay"]
 
-OUTAGE_BACKOFF = Exponential(base=0.5, cap=15)
 RESERVED_HEADERS = frozenset(("id", "key"))
 MAX_CONNECTIONS = 100
 

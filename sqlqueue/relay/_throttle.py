@@ -11,12 +11,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from .._jobs.outcomes import Release
-from .._telemetry.logs import log
+from .._telemetry.logs import LOG_AGAIN_AFTER, log
 
 __all__ = ["Throttle"]
 
 MAX_WAIT = 1.0  # seconds for which a chunk may occupy a slot without sending
-LOG_EVERY = 60.0
 
 
 class Throttle:
@@ -101,6 +100,6 @@ class Throttle:
 
     def warn(self, reason: str, *, is_down: bool) -> None:
         with self._changed:
-            if (now := time.monotonic()) - self._warned_at[is_down] >= LOG_EVERY:
+            if (now := time.monotonic()) - self._warned_at[is_down] >= LOG_AGAIN_AFTER:
                 self._warned_at[is_down], self._has_warned = now, True
                 log.warning("relay %s: messages wait in the database: %s", self._name, reason)

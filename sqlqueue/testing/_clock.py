@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Clock"]
 
-LONGEST = 1000 * 366 * 86_400.0
+MAX_ADVANCE = 1000 * 366 * 86_400.0
 
 
 class Clock:
@@ -90,7 +90,7 @@ class Clock:
 
 def _length(by: float | timedelta, days: float, hours: float, minutes: float, seconds: float) -> float:
     units = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
-    return duration(by, "by", maximum=LONGEST) + duration(units, "by", maximum=LONGEST)
+    return duration(by, "by", maximum=MAX_ADVANCE) + duration(units, "by", maximum=MAX_ADVANCE)
 
 
 def _move_back(connection: sa.Connection, tables: Tables, seconds: float) -> None:

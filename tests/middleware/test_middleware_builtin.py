@@ -345,7 +345,7 @@ def test_permits_that_are_asked_for_one_by_one_never_exceed_limit_and_burst(queu
     assert_rate([start.timestamp() for start in starts], 0.01, 4)
 
 
-@pytest.mark.parametrize(("per", "burst"), [(timedelta(days=30), 100), (0.001, 1_000_000)])
+@pytest.mark.parametrize(("per", "burst"), [(timedelta(days=30), 1200), (0.001, 1_000_000)])
 def test_the_slowest_and_the_largest_rates_do(queue: Queue, observer: Engine, per: float, burst: int) -> None:
     register(queue, lambda context: None, middleware=[RateLimited(1, per=per, key="b", burst=burst)])
     push(queue, "job")

@@ -17,11 +17,11 @@ from ..._runs.handler_run import HandlerRun, Host, Store
 from ..._runs.held_job import HeldJob
 from ..channel import Channel
 from ..child_process import die_with_subprocesses
-from .messages import AskLease, Finished, Run, RunState
+from .messages import SYNC_SECONDS, AskLease, Finished, Run, RunState
 
 __all__ = ["ReportedTimeouts", "WorkerLink"]
 
-SYNC_SECONDS, IDLE_SECONDS = 0.1, 2.0
+IDLE_SECONDS = 2.0  # how often an idle child checks for connections to close
 
 
 class WorkerLink(Host):

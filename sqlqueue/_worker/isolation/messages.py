@@ -16,8 +16,10 @@ from ..._runs.held_job import HeldJob
 from ..._runs.report import RunReport
 from .exceptions import PackedError
 
-__all__ = ["AskLease", "Finished", "LeaseState", "Loaded", "Run", "RunState"]
+__all__ = ["SYNC_SECONDS", "AskLease", "Finished", "LeaseState", "Loaded", "Run", "RunState"]
 
+SYNC_SECONDS = 0.1
+"""How often each side checks on the other while it waits for a message."""
 _all_fields = attrgetter(*(field.name for field in fields(Delivery)))
 
 

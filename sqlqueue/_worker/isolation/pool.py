@@ -14,6 +14,7 @@ from functools import cache, partial
 from ..._database import database_of, first_line
 from ..._database.dialects.orphans import end_marked
 from ..._execution.runner import Application
+from ..._jobs.faults import SETUP_RETRY_DELAY
 from ..._jobs.outcomes import RETURNED, Outcome, Status
 from ..._runs.handler_run import Host
 from ..._runs.held_job import HeldJob
@@ -26,13 +27,13 @@ from ..settings import Settings
 from .child import serve
 from .loading import QueueLoader
 from .logs import logger_levels
-from .run import TICK, IsolatedRun
+from .messages import SYNC_SECONDS
+from .run import EXIT_SECONDS, IsolatedRun
 
 __all__ = ["ChildPool"]
 
 LOAD_SECONDS = 300.0
-EXIT_SECONDS = 5.0  # for an idle child to close the lifespan and run its exit handlers
-NO_CHILD = Outcome(Status.RELEASED, 5.0, note="there was no process for it")
+NO_CHILD = Outcome(Status.RELEASED, SETUP_RETRY_DELAY, note="there was no process for it")
 
 
 class ChildPool:
@@ -166,7 +167,7 @@ class ChildPool:
 def _await_loading(child: ChildProcess, host: Host) -> bool:
     until = time.monotonic() + LOAD_SECONDS
     try:
-        while (loaded := child.channel.receive(TICK)) is None:
+        while (loaded := child.channel.receive(SYNC_SECONDS)) is None:
             if host.is_stopping:
                 return False
             if time.monotonic() > until:

@@ -23,13 +23,12 @@ from ..child_process import ChildProcess, describe_exit
 from ..stacks import handler_stacks
 from .exceptions import traceback_of
 from .logs import Logged
-from .messages import AskLease, Finished, LeaseState, Run, RunState
+from .messages import SYNC_SECONDS, AskLease, Finished, LeaseState, Run, RunState
 
-__all__ = ["TICK", "IsolatedRun"]
+__all__ = ["EXIT_SECONDS", "IsolatedRun"]
 
-TICK = 0.1
 CLEANUP_SECONDS = 0.4  # from the timeout to the kill
-EXIT_SECONDS = 1.0  # from closing its channel to its exit
+EXIT_SECONDS = 5.0  # for a child whose channel is closed, to close the lifespan and run its exit handlers
 
 
 class IsolatedRun:
@@ -63,7 +62,7 @@ class IsolatedRun:
         kill_at = math.inf
         while (now := time.monotonic()) < kill_at:
             try:
-                message = self._child.channel.receive(TICK)
+                message = self._child.channel.receive(SYNC_SECONDS)
             except EOFError:
                 self._child.wait(EXIT_SECONDS)
                 return None

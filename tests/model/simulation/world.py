@@ -122,7 +122,7 @@ class World:
             shorten_lock_waits(patch)
         patch.setattr(relay_throttle, "MAX_WAIT", 0)
         patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
-        patch.setattr(faults, "KEY_BACKOFF", Fixed(BACKOFF))
+        patch.setattr(faults, "RESOURCE_BACKOFF", Fixed(BACKOFF))
         patch.setattr("random.random", Random(self.random.random()).random)
         patch.setattr(snapshots, "BUSY", 1)
         patch.setattr(type(database_of(self.tables.dialect)), "oldest_snapshot", lambda *arguments: self._oldest_snapshot())
