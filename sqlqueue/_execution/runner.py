@@ -256,7 +256,7 @@ class _Call:
         of_queue = self._registry.queue_middleware.get(self._held.delivery.queue, ())
         return (
             *self._registry.header_readers,
-            # Outside of the others: a job that waits for its place should use up nothing else.
+            # Outside of the others: a job that waits for a slot should use up nothing else.
             *([ConcurrencyLimit(options.limit, options.limit_key)] if options.limit is not None else ()),
             *self._registry.middleware,
             *of_queue,
@@ -264,20 +264,16 @@ class _Call:
         )
 
     def _call(self, handler: Callable[..., Any]) -> Any:
-        run = self._run
         self._begin()
         try:
             if self._timeout is None:
                 return self._checked(handler())
             kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
             self._watch = watch = kind(self._timeouts, self._timeout, self._held.delivery)
-            run.shielded = watch.shielded
+            self._run.shielded = watch.shielded
             return self._checked(watch.run(handler))
         except BaseException as error:
-            self._has_raised = not issubclass(type(error), Discard)
-            self._excuse_lack_of_connection(error)
-            raise_if_halted(run, error)
-            raise_grouped_outcome(error)
+            self._handler_raised(error, Discard)
             raise
 
     async def _call_async(self, handler: Callable[..., Any]) -> Any:
@@ -288,11 +284,17 @@ class _Call:
             self._watch = watch = AsyncWatch(self._timeouts, self._timeout, self._held.delivery)
             return self._checked(await watch.run(handler()))
         except BaseException as error:
-            self._has_raised = not issubclass(type(error), Discard | asyncio.CancelledError)
-            self._excuse_lack_of_connection(error)
-            raise_if_halted(self._run, error)
-            raise_grouped_outcome(error)
+            self._handler_raised(error, Discard, asyncio.CancelledError)
             raise
+
+    def _handler_raised(self, error: BaseException, *harmless: type[BaseException]) -> None:
+        """
+        Note whose error it is, and raise what middleware should see instead, if anything.
+        """
+        self._has_raised = not issubclass(type(error), harmless)
+        self._excuse_lack_of_connection(error)
+        raise_if_halted(self._run, error)
+        raise_grouped_outcome(error)
 
     def _commit_page(self, commit: CommitPage, operation: Callable[[Any, Any], object]) -> None:
         if self._watch is not None and (self._watch.fired or time.monotonic() >= self._watch.due):

@@ -5,7 +5,6 @@ How long a job waits after an attempt that failed, and how durations are read.
 from __future__ import annotations
 
 import contextlib
-import logging
 import random
 import time
 from collections.abc import Callable, Sequence
@@ -15,6 +14,7 @@ from decimal import Decimal
 from numbers import Real
 from typing import TypeAlias
 
+from .._telemetry.logs import log
 from ..errors import OptionError
 from .parsing import parse_duration
 
@@ -30,8 +30,6 @@ MAX_DELAY = timedelta(days=30).total_seconds()  # for which a backoff or built-i
 
 # 2.0**1023 is the last power of two that a float holds. Every cap is reached long before.
 _LAST_DOUBLING = 1000
-
-_logger = logging.getLogger("sqlqueue")
 
 
 def seconds(value: object, name: str, *, minimum: float = 0, maximum: float = MAX_DURATION) -> float:
@@ -168,12 +166,6 @@ def delay_after(policy: Backoff, attempt: int) -> float:
 
 
 def _warn(policy: Backoff, attempt: int, error: BaseException, remedy: str) -> None:
-    # The message of a stranger's error may hold anything, its text conversion may raise: its type has to do.
-    with contextlib.suppress(Exception):
-        _logger.warning(
-            "backoff policy %s gave no usable delay after attempt %s (%s): %s",
-            type(policy).__name__,
-            attempt,
-            type(error).__name__,
-            remedy,
-        )
+    # Only the error's type: its message may hold anything, and converting it to a string may raise.
+    kind = type(policy).__name__
+    log.warning("backoff policy %s gave no usable delay after attempt %s (%s): %s", kind, attempt, type(error).__name__, remedy)

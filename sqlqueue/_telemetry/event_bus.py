@@ -120,12 +120,10 @@ class Listeners:
                 self.emit(JobProcessed, delivery, worker=worker)
             case Status.DISCARDED:
                 self.emit(JobDiscarded, delivery, worker=worker)
-            case Status.RELEASED:
-                self.emit(JobReleased, delivery, worker=worker, delay=outcome.delay)
-            case Status.RETRYING if outcome.failure is None:
-                self.emit(JobReleased, delivery, worker=worker, delay=outcome.delay)
-            case Status.RETRYING:
+            case Status.RETRYING if outcome.failure is not None:
                 self.emit(JobRetrying, delivery, worker=worker, delay=outcome.delay, failure=outcome.failure)
+            case Status.RELEASED | Status.RETRYING:
+                self.emit(JobReleased, delivery, worker=worker, delay=outcome.delay)
             case Status.FAILED if outcome.failure is not None:
                 self.emit(JobFailed, delivery, worker=worker, reason=outcome.failure.reason, failure=outcome.failure)
 

@@ -22,12 +22,11 @@ from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from ..errors import OptionError
 from ._rates import closed_for, forget_exceptions, note_exception
-from .keys import AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
+from .keys import MAX_COUNT, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
 
 __all__ = ["FailOn", "SkipIf", "ThrottlesExceptions"]
 
 OUTCOMES = (Release, Fail, Discard, NotStarted)
-MOST = 1_000_000
 
 
 class ThrottlesExceptions(SharedState):
@@ -57,7 +56,7 @@ class ThrottlesExceptions(SharedState):
         pause: float | timedelta | None = None,
         on: type[Exception] | tuple[type[Exception], ...] = Exception,
     ) -> None:
-        self._limit = check_integer(limit, "limit", most=MOST)
+        self._limit = check_integer(limit, "limit", most=MAX_COUNT)
         self._per = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
         self._pause = self._per if pause is None else seconds(pause, "pause", minimum=MIN_DURATION, maximum=MAX_DELAY)
         self._key: AnyKey | None = None if key is None else check_key("key", key)

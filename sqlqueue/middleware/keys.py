@@ -24,9 +24,10 @@ from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from .._unique.freeing import LOCKED_KEY_PAUSE, start
 
-__all__ = ["AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "note_wait", "released_in_trouble"]
+__all__ = ["MAX_COUNT", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "note_wait", "released_in_trouble"]
 
 AnyKey: TypeAlias = "str | Key | Callable[[JobContext], str | int]"
+MAX_COUNT = 1_000_000
 TRANSIENT = (ErrorKind.CONFLICT, ErrorKind.LOST, ErrorKind.UNAVAILABLE)
 
 

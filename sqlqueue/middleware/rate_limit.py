@@ -21,13 +21,12 @@ from .._runs.handler_run import HandlerRun, Store
 from .._waiting.snapshots import SnapshotWatch
 from ..errors import OptionError
 from ._rates import Permit, Rate, take_permits
-from .keys import AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
+from .keys import MAX_COUNT, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
 
 __all__ = ["RateLimited"]
 
 MAX_PERMIT_WAIT = timedelta(milliseconds=100)
 PERMIT_SECONDS = 0.25  # seconds after which a permit that was not used is given up
-MAX_COUNT = 1_000_000
 
 
 class RateLimited(SharedState):
