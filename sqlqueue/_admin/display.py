@@ -46,12 +46,12 @@ def timeline(job: JobRecord) -> Iterator[Step]:
     """
     yield Step(job.created_at, "pushed")
     previous = 0
-    for one in job.errors:
-        if one.attempt <= previous:
+    for failure in job.errors:
+        if failure.attempt <= previous:
             yield Step(None, "retried from the failed jobs")
-        yield from _unrecorded(previous + 1, one.attempt - 1)
-        yield Step(one.failed_at, f"attempt {one.attempt} failed", "retrying", one.worker, one.error)
-        previous = one.attempt
+        yield from _unrecorded(previous + 1, failure.attempt - 1)
+        yield Step(failure.failed_at, f"attempt {failure.attempt} failed", "retrying", failure.worker, failure.error)
+        previous = failure.attempt
     is_last_recorded = bool(job.errors) and previous == job.attempts
     if job.finished_at is None and job.state != "running":
         if job.last_error and not is_last_recorded and job.attempts:
@@ -63,7 +63,7 @@ def timeline(job: JobRecord) -> Iterator[Step]:
         yield Step(job.started_at, f"attempt {job.attempts} is running", job.state, job.worker)
     elif job.state == "failed":
         is_told = is_last_recorded and job.errors[-1].error == job.last_error
-        yield Step(job.finished_at, f"failed for good ({job.reason})", job.state, error=None if is_told else job.last_error)
+        yield Step(job.finished_at, f"failed permanently ({job.reason})", job.state, error=None if is_told else job.last_error)
     else:
         took = "" if job.seconds is None else f" in {format_duration(job.seconds)}"
         yield Step(job.finished_at, f"attempt {job.attempts} done{took}" if job.state == "done" else job.state, job.state, job.worker)
@@ -81,14 +81,14 @@ def timestamp_of(job: JobRecord) -> datetime:
     return job.finished_at or (job.available_at if job.state != "running" else job.started_at) or job.due_at
 
 
-def format_relative(job: JobRecord, moment: datetime) -> str:
+def format_relative(job: JobRecord, now: datetime) -> str:
     """
     That time as seen from now: 5 min ago, in 2 h, started 40 s ago.
     """
     at: object = timestamp_of(job)
     if not isinstance(at, datetime):  # damaged rows hold anything
         return "-"
-    seconds = (moment - at).total_seconds()
+    seconds = (now - at).total_seconds()
     age = format_age(abs(seconds))
     verb = "" if job.state != "running" else "due " if job.started_at is None else "started "
     return f"{verb}{age} ago" if seconds >= 0 or job.finished_at or verb else f"in {age}"
@@ -104,11 +104,11 @@ def format_age(seconds: float) -> str:
     return f"{max(seconds, 0.0):.0f} s"
 
 
-def run_seconds(job: JobRecord, moment: datetime) -> float | None:
+def run_seconds(job: JobRecord, now: datetime) -> float | None:
     """
     How long its last attempt took, or has taken so far.
     """
-    return None if job.started_at is None else max(((job.finished_at or moment) - job.started_at).total_seconds(), 0.0)
+    return None if job.started_at is None else max(((job.finished_at or now) - job.started_at).total_seconds(), 0.0)
 
 
 def format_arguments(arguments: Mapping[str, JSON] | None) -> str:

@@ -34,7 +34,7 @@ def parts_of(annotation: Any, seen: list[Any]) -> Iterator[Any]:
     """
     Everything that an annotation is made of, down to the fields of classes, with the marks in ``Annotated[…]``.
     """
-    if any(annotation is one for one in seen):
+    if any(annotation is other for other in seen):
         return
     seen.append(annotation)
     yield annotation
@@ -89,7 +89,7 @@ def _substitute(annotation: Any, bound: Mapping[Any, Any]) -> Any:
         return bound.get(annotation, annotation)
     # Subscription goes by order of appearance, which need not be the order of declaration.
     used = getattr(annotation, "__parameters__", ())
-    return annotation[tuple(bound.get(one, one) for one in used)] if bound.keys() & used else annotation
+    return annotation[tuple(bound.get(variable, variable) for variable in used)] if bound.keys() & used else annotation
 
 
 def unwrap(annotation: Any) -> Any:

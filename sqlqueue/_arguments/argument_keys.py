@@ -106,11 +106,11 @@ def _unified(written: Any, value: Any, *, in_model: bool) -> Any:
         value = {name: getattr(value, name) for name in written}
     if isinstance(written, dict) and isinstance(value, Mapping):
         values = [value[name] for name in written] if written.keys() <= value.keys() else value.values()
-        written = {name: _unified(written[name], one, in_model=in_model) for name, one in zip(written, values, strict=True)}
+        written = {name: _unified(written[name], original, in_model=in_model) for name, original in zip(written, values, strict=True)}
     elif isinstance(written, list) and isinstance(value, Set):
         written = sorted(map(_with_whole_numbers, written), key=_text)
     elif isinstance(written, list):
-        written = [_unified(item, one, in_model=in_model) for item, one in zip(written, value, strict=True)]
+        written = [_unified(item, original, in_model=in_model) for item, original in zip(written, value, strict=True)]
     elif isinstance(value, datetime) and value.utcoffset() is not None:
         written = datetime.fromisoformat(written).astimezone(UTC).isoformat()
     elif isinstance(value, Decimal) and isinstance(written, str):

@@ -138,8 +138,8 @@ def _read_class(kind: Any, of: Callable[[Any], Codec]) -> Codec:
         parameters = inspect.signature(kind).parameters
         if parameters.keys() != {field.name for field in dataclasses.fields(kind)}:
             raise UnsupportedAnnotation(f"the constructor of {kind.__name__} takes other arguments than its fields")
-        required = {name for name, one in parameters.items() if one.default is inspect.Parameter.empty}
-        hints = {name: Optional[hints[name]] if one.default is None else hints[name] for name, one in parameters.items()}  # noqa: UP045
+        required = {name for name, parameter in parameters.items() if parameter.default is inspect.Parameter.empty}
+        hints = {name: Optional[hints[name]] if parameter.default is None else hints[name] for name, parameter in parameters.items()}  # noqa: UP045
     else:
         # `__required_keys__` does not know of NotRequired where a module has `from __future__ import annotations`.
         optional = {name for name, hint in hints.items() if getattr(typing.get_origin(hint), "_name", "") == "NotRequired"}

@@ -233,5 +233,5 @@ def read_value(text: str, place: str, *, as_json: bool = False) -> Any:
 
 
 def shown_name(name: object) -> str:
-    # Names come from payloads and from **kwargs of strangers: short, and safe on a terminal.
+    # Names come from payloads and from callers' **kwargs: short, and safe on a terminal.
     return ascii(name[:80]) if isinstance(name, str) else f"of type {type_name(name)}"

@@ -99,12 +99,12 @@ def settle(
     results.settled |= transition.complete(done)
     locked = lock_leases(connection, tables, others) if others else ()
     ours = [others[id] for id, token, is_held in locked if is_held and token == others[id].delivery.token]
-    staying = [one for one in ours if one.outcome.status not in LEAVING]
+    staying = [settlement for settlement in ours if settlement.outcome.status not in LEAVING]
     endings = [Ending.of(delivery, outcome, worker, report) for delivery, outcome, report in ours if outcome.status in LEAVING]
     results.blocked = transition.remove(endings, ignore_locked_keys=is_last_try)
-    results.settled |= {one.delivery.id for one in ours} - results.blocked
-    results.has_woken = _put_back(connection, tables, staying, worker)
-    results.has_released = any(one.outcome.status is not Status.RETURNED for one in staying)
+    results.settled |= {settlement.delivery.id for settlement in ours} - results.blocked
+    results.has_woken = _end_leases(connection, tables, staying, worker)
+    results.has_released = any(settlement.outcome.status is not Status.RETURNED for settlement in staying)
     if len(results.settled) < len(group):
         _end_cancelled(transition, _sort_out_rest(connection, tables, group, results, repeated))
     if staying:
@@ -112,7 +112,7 @@ def settle(
     return results
 
 
-def _put_back(connection: sa.Connection, tables: Tables, staying: Sequence[Settlement], worker: str) -> bool:
+def _end_leases(connection: sa.Connection, tables: Tables, staying: Sequence[Settlement], worker: str) -> bool:
     """
     End the leases of jobs that stay in the table. Returns whether some are back at their old positions.
     """
@@ -140,8 +140,8 @@ def _put_back(connection: sa.Connection, tables: Tables, staying: Sequence[Settl
     if released:
         connection.execute(_releasing(tables), released)
     if returned:
-        connection.execute(_returning(tables), [{"row": one.id, "by": one.reclaimed_from, "proof": _proof(one)} for one in returned])
-        wake_workers(connection, tables, {one.queue for one in returned})
+        connection.execute(_returning(tables), [{"row": job.id, "by": job.reclaimed_from, "proof": _proof(job)} for job in returned])
+        wake_workers(connection, tables, {job.queue for job in returned})
     return bool(returned)
 
 
@@ -160,8 +160,8 @@ def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> No
     These deliveries have no row any more. If they were cancelled, they have kept their turns and slots until now.
     """
     if holders := gated(deliveries):
-        end_cancelled_leases(transition.connection, transition.tables, [(one.id, one.token) for one in holders])
-        transition.admission.recheck(key for one in holders for key in keys_of(one))
+        end_cancelled_leases(transition.connection, transition.tables, [(job.id, job.token) for job in holders])
+        transition.admission.recheck(key for job in holders for key in keys_of(job))
 
 
 def _sort_out_rest(
@@ -171,7 +171,7 @@ def _sort_out_rest(
     Find out why rows could not be locked as ours: they are locked, or stale, or an earlier try without an answer has settled them.
     Returns those that are not locked.
     """
-    by_id = {one.delivery.id: one for one in group}
+    by_id = {settlement.delivery.id: settlement for settlement in group}
     rest = set(by_id) - results.settled - results.blocked
     if not rest:
         return []

@@ -27,8 +27,8 @@ class BlockingCalls:
     a connection.
     """
 
-    def __init__(self, most_threads: int = MAX_THREADS) -> None:
-        self._most_threads = most_threads
+    def __init__(self, max_threads: int = MAX_THREADS) -> None:
+        self._max_threads = max_threads
         self._threads = 0
         self._under_way = 0
         self._is_closed = False
@@ -57,7 +57,7 @@ class BlockingCalls:
 
         self._under_way += 1
         try:
-            if self._threads < min(self._under_way, self._most_threads):
+            if self._threads < min(self._under_way, self._max_threads):
                 self._threads += 1
                 threading.Thread(target=self.serve, name="sqlqueue-blocking-calls", daemon=True).start()
             self._calls.put(work)

@@ -87,7 +87,7 @@ def save_checkpoint(run: HandlerRun, cursor: str) -> None:
     except BaseException as error:
         if run.commit_page is None:
             raise
-        # The page may be lost. If the handler caught the error and went on, its next checkpoint would skip that page for good.
+        # The page may be lost. If the handler caught the error and went on, its next checkpoint would skip that page permanently.
         if isinstance(error, Exception):
             _halt(run, error)
         run.halted_by = RuntimeError("the handler went on after its checkpoint was interrupted")
@@ -167,6 +167,6 @@ def _saving(tables: Tables, ours: str, *, renews: bool, follows: bool) -> sa.Upd
     statement = sa.update(tables.jobs).where(sa.text(ours))
     if renews:
         statement = statement.values(
-            {one.name: sa.case((one < until, until), else_=one) for one in (jobs.reserved_until, jobs.available_at)}
+            {column.name: sa.case((column < until, until), else_=column) for column in (jobs.reserved_until, jobs.available_at)}
         )
     return statement.returning(sa.literal_column(PLACE)) if follows else statement

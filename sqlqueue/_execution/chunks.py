@@ -84,7 +84,7 @@ class _ChunkRun:
         self._registry = registry
         self._host = host
         self._call = call
-        self._patience = 0
+        self._failures_left = 0
         """How many more calls may fail before an outage is suspected."""
         self._held_up: set[str] = set()
         """Order keys whose remaining jobs must not run."""
@@ -105,9 +105,9 @@ class _ChunkRun:
         halves = [[job for run in part for job in run] for part in (runs[: len(runs) // 2], runs[len(runs) // 2 :])]
         failed = [(half, outcome) for half in halves if (outcome := self._try(half)) is not None]
         for job in _probes([run[0] for run in runs]):
-            if self._patience <= 0:
+            if self._failures_left <= 0:
                 self._try([job])
-        if self._patience <= 0:
+        if self._failures_left <= 0:
             self._back_off(jobs, error)
         for half, outcome in failed:
             self._narrow(half, outcome)
@@ -131,9 +131,9 @@ class _ChunkRun:
             if fault_of(len(members)) is Fault.UNKNOWN:
                 for job in members:  # the handler may have changed its items
                     job.delivery = replace(job.delivery, payload=from_json(job.delivery.payload_text))
-                self._patience -= 1
+                self._failures_left -= 1
                 return outcome
-        self._patience = MAX_FAILURES_IN_A_ROW if _is_answer(lead.delivery, outcome) else self._patience - 1
+        self._failures_left = MAX_FAILURES_IN_A_ROW if _is_answer(lead.delivery, outcome) else self._failures_left - 1
         if outcome.status is Status.DONE:
             self.outcomes.update(dict.fromkeys(members, outcome))
             if outcome.committed:  # the jobs that had the turns are gone, so the rest of their keys has to be claimed again

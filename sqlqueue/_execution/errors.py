@@ -70,7 +70,7 @@ def _is_one_of(error: BaseException, kinds: tuple[type[BaseException], ...]) -> 
     """
     A group, as a TaskGroup raises it, counts if all its members do.
     """
-    with contextlib.suppress(BaseException):  # a stranger's attributes may do anything
+    with contextlib.suppress(BaseException):  # an application's exception may override any attribute
         is_group = issubclass(type(error), BaseExceptionGroup)
-        return issubclass(type(error), kinds) or (is_group and all(_is_one_of(one, kinds) for one in error.exceptions))  # type: ignore[attr-defined]
+        return issubclass(type(error), kinds) or (is_group and all(_is_one_of(member, kinds) for member in error.exceptions))  # type: ignore[attr-defined]
     return False

@@ -77,11 +77,11 @@ def open_within_share(database: QueueDatabase, kind: SessionType) -> HandlerSess
     assert isinstance(opened.sync, Session)
     with contextlib.ExitStack() as on_error:
         on_error.callback(opened.close)
-        give_back = on_error.callback(take_share(opened.sync, database.tables))
+        release_share = on_error.callback(take_share(opened.sync, database.tables))
         if not is_session:
             opened.close()
             opened = open_session(database, kind)
-        opened.after_close = give_back
+        opened.after_close = release_share
         on_error.pop_all()
     return opened
 

@@ -32,7 +32,7 @@ def find_limits(registry: Registry, deliveries: Sequence[Delivery], clock: Calla
     """
     Set `limits` of each job. A limit that is left out here is checked when the job starts.
     """
-    layers = {kind: found for kind in {(one.name, one.queue) for one in deliveries} if (found := _limiting_layers(registry, *kind))}
+    layers = {kind: found for kind in {(job.name, job.queue) for job in deliveries} if (found := _limiting_layers(registry, *kind))}
     until = clock() + KEY_FUNCTIONS_SECONDS
     for delivery in deliveries if layers else ():
         if (delivery.name, delivery.queue) in layers and clock() < until:

@@ -29,7 +29,7 @@ __all__ = ["BUSY_PAUSE", "AsyncWatch", "ThreadWatch", "Timeouts", "Watch", "fram
 P = ParamSpec("P")
 T = TypeVar("T")
 
-PATIENCE = 30.0
+STUCK_AFTER = 30.0
 """Seconds that a handler has to react before it counts as stuck."""
 BUSY_PAUSE = 0.05
 """Seconds until the next try to interrupt a handler that must not be interrupted now."""
@@ -60,7 +60,7 @@ class Watch:
 
     def interrupt(self) -> bool:
         """
-        Interrupt the handler. Returns False if that is not possible at this moment.
+        Interrupt the handler. Returns False if that is not possible right now.
         """
         raise NotImplementedError
 
@@ -246,7 +246,7 @@ class Timeouts:
                     watch.due = math.inf
                     self._report(watch)
                 else:
-                    watch.due = now + (PATIENCE if watch.interrupt() else BUSY_PAUSE)
+                    watch.due = now + (STUCK_AFTER if watch.interrupt() else BUSY_PAUSE)
             self._next_due = min((watch.due for watch in list(self._running)), default=math.inf)
             self._changed.wait(min(max(self._next_due - time.monotonic(), 0.0), threading.TIMEOUT_MAX))
             self._changed.clear()
@@ -263,7 +263,7 @@ class Timeouts:
             delivery.id,
             delivery.name,
             watch.seconds,
-            PATIENCE,
+            STUCK_AFTER,
             stack,
             job=delivery,
         )

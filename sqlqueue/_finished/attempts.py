@@ -42,7 +42,7 @@ def read_errors(text: str | None) -> tuple[AttemptError, ...]:
     """
     try:
         entries = json.loads(text or "[]")
-        return tuple(AttemptError(one["attempt"], datetime.fromisoformat(one["at"]), one["worker"], one["error"]) for one in entries)
+        return tuple(AttemptError(err["attempt"], datetime.fromisoformat(err["at"]), err["worker"], err["error"]) for err in entries)
     except (KeyError, RecursionError, TypeError, ValueError):
         return ()
 
@@ -62,7 +62,7 @@ def append_errors(connection: sa.Connection, tables: Tables, errors: Mapping[int
                 continue  # an abandoned job can be claimed and returned several times
             kept.append(AttemptError(attempt, row.now, worker, error[:MAX_ERROR_LENGTH]))
             del kept[FIRST_KEPT:-LAST_KEPT]
-            entries = [{"attempt": one.attempt, "at": one.failed_at.isoformat(), "worker": one.worker, "error": one.error} for one in kept]
+            entries = [{"attempt": err.attempt, "at": err.failed_at.isoformat(), "worker": err.worker, "error": err.error} for err in kept]
             changes.append({"row": row.id, "text": json.dumps(entries, separators=(",", ":"))})
     if changes:
         connection.execute(_writing(tables), changes)

@@ -52,8 +52,8 @@ def record_finished(
     Copy the rows of those jobs that have not failed and whose option `keep` asks for it.
     """
     groups: dict[tuple[str, Status], list[Ending]] = {}
-    for one in endings:
-        groups.setdefault((one.name, one.status), []).append(one)
+    for job in endings:
+        groups.setdefault((job.name, job.status), []).append(job)
     for (name, status), group in groups.items():
         if status is Status.FAILED or not (seconds := registry.retention(name)):
             continue
@@ -80,7 +80,7 @@ def _redacted_payloads(connection: sa.Connection, tables: Tables, registry: Regi
     The payloads of jobs of one name, if they may hold sensitive values. Any argument that this code does not know may be one.
     """
     may_show = registry.may_show(group[0].name)
-    ids = [one.id for one in group if one.delivery is None or not all(map(may_show, one.delivery.payload))]
+    ids = [job.id for job in group if job.delivery is None or not all(map(may_show, job.delivery.payload))]
     jobs, payloads = tables.jobs.c, {}
     for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))) if ids else ():
         try:
@@ -119,7 +119,7 @@ def _recording(tables: Tables, database: Database, plan_comment: str, at_place: 
     texts = dict.fromkeys(("payload", "result", "result_error", "progress"), finished.payload.type)
     listed = json_rows({"id": sa.BigInteger(), "started": sa.BigInteger(), "ended": sa.BigInteger(), "attempts": sa.Integer(), **texts})
     has_run = listed.c.started.is_not(None)
-    values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in jobs if one.name in finished and one.name not in missing}
+    values: dict[str, sa.ColumnElement[Any]] = {col.name: col for col in jobs if col.name in finished and col.name not in missing}
     values |= {name: sa.func.coalesce(listed.c[name], jobs[name]) for name in ("attempts", "payload", "progress")}
     values |= {
         "state": sa.bindparam("state", type_=sa.String()),

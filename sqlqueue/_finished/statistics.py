@@ -78,7 +78,7 @@ class JobStats:
     name: str
     done: int
     failed: int
-    """Jobs that failed for good, including those that failed at their claim."""
+    """Jobs that failed permanently, including those that failed at their claim."""
     retried: int
     """Failed attempts after which the job was tried again."""
     run_median: float | None
@@ -114,21 +114,21 @@ class Period:
     retried: int
 
 
-def period_of(moment: datetime) -> datetime:
+def period_of(at: datetime) -> datetime:
     """
     The start of the period under which statistics by name are stored.
     """
-    return moment.replace(minute=moment.minute - moment.minute % PERIOD_MINUTES, second=0, microsecond=0)
+    return at.replace(minute=at.minute - at.minute % PERIOD_MINUTES, second=0, microsecond=0)
 
 
 def write_tallies(connection: sa.Connection, tables: Tables, tallies: Mapping[tuple[str, str], Tally]) -> None:
     """
     Add what a worker has counted, by queue and name.
     """
-    moment: datetime = connection.execute(sa.select(now())).scalar_one()
-    _merge_into(connection, tables.history, moment.replace(second=0, microsecond=0), ("queue",), tallies)
+    at: datetime = connection.execute(sa.select(now())).scalar_one()
+    _merge_into(connection, tables.history, at.replace(second=0, microsecond=0), ("queue",), tallies)
     if has_v2(connection, tables):
-        _merge_into(connection, tables.job_stats, period_of(moment), ("queue", "name"), tallies)
+        _merge_into(connection, tables.job_stats, period_of(at), ("queue", "name"), tallies)
 
 
 def _merge_into(

@@ -16,7 +16,7 @@ __all__ = [
     "CLASS_LENGTH",
     "LOGGED_MESSAGE_LENGTH",
     "LOGGED_TRACEBACK_LENGTH",
-    "LONGEST_CHAIN",
+    "MAX_CHAIN_LENGTH",
     "NOT_RECORDED",
     "Failure",
     "Reason",
@@ -29,7 +29,7 @@ __all__ = [
 ]
 
 LAST_ERROR_LENGTH = 8 * 1024
-LONGEST_CHAIN = 50  # causes of an exception that are looked at
+MAX_CHAIN_LENGTH = 50  # causes of an exception that are looked at
 MESSAGE_LENGTH = 32 * 1024
 TRACEBACK_LENGTH = 64 * 1024
 CLASS_LENGTH = 255
@@ -72,7 +72,7 @@ class Failure:
         Describe an exception. This never raises, whatever the exception does.
 
         Args:
-            with_message: False for a job with a `Sensitive` argument, which may be quoted in any text of the error's.
+            with_message: False for a job with a `Sensitive` argument, which may be quoted anywhere in the error.
         """
         _hide_parameters(error)
         _begin_in_application(error)
@@ -183,7 +183,7 @@ def _traceback(error: BaseException, with_messages: bool) -> str:
     try:
         if with_messages:
             return _plain("".join(traceback.format_exception(error)))
-        links = list(islice(chain(error), LONGEST_CHAIN))
+        links = list(islice(chain(error), MAX_CHAIN_LENGTH))
         return "\n".join(f"{_class_name(link)}:\n{''.join(traceback.format_tb(link.__traceback__))}" for link in links)
     except BaseException as problem:
         return f"<the traceback could not be formatted: {_class_name(problem)}>"
@@ -219,10 +219,10 @@ def forget_variables(error: BaseException) -> None:
 
 def _hide_parameters(error: BaseException) -> None:
     """
-    Take bound values out of the texts of SQLAlchemy's errors: they may be personal data.
+    Take bound values out of the messages of SQLAlchemy's errors: they may be personal data.
     """
     for link in chain(error):
-        with contextlib.suppress(BaseException):  # a stranger's attributes may do anything
+        with contextlib.suppress(BaseException):  # an application's exception may override any attribute
             if getattr(link, "hide_parameters", None) is False:
                 link.hide_parameters = True  # type: ignore[attr-defined]
 
@@ -240,6 +240,6 @@ def chain(error: BaseException) -> Iterator[BaseException]:
         seen.add(id(link))
         yield link
         for name in ("exceptions", "__cause__", "__context__"):
-            with contextlib.suppress(BaseException):  # a stranger's attributes may do anything
+            with contextlib.suppress(BaseException):  # an application's exception may override any attribute
                 found: Any = getattr(link, name, ())
-                waiting += [one for one in (found if name == "exceptions" else (found,)) if issubclass(type(one), BaseException)]
+                waiting += [other for other in (found if name == "exceptions" else (found,)) if issubclass(type(other), BaseException)]

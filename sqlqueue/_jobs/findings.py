@@ -14,7 +14,7 @@ __all__ = ["EXCUSED", "NO_FINDINGS", "Fault", "Findings"]
 
 class Fault(Enum):
     OWN = auto()
-    """The job has had the error alone. Only this uses an attempt, or fails a job for good."""
+    """The job raised the error while running by itself. Only this uses an attempt or fails a job permanently."""
     UNKNOWN = auto()
     """Several jobs have had the error together, so they run again in smaller groups."""
     CONFLICT = auto()

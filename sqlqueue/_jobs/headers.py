@@ -26,7 +26,7 @@ destination: ContextVar[str] = ContextVar("sqlqueue_destination", default="")
 
 class Headers(HeadersNames):
     """
-    Headers are texts by name that are stored with each job: for trace contexts and tenants. Middleware reads them at the run.
+    Headers are strings by name that are stored with each job: for trace contexts and tenants. Middleware reads them at the run.
 
     Example:
         ```python
@@ -74,7 +74,7 @@ class Headers(HeadersNames):
             except BaseException as error:  # telemetry must not stop a business transaction
                 complain("headers.fill", fill, error)
         if tracing.tracer is not None:
-            with contextlib.suppress(Exception):  # there may be no room for more headers
+            with contextlib.suppress(Exception):  # there may be too many headers already
                 headers = _checked(tracing.tracer.add_trace(headers))
         return headers
 

@@ -169,7 +169,7 @@ class BoundJob(Pushable):
 
     def spellings(self) -> Spellings:
         """
-        Those of its unique key. Not part of the API.
+        The spellings of its unique key. Not part of the API.
         """
         if (unique := self.options.unique) is True:
             return self.pusher.registry.unique_keys(self.name, self.payload)
@@ -239,7 +239,7 @@ class Job(Generic[P, R_co]):
             priority: -100 to 100. Higher runs first.
             delay: seconds or a timedelta from the push until the job is due.
             available_at: the time at which the job is due, with a time zone. Instead of a delay.
-            unique: a key that at most one queued job holds. A text is a key of this job, `Key(…)` one that jobs share, and
+            unique: a key that at most one queued job holds. A string is a key of this job, `Key(…)` one that jobs share, and
                 True makes a key of the arguments.
             unique_until: `"finished"`, or `"started"` to free the key when the handler starts (or when `Queue.claim` returns the job).
                 Then a push while the job runs makes another job. A job that has started and is retried has no key any more.
@@ -248,9 +248,9 @@ class Job(Generic[P, R_co]):
                 If it has started, this job waits behind it and takes the key.
             max_attempts: how often the job may be started, the first time included.
             deadline: a time with a time zone, or seconds from the push, after which the job is not started any more.
-            headers: texts by name that are stored with the job.
-            ordered_by: a text. Jobs with the same one run one at a time, in the order of their pushes.
-            fair_by: a text, such as a tenant's id. Among the due jobs of one queue and priority, these keys take turns.
+            headers: strings by name that are stored with the job.
+            ordered_by: a string. Jobs with the same one run one at a time, in the order of their pushes.
+            fair_by: a string, such as a tenant's id. Among the due jobs of one queue and priority, these keys take turns.
             timeout: how long the handler may run, in seconds or as a timedelta. It wins over that of the code.
             shard: the shard to push on, where the session does not tell: for a ShardedSession, and for `enqueue_now`.
 
@@ -359,7 +359,7 @@ class Job(Generic[P, R_co]):
             `remind.delete(session, unique=f"meeting:{meeting.id}")`
         """
         self._pusher.check_session(session, "delete")
-        check_text(unique.text if isinstance(unique, Key) else unique, "unique", "Key(…) or a text that is not empty")
+        check_text(unique.text if isinstance(unique, Key) else unique, "unique", "Key(…) or a non-empty string")
         return self._pusher.delete(session, stored_key(unique, self.name), self._push_options().shard)
 
     async def delete_async(self, session: AnyAsyncSession, /, *, unique: str | Key) -> bool:

@@ -190,7 +190,7 @@ def raise_grouped_outcome(error: BaseException) -> None:
 
 def _sole_outcome(error: BaseException) -> BaseException | None:
     if issubclass(type(error), BaseExceptionGroup):
-        with contextlib.suppress(BaseException):  # a stranger's attributes may do anything
+        with contextlib.suppress(BaseException):  # an application's exception may override any attribute
             members = list(_leaves(error))
             if any(all(issubclass(type(member), kind) for member in members) for kind in OUTCOMES):
                 return max(members, key=lambda member: getattr(member, "delay", None) or 0)

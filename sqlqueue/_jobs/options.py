@@ -80,8 +80,8 @@ T = TypeVar("T")
 @dataclass(frozen=True, slots=True)
 class Key:
     """
-    A key that all jobs share: `unique=Key("stock:42")`, `limit_key=Key("printer")`. There a plain text is a key of one job's. At a
-    middleware a text is shared as well.
+    A key that all jobs share: `unique=Key("stock:42")`, `limit_key=Key("printer")`. There a plain string is a key of one job's. At a
+    middleware a string is shared as well.
     """
 
     text: str
@@ -168,7 +168,7 @@ def _check_timeout(value: object, name: str) -> float:
 
 def _check_unique(value: object, name: str) -> object:
     if not isinstance(value, bool):
-        check_text(value.text if isinstance(value, Key) else value, name, "True, Key(…) or a text that is not empty")
+        check_text(value.text if isinstance(value, Key) else value, name, "True, Key(…) or a non-empty string")
     return value
 
 
@@ -181,7 +181,7 @@ def check_text(text: object, name: str, wanted: str) -> str:
 def _check_headers(value: object, name: str) -> Mapping[str, str]:
     texts: list[Any] = [text for item in value.items() for text in item] if isinstance(value, Mapping) else [None]
     if not all(type(text) is str and not SURROGATE.search(text) for text in texts):
-        raise _refusal(name, "a mapping of text to text", value, Mapping)
+        raise _refusal(name, "a mapping of strings to strings", value, Mapping)
     if sum(len(text.encode()) for text in texts) > HEADERS_LENGTH:
         raise OptionError(f"{name} must have at most {HEADERS_LENGTH} bytes")
     # A caller may forward the headers of a request or a message, which must not steer the job.
@@ -216,7 +216,7 @@ def _check_job(value: object, name: str) -> object:
 def _check_aliases(value: object, name: str) -> tuple[str, ...]:
     if isinstance(value, str) or not isinstance(value, Sequence):
         raise _refusal(name, "a list of the names that the job has had", value)
-    return tuple(dict.fromkeys(check_job_name(one, name) for one in value))
+    return tuple(dict.fromkeys(check_job_name(alias, name) for alias in value))
 
 
 def check_middleware(value: object, name: str = "middleware") -> tuple[Layer, ...]:
@@ -227,15 +227,15 @@ def check_middleware(value: object, name: str = "middleware") -> tuple[Layer, ..
     if not isinstance(value, list | tuple):
         raise _refusal(name, "a list of callables (context, call_next)", value)
     layers: list[Layer] = []
-    for place, one in enumerate(value):
-        if isinstance(one, type):
-            raise OptionError(f"{name}[{place}] must be an instance: {one.__name__} is a class, write {one.__name__}(…)")
-        if inspect.isgeneratorfunction(one) and _takes(one, 1):
-            layers.append(Around(one))
-        elif callable(one) and _takes(one, 2):
-            layers.append(one)
+    for place, layer in enumerate(value):
+        if isinstance(layer, type):
+            raise OptionError(f"{name}[{place}] must be an instance: {layer.__name__} is a class, write {layer.__name__}(…)")
+        if inspect.isgeneratorfunction(layer) and _takes(layer, 1):
+            layers.append(Around(layer))
+        elif callable(layer) and _takes(layer, 2):
+            layers.append(layer)
         else:
-            raise _refusal(f"{name}[{place}]", "a callable that takes (context, call_next)", one)
+            raise _refusal(f"{name}[{place}]", "a callable that takes (context, call_next)", layer)
     return tuple(layers)
 
 
@@ -252,11 +252,11 @@ def _takes(function: Callable[..., Any], arguments: int) -> bool:
 def check_key(name: str, value: object) -> str | Key | Callable[[JobContext], str | int]:
     """
     Raises:
-        OptionError: neither a text, nor `Key(…)`, nor a callable.
+        OptionError: neither a string, nor `Key(…)`, nor a callable.
     """
     if callable(value) and not isinstance(value, type):
         return value
-    wanted = "a text that is not empty, Key(…) or a function of the context that returns a text"
+    wanted = "a non-empty string, Key(…) or a function of the context that returns a string"
     check_text(value.text if isinstance(value, Key) else value, name, wanted)
     return value  # type: ignore[return-value]
 
@@ -285,10 +285,10 @@ class PushOptions:
     max_attempts: int | None = _option(_integer(1, MAX_ATTEMPTS))
     deadline: datetime | float | None = _option(_check_deadline)
     headers: Mapping[str, str] | None = _option(_check_headers)
-    ordered_by: str | None = _option(lambda value, name: check_text(value, name, "a text that is not empty"))
+    ordered_by: str | None = _option(lambda value, name: check_text(value, name, "a non-empty string"))
     timeout: float | None = _option(_check_timeout)
     """Only that of a push. A decorator's or a route's is read from the code."""
-    fair_by: str | None = _option(lambda value, name: check_text(value, name, "a text that is not empty"))
+    fair_by: str | None = _option(lambda value, name: check_text(value, name, "a non-empty string"))
     shard: str | None = _option(check_queue_name)
     """Where the row is written. It is not stored."""
 
@@ -407,8 +407,8 @@ class JobOptionValues(PushOptionValues, total=False):
 
 
 _Checks = Mapping[str, Callable[[Any, str], object]]
-_PUSH_CHECKS: _Checks = {one.name: one.metadata["check"] for one in fields(PushOptions)}
-_HANDLER_CHECKS: _Checks = {one.name: one.metadata["check"] for one in fields(HandlerOptions)}
+_PUSH_CHECKS: _Checks = {option.name: option.metadata["check"] for option in fields(PushOptions)}
+_HANDLER_CHECKS: _Checks = {option.name: option.metadata["check"] for option in fields(HandlerOptions)}
 NO_PUSH_OPTIONS = PushOptions()
 NO_HANDLER_OPTIONS = HandlerOptions()
 DEFAULT_QUEUE = "default"

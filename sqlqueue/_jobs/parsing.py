@@ -186,7 +186,7 @@ def parse_timezone(value: object, name: str = "timezone") -> tzinfo:
     names, key = _zone_names(), text.lower().replace(" ", "_")
     if key in names:
         return ZoneInfo(names[key])
-    similar = [one for one in names if one.endswith(f"/{key}")] or difflib.get_close_matches(key, names, 1, cutoff=0.8)
+    similar = [zone for zone in names if zone.endswith(f"/{key}")] or difflib.get_close_matches(key, names, 1, cutoff=0.8)
     if not names:
         hint = "; this system has no time zone database, 'pip install tzdata' adds one"
     elif re.fullmatch(r"[a-z]{2,3}t", key):

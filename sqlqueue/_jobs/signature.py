@@ -147,7 +147,7 @@ class Signature:
         self.resolve()
         if not self._positional or not self._required <= {self._positional[0]}:
             raise RegistrationError(f"{self._name}: it has to take one argument, the event; others need a default")
-        parameter = next(one for one in self._read_parameters() if one.name == self._positional[0])
+        parameter = next(parameter for parameter in self._read_parameters() if parameter.name == self._positional[0])
         return parameter.name, unwrap(self._evaluate(parameter))
 
     def encode(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, JSON]:
@@ -241,7 +241,7 @@ class Signature:
                 declared = signature_of(self._function).return_annotation
                 annotation = self._evaluate(Parameter("result", Parameter.KEYWORD_ONLY, annotation=declared))
                 if get_origin(annotation) in (Union, UnionType):
-                    values = tuple(one for one in get_args(annotation) if not (isinstance(one, type) and issubclass(one, Exception)))
+                    values = tuple(arg for arg in get_args(annotation) if not (isinstance(arg, type) and issubclass(arg, Exception)))
                     annotation = Union[values]  # noqa: UP007  # not all have an |
                 self._result = Serializer(f"{self._name}(): the result", annotation)
             except NameError as error:
@@ -302,7 +302,7 @@ class Signature:
     def _warn_of_self(self) -> None:
         scope = getattr(_innermost(self._function), "__qualname__", "").rpartition(".")[0]
         is_method = scope and not scope.endswith("<locals>")
-        if not (is_method or self.takes_context or self.session_type) and [one.name for one in self._read_parameters()[:1]] == ["self"]:
+        if not (is_method or self.takes_context or self.session_type) and [arg.name for arg in self._read_parameters()[:1]] == ["self"]:
             warn(
                 f"{self._name}: its parameter 'self' takes the first argument of a push. If it is left over from Celery's bind=True, "
                 "remove it, or write self: JobContext"
@@ -316,7 +316,7 @@ class Signature:
             is_final: raise if a name in an annotation is not defined. Otherwise the parameters are read again later.
         """
         arguments = self._read_parameters()
-        by_name = {one.name for one in arguments if one.kind is Parameter.POSITIONAL_OR_KEYWORD}
+        by_name = {parameter.name for parameter in arguments if parameter.kind is Parameter.POSITIONAL_OR_KEYWORD}
         self.takes_context, self.session_type, is_certain = False, None, True
         if arguments and arguments[0].kind in BY_POSITION and self._class_of(arguments[0])[0] is self._context_type:
             self.takes_context = True
@@ -348,16 +348,16 @@ class Signature:
         self.is_resolved = True
 
     def _store(self, arguments: list[Parameter], serializers: dict[str, Serializer]) -> None:
-        named = [one for one in arguments if one.kind not in VARIADIC]
+        named = [parameter for parameter in arguments if parameter.kind not in VARIADIC]
         self._names = tuple(serializers)
         self._sensitive = frozenset(name for name, serializer in serializers.items() if serializer.is_sensitive)
-        self._variadic: dict[object, str] = {one.kind: one.name for one in arguments if one.kind in VARIADIC}
+        self._variadic: dict[object, str] = {parameter.kind: parameter.name for parameter in arguments if parameter.kind in VARIADIC}
         self._keywords = serializers.pop(self._variadic.get(Parameter.VAR_KEYWORD, ""), None)
         self._serializers = {REST if name in self._variadic.values() else name: serializer for name, serializer in serializers.items()}
-        self._positional = tuple(one.name for one in named if one.kind in BY_POSITION)
-        self._needs_positions = any(one.kind in (Parameter.POSITIONAL_ONLY, *VARIADIC) for one in arguments)
-        self._required = frozenset(one.name for one in named if one.default is Parameter.empty)
-        self._defaults = {one.name: one.default for one in named if one.default is not Parameter.empty}
+        self._positional = tuple(parameter.name for parameter in named if parameter.kind in BY_POSITION)
+        self._needs_positions = any(parameter.kind in (Parameter.POSITIONAL_ONLY, *VARIADIC) for parameter in arguments)
+        self._required = frozenset(parameter.name for parameter in named if parameter.default is Parameter.empty)
+        self._defaults = {parameter.name: parameter.default for parameter in named if parameter.default is not Parameter.empty}
 
     def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:
         """
@@ -374,10 +374,10 @@ class Signature:
         except (TypeError, ValueError) as error:
             raise RegistrationError(f"{self._name}: its signature cannot be read") from error
         supplied = _supplied(self._function)
-        takes_any = any(one.kind is Parameter.VAR_KEYWORD for one in signature.parameters.values())
+        takes_any = any(parameter.kind is Parameter.VAR_KEYWORD for parameter in signature.parameters.values())
         if (unknown := supplied - signature.parameters.keys()) and not takes_any:
             raise RegistrationError(f"{self._name}: @supplies names {shown_name(min(unknown))}, which is none of its parameters")
-        return [one for one in signature.parameters.values() if one.name not in supplied]
+        return [parameter for parameter in signature.parameters.values() if parameter.name not in supplied]
 
     def _class_of(self, parameter: Parameter) -> tuple[Any, bool]:
         """

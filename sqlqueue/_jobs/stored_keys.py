@@ -31,7 +31,7 @@ PLAIN_KEY = re.compile(r"[!-~]{1,190}")
 
 class Spellings(NamedTuple):
     """
-    The texts under which a job's unique key may be stored.
+    The strings under which a job's unique key may be stored.
     """
 
     locked: Sequence[str]
@@ -44,7 +44,7 @@ class Spellings(NamedTuple):
 
 def stored_key(unique: str | Key, name: str) -> str:
     """
-    The text under which a unique key is stored: readable when it is short and printable, a digest otherwise.
+    The string under which a unique key is stored: readable when it is short and printable, a digest otherwise.
     """
     owner, key = ("", unique.text) if isinstance(unique, Key) else (name, unique)
     return shared_key("unique", owner, key)
@@ -52,17 +52,17 @@ def stored_key(unique: str | Key, name: str) -> str:
 
 def stored_once_key(key: str) -> str:
     """
-    The text under which the key of `Queue.once` is stored.
+    The string under which the key of `Queue.once` is stored.
 
     Raises:
-        OptionError: not a text, or an empty one.
+        OptionError: not a string, or an empty one.
     """
-    return shared_key("once", "", check_text(key, "key", "a text that is not empty"))
+    return shared_key("once", "", check_text(key, "key", "a non-empty string"))
 
 
 def stored_order(ordered_by: str | None) -> str | None:
     """
-    The text under which the key of jobs that run in order is stored.
+    The string under which the key of jobs that run in order is stored.
     """
     if ordered_by is None or (PLAIN_KEY.fullmatch(ordered_by) and not ordered_by.startswith("sha256:")):
         return ordered_by

@@ -130,7 +130,7 @@ def chain(*links: Workflow) -> Chain:
     """
     Let jobs run one after another: the next link is written when the one before is done, in the same transaction.
 
-    A link is a bound job, a batch, or another chain. If a job fails for good, the chain stops there. `queue.failed.retry` takes it up
+    A link is a bound job, a batch, or another chain. If a job fails permanently, the chain stops there. `queue.failed.retry` takes it up
     again. `Discard` skips a link. The `delay` and the `deadline` of a link count from the end of the link before.
 
     Raises:
@@ -168,9 +168,9 @@ def batch(
     Args:
         name: for people who look at batches.
         on_success: pushed when all members are done.
-        on_failure: pushed when the first member has failed for good.
+        on_failure: pushed when the first member has failed permanently.
         on_finish: pushed when no member is left to run, whatever has become of them.
-        stop_on_failure: True to skip the members that have not started when one has failed for good.
+        stop_on_failure: True to skip the members that have not started when one has failed permanently.
 
     Raises:
         OptionError: an option is not valid, a callback has a unique key, or batches are nested more than 100 deep.
@@ -182,7 +182,7 @@ def batch(
         ```
     """
     if not isinstance(name, str) or len(name) > NAME_LENGTH or not name.isprintable():
-        raise OptionError(f"name must be a text of at most {NAME_LENGTH} characters in one line")
+        raise OptionError(f"name must be a string of at most {NAME_LENGTH} characters in one line")
     if not isinstance(stop_on_failure, bool):
         raise OptionError("stop_on_failure must be True or False")
     members = tuple(checked_part(job, "a member") for job in jobs)
@@ -300,7 +300,7 @@ def split(item: Workflow) -> tuple[BoundJob | Batch, str | None]:
 
 # --- as it is stored --------------------------------------------------------------------------------------------------
 
-STORED = tuple(one.name for one in fields(PushOptions) if one.name not in ("unique", "unique_until", "unique_for", "on_conflict", "shard"))
+STORED = tuple(opt.name for opt in fields(PushOptions) if opt.name not in ("unique", "unique_until", "unique_for", "on_conflict", "shard"))
 
 
 def pack(item: Workflow) -> str:

@@ -1,7 +1,7 @@
 """
 Deleting a job in the application's transaction, at any isolation level.
 
-Only the job and its unique key are locked. Its turn, its place in a limit and its batch are left to the repair of the workers, who would
+Only the job and its unique key are locked. Its turn, its slot of a limit and its batch are left to the repair of the workers, who would
 otherwise wait for that transaction.
 """
 
@@ -66,6 +66,6 @@ class _Deletion(Transition):
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
         # Even under `unique_for`: the next push would be dropped as the duplicate of a job that never runs.
         keys = self.tables.keys.c
-        for one in endings:
-            self.connection.execute(sa.delete(self.tables.keys).where(keys.key == self._key, keys.job_id == one.id))
+        for ending in endings:
+            self.connection.execute(sa.delete(self.tables.keys).where(keys.key == self._key, keys.job_id == ending.id))
         return FreedKeys()

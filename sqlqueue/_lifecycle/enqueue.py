@@ -80,9 +80,11 @@ class _Writer:
         jobs, memberships, batches = self._write_batches(items)
         results = self._write_jobs(jobs, memberships)
         written = Written(len(items), Pushed(batches[0], created=True) if batches else results[0] if results else None)
-        written.created = [(job, one.id if one else None) for job, one in zip(jobs, results, strict=True) if one is None or one.created]
+        written.created = [
+            (job, push.id if push else None) for job, push in zip(jobs, results, strict=True) if push is None or push.created
+        ]
         if len(written.created) < len(jobs):
-            duplicates = Counter(member.batch for member, one in zip(memberships, results, strict=True) if one and not one.created)
+            duplicates = Counter(member.batch for member, pushed in zip(memberships, results, strict=True) if pushed and not pushed.created)
             for id in batches:
                 if id in duplicates:
                     self._sizes[id] -= duplicates.pop(id)

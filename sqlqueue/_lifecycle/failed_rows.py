@@ -35,20 +35,20 @@ def copy_to_failed(connection: sa.Connection, tables: Tables, endings: Sequence[
         return text and database_of(connection.dialect).storable(connection, text)
 
     rows, errors = [], {}
-    for one in endings:
-        assert one.failure is not None
-        if one.delivery is not None:
-            errors[one.id] = one.delivery.attempt, one.worker, one.failure.last_error
+    for ending in endings:
+        assert ending.failure is not None
+        if ending.delivery is not None:
+            errors[ending.id] = ending.delivery.attempt, ending.worker, ending.failure.last_error
         rows.append(
             {
-                "row": one.id,
-                "attempts": one.attempts,
-                "reason": one.failure.reason.value,
-                "error_class": (storable(one.failure.error_class) or "")[:CLASS_LENGTH] or None,
-                "message": storable(one.failure.message),
-                "trace": storable(one.failure.traceback),
-                "worker": one.worker,
-                "suffix": HELD_KEY_UNTIL_STARTED if one.id in until_started else None,
+                "row": ending.id,
+                "attempts": ending.attempts,
+                "reason": ending.failure.reason.value,
+                "error_class": (storable(ending.failure.error_class) or "")[:CLASS_LENGTH] or None,
+                "message": storable(ending.failure.message),
+                "trace": storable(ending.failure.traceback),
+                "worker": ending.worker,
+                "suffix": HELD_KEY_UNTIL_STARTED if ending.id in until_started else None,
             }
         )
     if rows:
@@ -92,7 +92,7 @@ def _to_failed(tables: Tables, without: tuple[str, ...]) -> sa.Insert:
     jobs, there = tables.jobs.c, tables.failed.alias("there")
     next_free = sa.select(sa.func.max(there.c.id) + 1).scalar_subquery()
     suffixed = sa.func.coalesce(jobs.reserved_token, "") + sa.bindparam("suffix", type_=sa.String())
-    values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in jobs if one.name in there.c and one.name not in without}
+    values: dict[str, sa.ColumnElement[Any]] = {col.name: col for col in jobs if col.name in there.c and col.name not in without}
     values |= {
         "id": sa.case((sa.exists().where(there.c.id == jobs.id), next_free), else_=jobs.id),
         "attempts": sa.func.coalesce(sa.bindparam("attempts", type_=sa.Integer()), jobs.attempts),
@@ -112,7 +112,7 @@ def _to_failed(tables: Tables, without: tuple[str, ...]) -> sa.Insert:
 def _from_failed(tables: Tables, changed: tuple[str, ...], without: tuple[str, ...]) -> sa.Insert:
     jobs, due = tables.jobs.c, sa.bindparam("due", type_=tables.jobs.c.due_at.type)
     listed = json_rows({name: jobs[name].type for name in changed})
-    values: dict[str, sa.ColumnElement[Any]] = {one.name: one for one in (*tables.failed.c, *listed.c) if one.name in jobs}
+    values: dict[str, sa.ColumnElement[Any]] = {column.name: column for column in (*tables.failed.c, *listed.c) if column.name in jobs}
     # The time of the push stays, unless it has to tell the next retry how far away the deadline was.
     created_at = sa.case((tables.failed.c.deadline.is_(None), tables.failed.c.created_at), else_=due)
     values |= {"attempts": sa.literal(0), "due_at": due, "available_at": due, "created_at": created_at}

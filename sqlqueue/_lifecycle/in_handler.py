@@ -48,7 +48,7 @@ def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str
         locking = "SELECT {plan} id FROM {jobs} WHERE {ours} FOR UPDATE"
         with database.avoiding_scans(connection):
             places = (place, None) if place and database.remembers_reads(connection) else (None,)
-            return any(_on_own_row(connection, tables, (id, token, one), locking).first() is not None for one in places)
+            return any(_on_own_row(connection, tables, (id, token, ctid), locking).first() is not None for ctid in places)
     return _on_own_row(connection, tables, (id, token, None), "UPDATE {jobs} SET reserved_token = :token WHERE {ours}").rowcount == 1
 
 
@@ -91,7 +91,7 @@ def lock_deliveries(connection: sa.Connection, tables: Tables, deliveries: Seque
         StaleDelivery: one is not its delivery's any more.
     """
     database = database_of(connection.dialect)
-    for group in in_groups(sorted((one.id, one.token) for one in deliveries)):
+    for group in in_groups(sorted((job.id, job.token) for job in deliveries)):
         rows = connection.execute(_locking(tables, database, database.plan_comment()), {"ids": [id for id, _ in group]}).all()
         if stale := set(group) - set(map(tuple, rows)):
             raise StaleDelivery("complete", min(stale)[0])
@@ -104,7 +104,7 @@ class _InHandler(Transition):
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
         reading = "SELECT {plan} unique_key FROM {jobs} WHERE {ours}"
-        leases = [(one.id, one.token, self.place) for one in _deliveries(endings)]
+        leases = [(job.id, job.token, self.place) for job in _deliveries(endings)]
         keys = {lease[0]: _on_own_row(self.connection, self.tables, lease, reading).scalar() for lease in leases}
         for key, id in sorted((key, id) for id, key in keys.items() if key is not None):
             free_key_waiting(self.connection, self.tables, key, id)
@@ -117,7 +117,7 @@ class _InHandler(Transition):
             super()._delete(endings)
         else:
             _delete_own_row(self.connection, self.tables, first, self.place)
-        if any(one.status is Status.FAILED for one in endings):
+        if any(ending.status is Status.FAILED for ending in endings):
             raise ArgumentError("the rest of the chain is damaged")
 
 
@@ -127,7 +127,7 @@ def _delete_own_row(connection: sa.Connection, tables: Tables, delivery: Deliver
 
 
 def _deliveries(endings: Sequence[Ending]) -> list[Delivery]:
-    return [one.delivery for one in endings if one.delivery is not None]
+    return [ending.delivery for ending in endings if ending.delivery is not None]
 
 
 @built_once

@@ -28,9 +28,9 @@ def failure_jobs(connection: sa.Connection, tables: Tables, registry: Registry, 
     Call it while the rows of the failed jobs are still there.
     """
     targets = {
-        one.id: target
-        for one in failed
-        if one.failure is not None and one.failure.reason not in NOT_ITS_FAILURE and (target := registry.code(one.name).on_failure)
+        job.id: target
+        for job in failed
+        if job.failure is not None and job.failure.reason not in NOT_ITS_FAILURE and (target := registry.code(job.name).on_failure)
     }
     if not targets:
         return []

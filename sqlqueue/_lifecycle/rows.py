@@ -55,10 +55,10 @@ def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJ
     if not jobs:
         return 0
     queues = {"queues": sorted({str(job.options.queue) for job in jobs}), "channel": channel_of(connection, tables)} if wakes else {}
-    moment = connection.execute(_clock(tables, wakes), queues).scalar_one()
+    pushed_at = connection.execute(_clock(tables, wakes), queues).scalar_one()
     # One dict for all jobs that share their name and options. By identity: to compare them takes longer than to write a row.
     shared = {(job.name, id(job.options)): job for job in jobs}
-    columns = {kind: _columns(job, moment) for kind, job in shared.items()}
+    columns = {kind: _columns(job, pushed_at) for kind, job in shared.items()}
     if any(job.options.fair_by for job in shared.values()) and has_v3(connection, tables):
         for kind, job in shared.items():
             columns[kind]["fair_key"] = _fair_key(job)
@@ -146,13 +146,13 @@ def _fair_key(job: BoundJob) -> str | None:
     return options.fair_by and stored_fair_key(options.queue, options.priority, options.fair_by)
 
 
-def _columns(job: BoundJob, moment: datetime) -> dict[str, Any]:
+def _columns(job: BoundJob, pushed_at: datetime) -> dict[str, Any]:
     """
-    The columns of a job that is written with many others, apart from its payload. It is pushed at this moment.
+    The columns of a job that is written with many others, apart from its payload. `pushed_at` is the time of the push.
     """
     options = job.options
-    due = options.available_at or moment + timedelta(seconds=options.delay or 0)
-    deadline = moment + timedelta(seconds=options.deadline) if isinstance(options.deadline, float) else options.deadline
+    due = options.available_at or pushed_at + timedelta(seconds=options.delay or 0)
+    deadline = pushed_at + timedelta(seconds=options.deadline) if isinstance(options.deadline, float) else options.deadline
     return {
         "queue": options.queue,
         "name": job.name,
@@ -164,7 +164,7 @@ def _columns(job: BoundJob, moment: datetime) -> dict[str, Any]:
         "due_at": due,
         "available_at": due,
         "deadline": deadline,
-        "created_at": moment,
+        "created_at": pushed_at,
         "ordered_by": stored_order(options.ordered_by),
     }
 

@@ -77,14 +77,14 @@ def choose_keys(connection: sa.Connection, tables: Tables, jobs: Mapping[int, Bo
         spellings[index] = _taken_spelling(connection, tables, possible) or possible
         if spellings[index] is possible and _are_several(possible):
             contested.update(possible.locked)
-    wanted = [key for one in spellings.values() for key in one.locked]
-    if len(wanted) <= 1 and not any(one.rivals for one in spellings.values()):
+    wanted = [key for spelled in spellings.values() for key in spelled.locked]
+    if len(wanted) <= 1 and not any(spelled.rivals for spelled in spellings.values()):
         return dict(zip(jobs, wanted, strict=True)), set()
     replacing = {key for index, job in jobs.items() if job.options.on_conflict == "replace" for key in spellings[index].locked}
     # Pushes that meet at an unused spelling all change its row. They would deadlock after shared locks, or in another order.
     free = reserve_keys(connection, tables, set(wanted), replacing | contested, one_by_one=bool(contested))
-    chosen = {index: next((key for key in one.locked if key not in free), one.locked[0]) for index, one in spellings.items()}
-    rivals = [(index, key) for index, one in spellings.items() if chosen[index] in free for key in one.rivals]
+    chosen = {index: next((key for key in spelled.locked if key not in free), spelled.locked[0]) for index, spelled in spellings.items()}
+    rivals = [(index, key) for index, spelled in spellings.items() if chosen[index] in free for key in spelled.rivals]
     taken = taken_by_now(connection, tables, {key for _, key in rivals})
     chosen |= {index: key for index, key in rivals if key in taken}
     uses = Counter(chosen.values())

@@ -106,7 +106,7 @@ class Enqueuer:
 
     def _handler_session(self, sessions: RunSessions | None) -> object:
         """
-        That of the transactional handler that is running, unless it belongs to a queue in another database.
+        The session of the transactional handler that is running, unless it belongs to a queue in another database.
         """
         if sessions is None or sessions.handler is None:
             return None
@@ -115,7 +115,7 @@ class Enqueuer:
             return argument
         bind = jobs_bind(session, database.tables) if isinstance(session, Session) else session
         ours = self._database.shards.values() or [self._database]
-        return argument if any(is_same_database(one.source, bind.engine) for one in ours) else None
+        return argument if any(is_same_database(shard.source, bind.engine) for shard in ours) else None
 
     def _current(self, method: str) -> object:
         """

@@ -371,7 +371,7 @@ class Pusher:
             self._check_size(job)
         job = job.for_push()
         # Another queue may have bound it. A job of a stored schedule may have no pusher.
-        if self.registry.keyring.ids and any(one and one.registry.is_sensitive(job.name) for one in {self, job.pusher}):
+        if self.registry.keyring.ids and any(pusher and pusher.registry.is_sensitive(job.name) for pusher in {self, job.pusher}):
             job = self._encrypted(job, self.registry.may_show(job.name))
         if not self.headers.functions and tracing.tracer is None:
             return job

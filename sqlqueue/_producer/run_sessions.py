@@ -79,9 +79,9 @@ class RunSessions:
         Call it after an enqueue in a session that the worker does not commit.
         """
         root = session.get_transaction()
-        if root is None or any(one.root is root for one in self._transactions):
+        if root is None or any(followed.root is root for followed in self._transactions):
             return
-        self._forget([one for one in self._transactions if not (one.is_open or one.outlasts_handler)])
+        self._forget([followed for followed in self._transactions if not (followed.is_open or followed.outlasts_handler)])
         if isinstance(session, sa.Connection):
             self._transactions.append(transaction := _Transaction(session, session, root))
             event.listen(session, "commit", transaction.committed)
@@ -102,16 +102,16 @@ class RunSessions:
         """
         Whether `close` has to be called through `greenlet_spawn`.
         """
-        return any(one.is_open and one.connection is not None and one.connection.dialect.is_async for one in self._transactions)
+        return any(tx.is_open and tx.connection is not None and tx.connection.dialect.is_async for tx in self._transactions)
 
     def close(self) -> None:
         """
         Roll back what is still open. Call it after the last middleware.
         """
-        for one in self._transactions:
-            self._has_lost_jobs |= (one.is_open or one.outlasts_handler) and not one.is_committed and one.has_pushes
-            if one.is_open and (self.test_connection is None or one.connection is not self.test_connection):
-                one.roll_back()
+        for followed in self._transactions:
+            self._has_lost_jobs |= (followed.is_open or followed.outlasts_handler) and not followed.is_committed and followed.has_pushes
+            if followed.is_open and (self.test_connection is None or followed.connection is not self.test_connection):
+                followed.roll_back()
         self._forget(self._transactions[:])
 
     def checked_ending(self, error: BaseException | None) -> BaseException | None:

@@ -75,7 +75,7 @@ class HeldJob:
     has_begun: bool = False
     """Its handler has been called. A job that has `started` may still wait for middleware, the event loop or a connection."""
     progress: Progress | None = None
-    has_place: bool = False
+    has_slot: bool = False
     """It holds a slot of a concurrency limit, as long as its lease has never ended."""
     has_lock: Callable[[], bool] = lambda: False
     """Whether the handler's own transaction has locked the job's row. Then nobody else can take it, whatever the lease says."""
@@ -144,11 +144,11 @@ class HeldJob:
         """
         Note a renewal that was sent at the time `asked`.
         """
-        if self.has_place and asked > self.confirmed + self.delivery.lease_seconds:
-            self.mark_lost("its lease had ended, and another job may have taken its place of a limit")
+        if self.has_slot and asked > self.confirmed + self.delivery.lease_seconds:
+            self.mark_lost("its lease had ended, and another job may have taken its slot of a limit")
         self.confirmed = asked
         # A job that had a slot of a concurrency limit stays lost: another job may have taken the slot.
-        if self.lost and self.outcome is None and not self.has_place and self.lost_because != CANCELLED:
+        if self.lost and self.outcome is None and not self.has_slot and self.lost_because != CANCELLED:
             self.lost, self.lost_because = False, None
             log.warning("job %d (%s) is still ours, and goes on: its lease is renewed", *self.label, job=self.delivery)
 

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from .. import events
 from .._jobs.delivery import Delivery
-from .._jobs.failure import LONGEST_CHAIN, Failure, one_line
+from .._jobs.failure import MAX_CHAIN_LENGTH, Failure, one_line
 from .._jobs.outcomes import Outcome, Status
 from .._runs.held_job import Progress
 from ..errors import RegistrationError
@@ -54,7 +54,7 @@ class Listeners:
         """
         Call a function for these events, and for those below them: once each, however often it is added.
         """
-        wanted = {one for kind in kinds for one in _below(kind)}
+        wanted = {subclass for kind in kinds for subclass in _below(kind)}
         with self._guard:
             self.kinds = self.kinds | {
                 kind: (*known, listener) for kind in KINDS if kind in wanted and listener not in (known := self.kinds.get(kind, ()))
@@ -65,7 +65,7 @@ class Listeners:
         Call a function for no event any more.
         """
         with self._guard:
-            left = {kind: tuple(one for one in known if one != listener) for kind, known in self.kinds.items()}
+            left = {kind: tuple(other for other in known if other != listener) for kind, known in self.kinds.items()}
             self.kinds = {kind: known for kind, known in left.items() if known}
 
     def emit(self, kind: type[Event], delivery: Delivery | None = None, /, *, failure: Failure | None = None, **fields: Any) -> None:
@@ -150,8 +150,8 @@ def plain_function(function: F, what: str) -> F:
     """
     if not callable(function):
         raise RegistrationError(f"{what} is a function, got {type(function).__name__}")
-    for one in (function, getattr(function, "__call__", None)):  # noqa: B004  # not a test for callability
-        if inspect.iscoroutinefunction(one) or inspect.isasyncgenfunction(one):
+    for target in (function, getattr(function, "__call__", None)):  # noqa: B004  # not a test for callability
+        if inspect.iscoroutinefunction(target) or inspect.isasyncgenfunction(target):
             raise RegistrationError(f"{what} is a plain function: nobody would await {name_of(function)}")
     return function
 
@@ -171,8 +171,8 @@ def _leave_out_context(error: BaseException) -> None:
     Leave out the error that was being handled when the function was called. Python adds it to what is raised meanwhile.
     """
     link: BaseException | None = error
-    with contextlib.suppress(BaseException):  # a stranger's attributes may do anything
-        for _ in range(LONGEST_CHAIN):
+    with contextlib.suppress(BaseException):  # an application's exception may override any attribute
+        for _ in range(MAX_CHAIN_LENGTH):
             if link is None:
                 return
             link.__suppress_context__ = True
@@ -190,4 +190,4 @@ def _below(kind: Any) -> list[type[Event]]:
     if not (isinstance(kind, type) and issubclass(kind, Event)):
         given = kind.__name__ if isinstance(kind, type) else type(kind).__name__
         raise RegistrationError(f"a listener listens to event classes of sqlqueue.events, not to {given}")
-    return [one for one in KINDS if issubclass(one, kind)]
+    return [subclass for subclass in KINDS if issubclass(subclass, kind)]

@@ -86,7 +86,7 @@ def log_ended(level: int, status: str, text: str, job: Mapping[str, Any], error:
     """
     Log how one attempt at a job has ended.
 
-    The job's name stands in the text before its values are filled in: by that, error trackers put records into groups.
+    The job's name is part of the format string, because error trackers group records by that.
 
     Args:
         job: the `JOB_FIELDS`.

@@ -42,14 +42,14 @@ class AsyncJobs:
         self._fail = fail
         self._share = settings.concurrency / settings.async_concurrency
         self._last_start = 0.0
-        self._places: SimpleQueue[None] = SimpleQueue()
+        self._permits: SimpleQueue[None] = SimpleQueue()
         """A semaphore for jobs that run without a slot. threading.Semaphore is written in Python, and is slow for every job."""
         for _ in range(settings.async_concurrency - settings.concurrency):
-            self._places.put(None)
+            self._permits.put(None)
 
     def start(self, run: HandlerRun, start_by: float, end: End) -> None:
         """
-        Start a job. Returns when the calling slot is free again: at once while there is room on the loop, otherwise when some async job
+        Start a job. Returns when the calling slot is free again: at once while the loop is below its limit, otherwise when some async job
         has ended.
 
         A transactional job keeps its slot until it has a connection. Otherwise the worker would hoard jobs that only wait for the pool,
@@ -64,7 +64,7 @@ class AsyncJobs:
         self._loop.start(partial(self._run, run, outcomes, start_by), partial(self._finish, run, outcomes, end))
         if run.connected is not None:
             run.connected.wait()
-        self._places.get()
+        self._permits.get()
 
     def run_and_wait(self, run: HandlerRun) -> Outcome:
         """
@@ -89,7 +89,7 @@ class AsyncJobs:
             return
 
     def _finish(self, run: HandlerRun, outcomes: list[Outcome], end: End, task: asyncio.Task[None]) -> None:
-        self._places.put(None)
+        self._permits.put(None)
         if run.connected is not None:
             run.connected.set()  # it may have ended without a connection
         if not task.cancelled() and (error := task.exception()) is not None:

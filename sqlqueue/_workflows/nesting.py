@@ -86,7 +86,7 @@ def with_descendants(connection: sa.Connection, tables: Tables, id: int) -> set[
 
 def stopped_batches(connection: sa.Connection, tables: Tables, ids: Collection[int]) -> dict[int | None, Stop]:
     """
-    Those of the batches whose members must not start: they or a batch around them were cancelled, or have stopped.
+    The batches whose members must not start: they or a batch around them were cancelled, or have stopped.
     """
     stops: dict[int, int] = {}
     for id, row in with_ancestors(connection, tables, ids).items():

@@ -19,7 +19,7 @@ def timed(context, call_next):
 It may be an `async def` that awaits `call_next()`. Middleware of the other kind than its handler costs a switch of threads. A generator
 function of the context that yields once, where the handler runs, serves both kinds without that.
 
-The built-in middleware keeps its state in the table of keys, in transactions of its own and by the database's clock. A key is a text, or
+The built-in middleware keeps its state in the table of keys, in transactions of its own and by the database's clock. A key is a string, or
 a function of the context that returns one: `lambda context: f"account:{context.arguments['account']}"`. All jobs that name a key share
 it, as with `Key(…)`. Without a key every job has its own. A job that has to wait loses no attempt.
 """

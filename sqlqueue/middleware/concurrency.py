@@ -28,7 +28,7 @@ class ConcurrencyLimit(SharedState):
 
     kind: str = "limit"
     of_job: bool = True
-    """A text as a key belongs to this job only."""
+    """A string as a key belongs to this job only."""
     expire_after: float = MAX_DELAY
     release_after: float | None = None
     is_known_at_claim: bool = True
@@ -57,7 +57,7 @@ class ConcurrencyLimit(SharedState):
                 job.held.note(blocked_by=limit)
                 raise Release(jittered(self.release_after or 0))
             job.held.note(limits=(*delivery.limits, limit))
-        job.held.has_place = True
+        job.held.has_slot = True
         yield
 
 
@@ -70,7 +70,7 @@ class WithoutOverlapping(ConcurrencyLimit):
     lock with the job, as `context.lost` tells the handler.
 
     Args:
-        key: a text, or a function of the context. Of the jobs that name the same key one runs at a time. Each job has its own if not given.
+        key: a string, or a function of the context. Jobs that name the same key run one at a time. Each job has its own if not given.
         expire_after: the lock is free after so long (seconds or a timedelta) even while its holder runs. 30 days if not given.
         release_after: a job that finds the lock taken is due again after so long, more or less a quarter. If not given, the jobs wait in
             the database, and the job that ends brings back the next.

@@ -39,7 +39,7 @@ class ThrottlesExceptions(SharedState):
     Args:
         limit: how many exceptions.
         per: in what time, seconds or a timedelta, at most 30 days.
-        key: a text, or a function of the context. Jobs that name the same key are counted together. Each job has its own if not given.
+        key: a string, or a function of the context. Jobs that name the same key are counted together. Each job has its own if not given.
         pause: for how long no job of the key runs, seconds or a timedelta, at most 30 days. As long as `per` if not given.
         on: the exceptions that count.
 
@@ -96,7 +96,7 @@ class SkipIf(Around):
     Discards the job instead of running it when the condition holds: it is neither done nor failed.
 
     Args:
-        condition: a plain or async function of the context, or a truth value of the moment at which the job was registered.
+        condition: a plain or async function of the context, or a truth value that is fixed when the job is registered.
 
     Example:
         `@queue.job(middleware=[SkipIf(lambda context: not feature_is_on(context.arguments["tenant"]))])`

@@ -55,10 +55,10 @@ def key_of(kind: str, key: AnyKey | None, context: JobContext, *, of_job: bool =
     The row that a key stands for.
 
     Args:
-        of_job: a text is a key of this job's only.
+        of_job: a string is a key of this job's only.
 
     Raises:
-        TypeError: the function for the key has returned neither a text nor a number.
+        TypeError: the function for the key has returned neither a string nor a number.
     """
     if key is None:
         return shared_key(kind, context.name, "", spare=spare)
@@ -66,7 +66,7 @@ def key_of(kind: str, key: AnyKey | None, context: JobContext, *, of_job: bool =
     if isinstance(found, Key):
         return shared_key(kind, "", found.text, spare=spare)
     if isinstance(found, bool) or not isinstance(found, str | int):
-        raise TypeError(f"the function for the key of {kind} returned a {type(found).__name__}; it has to return a text or a number")
+        raise TypeError(f"the function for the key of {kind} returned a {type(found).__name__}; it has to return a string or a number")
     text = str(found).encode("utf-8", "replace").decode()
     return shared_key(kind, context.name if of_job else "", text, spare=spare)
 
@@ -109,7 +109,7 @@ def _free_key(context: JobContext) -> Iterator[None]:
         starting = [job for job in run.members or [run.held] if job.delivery.until_started]
         with released_in_trouble("its unique key cannot be freed", context):
             is_free = store.write(lambda connection, tables: all(start(connection, tables, *job.lease) for job in starting))
-        if not is_free:  # a duplicate is being pushed at this moment
+        if not is_free:  # a duplicate is being pushed right now
             raise Release(LOCKED_KEY_PAUSE)
         for job in starting:
             job.note(freed_key=True)

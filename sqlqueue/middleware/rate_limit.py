@@ -41,7 +41,7 @@ class RateLimited(SharedState):
     Args:
         limit: how many, 1 to 1,000,000.
         per: in what time, seconds or a timedelta, at most 30 days.
-        key: a text, or a function of the context. All who name a key should name the same rate. Each job has its own key if not given.
+        key: a string, or a function of the context. All who name a key should name the same rate. Each job has its own key if not given.
         burst: how many may start at once, 1 to 1,000,000.
 
     Example:
@@ -97,12 +97,12 @@ class RateLimited(SharedState):
         self._waiting.append(ticket)
         with self._turns.setdefault(store, threading.Lock()):
             if ticket in self._waiting:  # no other thread has asked for this one
-                group = [one for one in list(self._waiting) if (one.store, one.key) == (store, key)]
-                for one in group:
-                    self._waiting.remove(one)
+                group = [waiter for waiter in list(self._waiting) if (waiter.store, waiter.key) == (store, key)]
+                for waiter in group:
+                    self._waiting.remove(waiter)
                 permits = store.write(lambda connection, tables: take_permits(connection, tables, key, len(group), self._rate, watch=watch))
-                for one, permit in zip(group, permits, strict=True):
-                    one.permit, one.answered = permit, time.monotonic()
+                for waiter, permit in zip(group, permits, strict=True):
+                    waiter.permit, waiter.answered = permit, time.monotonic()
         if ticket.permit is None:
             raise Release(jittered(MAX_PERMIT_WAIT.total_seconds()))  # the thread that asked for this one has failed, and logged it
         return ticket.permit, ticket.answered

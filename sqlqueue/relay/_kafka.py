@@ -252,5 +252,5 @@ def _retract_early_confirms(messages: Sequence[Message], receipts: Receipts) -> 
 
 
 @lru_cache(maxsize=1)  # push_many gives all its messages one time
-def _timestamp(moment: datetime) -> str:
-    return moment.isoformat(timespec="microseconds")
+def _timestamp(at: datetime) -> str:
+    return at.isoformat(timespec="microseconds")

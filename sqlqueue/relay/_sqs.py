@@ -93,7 +93,7 @@ class SQS:
 @contextmanager
 def _without_credentials() -> Iterator[None]:
     """
-    Reports errors by class. Their texts quote headers, files and the output of programs, and only boto3 knows which parts are secret.
+    Reports errors by class. Their messages quote headers, files and the output of programs, and only boto3 knows which parts are secret.
     """
     try:
         yield
@@ -149,7 +149,7 @@ class _Publisher:
             # The URL is only a parameter. boto3 sends every request to the client's endpoint.
             answer = self._client.send_message_batch(QueueUrl=queue if "/" in queue else self._url_of(queue), Entries=request)
         except self._client.exceptions.ClientError as error:
-            # Only codes are reported: SQS's texts quote parameter values, and after a bad signature the session token.
+            # Only codes are reported: SQS's messages quote parameter values, and after a bad signature the session token.
             code = _code(error.response.get("Error", {}))
             if error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") == 413:  # from a front end or a proxy, without a code
                 return {message: _refusal(message, "HTTP 413, too large") for message in batch}

@@ -127,7 +127,7 @@ class Commits:
 
     def _on_commit(self, connection: sa.Connection) -> None:
         transaction = self._open.pop(connection)
-        self._run([one.committed for one in transaction.pending if one.committed is not None], transaction.session)
+        self._run([pending.committed for pending in transaction.pending if pending.committed is not None], transaction.session)
 
     def _on_begin(self, session: Session, transaction: SessionTransaction, connection: sa.Connection) -> None:
         if transaction.parent is None:

@@ -16,7 +16,7 @@ from ..errors import OptionError
 __all__ = ["Death", "WorkerDied", "dies_now", "worker_dies"]
 
 
-Moment = Literal["before_run", "before_settle"]
+Stage = Literal["before_run", "before_settle"]
 
 
 class Death:
@@ -24,14 +24,14 @@ class Death:
     The death of a worker that a test has asked for.
     """
 
-    def __init__(self, queue: Queue, at: Moment, name: str | None) -> None:
+    def __init__(self, queue: Queue, at: Stage, name: str | None) -> None:
         self.at = at
         self.died: bool = False
         """The worker has died."""
         self._queue = queue
         self._name = name
 
-    def applies_to(self, queue: Queue, at: Moment, name: str) -> bool:
+    def applies_to(self, queue: Queue, at: Stage, name: str) -> bool:
         return not self.died and self._queue in (queue, parts_of(queue).root) and self.at == at and self._name in (None, name)
 
 
@@ -45,7 +45,7 @@ _deaths: list[Death] = []
 
 
 @contextmanager
-def worker_dies(queue: Queue, *, at: Moment = "before_settle", job: Job[..., object] | str | None = None) -> Iterator[Death]:
+def worker_dies(queue: Queue, *, at: Stage = "before_settle", job: Job[..., object] | str | None = None) -> Iterator[Death]:
     """
     Let the next delivery of `queue.drain` end as if its worker had been killed. The drain ends there.
 
@@ -69,8 +69,8 @@ def worker_dies(queue: Queue, *, at: Moment = "before_settle", job: Job[..., obj
         assert mails_sent == 1
         ```
     """
-    if at not in get_args(Moment):
-        raise OptionError(f"at must be {' or '.join(map(repr, get_args(Moment)))}, got {at!r}")
+    if at not in get_args(Stage):
+        raise OptionError(f"at must be {' or '.join(map(repr, get_args(Stage)))}, got {at!r}")
     death = Death(queue, at, job.name if isinstance(job, Job) else job)
     _deaths.append(death)
     try:
@@ -81,7 +81,7 @@ def worker_dies(queue: Queue, *, at: Moment = "before_settle", job: Job[..., obj
         raise AssertionError("no worker died: queue.drain() was not called in the block, or no such job was due")
 
 
-def dies_now(queue: Queue, at: Moment, delivery: Delivery) -> bool:
+def dies_now(queue: Queue, at: Stage, delivery: Delivery) -> bool:
     """
     Whether the worker of this delivery dies now. A worker dies once.
     """

@@ -15,7 +15,7 @@ from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
 from .._queue import Queue, parts_of
 from ._records import JobRun, Recorded
-from ._stepped_worker import DIED, ENDLESS, SteppedWorker
+from ._stepped_worker import DIED, MAX_DELIVERIES, SteppedWorker
 from ._transactions import Target, call_async, database_on, shards_on
 
 if TYPE_CHECKING:
@@ -82,8 +82,8 @@ def drain(
         idle = 1 if more else idle + 1
         if idle == len(shards) or (more and more[-1].status == DIED) or sum(run.reason is None for run in more) == left:
             break
-        if len(runs) > ENDLESS + (limit or 0):
-            raise RuntimeError(f"after {ENDLESS:,} deliveries there is still a job due: do they push each other from shard to shard?")
+        if len(runs) > MAX_DELIVERIES + (limit or 0):
+            raise RuntimeError(f"after {MAX_DELIVERIES:,} deliveries a job is still due: do they push each other from shard to shard?")
     return Drained(runs)
 
 

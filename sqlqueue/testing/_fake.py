@@ -91,7 +91,7 @@ class Pushes(Recorded[PushedJob]):
             holder = None if key is None else self._keys.get(key)
             if holder is not None:
                 if job.options.on_conflict == "replace":
-                    self._records = [self._record(holder, job) if one.id == holder else one for one in self._records]
+                    self._records = [self._record(holder, job) if record.id == holder else record for record in self._records]
                 return Pushed(holder, created=False)
             id = next(IDS)
             self._records.append(self._record(id, job))
@@ -117,9 +117,9 @@ class Pushes(Recorded[PushedJob]):
         with self._guard:
             ids = {wanted} if isinstance(wanted, int) else {id for (_, key), id in self._keys.items() if key == wanted}
             # The shard of a mock is not known, and may be any.
-            id = next((one.id for one in self._records if one.id in ids and (shard is None or one.shard in (None, shard))), None)
-            found = [one for one in self._records if one.id == id]
-            self._records = [one for one in self._records if one.id != id]
+            id = next((job.id for job in self._records if job.id in ids and (shard is None or job.shard in (None, shard))), None)
+            found = [record for record in self._records if record.id == id]
+            self._records = [record for record in self._records if record.id != id]
             self._keys = {key: holder for key, holder in self._keys.items() if holder != id}
             self.deleted += found
         return bool(found)
@@ -166,9 +166,9 @@ class Pushes(Recorded[PushedJob]):
         Return the pushes of a job, or of a job's name, for which the predicate is true. Of a chain or a batch, the jobs that start at once.
         """
         if isinstance(job, Chain | Batch):
-            return [one for workflow, records in self._workflows if workflow == _without_options(job) for one in records]
+            return [record for workflow, records in self._workflows if workflow == _without_options(job) for record in records]
         name = _name_of(job)
-        return [one for one in self._records[:] if one.name == name and (predicate is None or predicate(one.arguments))]
+        return [record for record in self._records[:] if record.name == name and (predicate is None or predicate(record.arguments))]
 
     def clear(self) -> None:
         """
@@ -201,7 +201,7 @@ class Pushes(Recorded[PushedJob]):
             self._fail(f"{name} was not pushed{matching}")
         if times is not None and count != times:
             self._fail(f"{name} was pushed {_times(count)}{matching}, not {_times(times)}")
-        if any(one.id in self._uncommitted for one in found):
+        if any(record.id in self._uncommitted for record in found):
             self._fail(f"{name} was pushed, but never committed: the session was closed without session.commit()")
         return found
 
@@ -244,8 +244,8 @@ def fake(queue: Queue) -> Iterator[Pushes]:
     """
     pushes = Pushes(parts_of(queue).registry)
     with ExitStack() as stack:
-        for one in (queue, *parts_of(queue).shards.values()):
-            stack.enter_context(parts_of(one).pusher.intercepted_by(pushes))
+        for target in (queue, *parts_of(queue).shards.values()):
+            stack.enter_context(parts_of(target).pusher.intercepted_by(pushes))
         yield pushes
 
 
@@ -269,7 +269,7 @@ def _name_of(job: AnyJob) -> str:
     if isinstance(job, str):
         return job
     if isinstance(job, Chain | Batch):
-        return f"a {type(job).__name__.lower()} of {', '.join(dict.fromkeys(one.name for one in jobs_in(job))) or 'nothing'}"
+        return f"a {type(job).__name__.lower()} of {', '.join(dict.fromkeys(member.name for member in jobs_in(job))) or 'nothing'}"
     raise TypeError(f"expected a job or its name, got {type(job).__name__}")
 
 

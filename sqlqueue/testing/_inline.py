@@ -39,7 +39,7 @@ from ._without_tables import WithoutTables
 
 __all__ = ["InlineRuns", "inline"]
 
-ENDLESS = 1000
+MAX_GENERATIONS = 1000
 POLL_INTERVAL = 0.005
 
 _is_inside: ContextVar[bool] = ContextVar("sqlqueue_inline", default=False)
@@ -189,12 +189,12 @@ class _Inline:
                 self._running.release()
 
     def _run_generations(self) -> None:
-        for _ in range(ENDLESS):
+        for _ in range(MAX_GENERATIONS):
             for step in dict.fromkeys(self._steps.popleft() for _ in range(len(self._steps))):
                 step()
             if not self._steps:
                 return
-        raise RuntimeError(f"{ENDLESS:,} jobs in a row have each pushed the next: there seems to be no last one")
+        raise RuntimeError(f"{MAX_GENERATIONS:,} jobs in a row have each pushed the next: there seems to be no last one")
 
     def _drain(self, outer: sa.Connection | None) -> None:
         jobs = self._tables.jobs

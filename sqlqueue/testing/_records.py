@@ -108,7 +108,7 @@ class PushedJob:
     max_attempts: int
     unique: str | Key | bool | None = field(repr=False)
     deadline: datetime | float | None
-    """A moment, or seconds from the push."""
+    """A timestamp, or seconds from the push."""
     headers: Mapping[str, str] = field(repr=False)
     fair_by: str | None = None
     shard: str | None = field(default=None, repr=False)

@@ -32,10 +32,10 @@ from ._host import KitHost
 from ._records import Arguments, JobRun, arguments_of, result_of
 from ._transactions import TargetDatabase
 
-__all__ = ["DIED", "ENDLESS", "SteppedWorker"]
+__all__ = ["DIED", "MAX_DELIVERIES", "SteppedWorker"]
 
 DIED = "died"
-ENDLESS = 10_000
+MAX_DELIVERIES = 10_000
 
 
 class SteppedWorker:
@@ -65,8 +65,8 @@ class SteppedWorker:
             started += len(deliveries)
             if not (deliveries or failed) or started == limit or runs[-1].status == DIED:
                 break
-            if claim > ENDLESS + (limit or 0):
-                raise RuntimeError(f"after {ENDLESS:,} deliveries there is still a job due: do they push or release themselves?")
+            if claim > MAX_DELIVERIES + (limit or 0):
+                raise RuntimeError(f"after {MAX_DELIVERIES:,} deliveries there is still a job due: do they push or release themselves?")
         return [replace(run, shard=self.host.shard) for run in runs]
 
     def _claim(self, max_jobs: int) -> tuple[list[Delivery], list[JobRun]]:

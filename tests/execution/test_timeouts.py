@@ -51,7 +51,7 @@ def plain() -> Queue:
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """A handler has half a second to react."""
-    monkeypatch.setattr(timeouts, "PATIENCE", 0.5)
+    monkeypatch.setattr(timeouts, "STUCK_AFTER", 0.5)
 
 
 def delivery(number: int = 7) -> Delivery:
@@ -732,7 +732,7 @@ def test_the_program_ends_when_a_job_is_stuck(database: Database, queue: Queue, 
     (tmp_path / "deaf.py").write_text(
         "import contextlib, time\n"
         "from sqlqueue import JobTimeout, Queue\nfrom sqlqueue._execution import timeouts as _timeouts\n"
-        "_timeouts.PATIENCE = 0.1\n"
+        "_timeouts.STUCK_AFTER = 0.1\n"
         f"queue = Queue({database.url!r})\n"
         "@queue.job(name='deaf', timeout=0.05)\n"
         "def deaf():\n"

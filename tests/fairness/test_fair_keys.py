@@ -260,7 +260,7 @@ def test_any_text_is_a_key(queue, job, key):
 @pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("key", ["", 7, b"a", "\ud800"])
 def test_other_values_are_refused(job, key):
-    with pytest.raises(OptionError, match="fair_by must be a text"):
+    with pytest.raises(OptionError, match="fair_by must be a non-empty string"):
         job.options(fair_by=key)
 
 

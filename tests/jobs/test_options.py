@@ -117,8 +117,8 @@ def test_an_option_that_nobody_knows_is_refused() -> None:
         ({"priority": 101}, "priority must be an integer between -100 and 100"),
         ({"unique_until": "done"}, 'unique_until must be "finished" or "started"'),
         ({"available_at": "now"}, "available_at must be a datetime with a time zone, for instance datetime.now(UTC), got str"),
-        ({"headers": {"a": 1}}, "headers must be a mapping of text to text"),
-        ({"unique": ""}, "unique must be True, Key(…) or a text that is not empty"),
+        ({"headers": {"a": 1}}, "headers must be a mapping of strings to strings"),
+        ({"unique": ""}, "unique must be True, Key(…) or a non-empty string"),
     ],
     ids=str,
 )

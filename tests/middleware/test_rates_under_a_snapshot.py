@@ -10,7 +10,7 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from sqlqueue.middleware import RateLimit
+from sqlqueue.middleware import RateLimited
 from tests.support.internals import Rate, consumer_of, own_database, tables_of, take_permits
 from tests.support.old_snapshot import look, old_snapshot
 from tests.support.rows import moment_of
@@ -54,7 +54,7 @@ def test_the_row_is_not_rewritten(queue, observer):
 
 @pytest.mark.usefixtures("snapshot")
 def test_a_worker_shares_what_it_knows_of_the_snapshot_with_its_middleware(queue, observer):
-    queue.job(name="job", middleware=[RateLimit(1, per=60, burst=100, key="a")])(lambda: None)
+    queue.job(name="job", middleware=[RateLimited(1, per=60, burst=100, key="a")])(lambda: None)
     with SteppedWorker(queue) as worker:
         for _ in range(2):
             look(queue, worker)

@@ -201,7 +201,7 @@ def test_the_worker_reports_for_a_child_without_sentry(host: Host, monkeypatch: 
 def test_a_stuck_job_is_not_reported_in_the_scope_of_the_first_job_with_a_timeout(host: Host) -> None:
     host.push("timed")
     host.push("stubborn")
-    [event] = run(host, "from tests.support.internals import timeouts; timeouts.PATIENCE = 0.05", WORK).events
+    [event] = run(host, "from tests.support.internals import timeouts; timeouts.STUCK_AFTER = 0.05", WORK).events
     assert "is stuck" in message(event)
     assert (event["tags"]["job"], event["transaction"]) == ("stubborn", "stubborn")
 

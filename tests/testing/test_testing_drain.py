@@ -275,7 +275,7 @@ def test_a_limit_ends_it(queue: Queue, note: Job[..., None], seen: list[Any]) ->
 
 @pytest.mark.any_database
 def test_without_a_limit_it_does_not_go_on_for_ever(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sqlqueue.testing._stepped_worker.ENDLESS", 5)
+    monkeypatch.setattr("sqlqueue.testing._stepped_worker.MAX_DELIVERIES", 5)
 
     @queue.job(name="again")
     def again() -> None:

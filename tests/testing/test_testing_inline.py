@@ -272,7 +272,7 @@ def test_jobs_that_a_job_pushes_run_after_it(engine: Engine, queue: Queue, seen:
 
 
 def test_jobs_that_push_themselves_for_ever_are_stopped(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sqlqueue.testing._inline.ENDLESS", 5)
+    monkeypatch.setattr("sqlqueue.testing._inline.MAX_GENERATIONS", 5)
 
     @queue.job(name="again", delay=60)
     def again() -> None:

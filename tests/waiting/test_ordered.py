@@ -276,5 +276,5 @@ def test_keys_of_any_text_are_accepted_and_nothing_else(queue: Queue, send: Job[
         for key in ("Größe 42", "x" * 500, "Größe 42"):
             send.options(ordered_by=key).push(session, "a")
     assert len(queue.claim(limit=10)) == 2
-    with pytest.raises(OptionError, match="ordered_by must be a text that is not empty"):
+    with pytest.raises(OptionError, match="ordered_by must be a non-empty string"):
         send.options(ordered_by="")

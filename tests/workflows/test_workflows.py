@@ -415,7 +415,7 @@ def test_a_batch_that_was_forgotten_harms_nobody(queue: Queue, step: Job[[str], 
 def test_what_a_batch_cannot_be(step: Job[[str], None]) -> None:
     with pytest.raises(OptionError, match="unique: step is written later"):
         batch([], on_success=step.options(unique="x").bind("a"))
-    with pytest.raises(OptionError, match="name must be a text of at most 190 characters in one line"):
+    with pytest.raises(OptionError, match="name must be a string of at most 190 characters in one line"):
         batch([], name="x" * 191)
     with pytest.raises(TypeError, match="a member is a bound job, a chain or a batch, not str"):
         batch("ab")  # type: ignore[arg-type]

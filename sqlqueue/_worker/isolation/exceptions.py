@@ -35,7 +35,7 @@ class PackedError:
     def unpack(self) -> BaseException:
         module, _, name = self.kind.rpartition(".")
         kind = type(name, (ExceptionGroup if self.members else Exception,), {"__module__": module or "builtins"})
-        error: BaseException = kind(self.message, [one.unpack() for one in self.members]) if self.members else kind(self.message)
+        error: BaseException = kind(self.message, [member.unpack() for member in self.members]) if self.members else kind(self.message)
         for note in self.notes:
             error.add_note(note)
         if self.cause is not None:
@@ -56,7 +56,7 @@ def pack(error: BaseException, depth: int = MAX_DEPTH) -> PackedError:
         ][::-1]
         packed.notes = [note for note in getattr(error, "__notes__", ()) if type(note) is str]
         if depth and isinstance(error, BaseExceptionGroup):
-            packed.message, packed.members = str(error.message), [pack(one, depth - 1) for one in error.exceptions[:MAX_MEMBERS]]
+            packed.message, packed.members = str(error.message), [pack(member, depth - 1) for member in error.exceptions[:MAX_MEMBERS]]
         if depth and error.__cause__ is not None:
             packed.cause = pack(error.__cause__, depth - 1)
         elif depth and error.__context__ is not None and not error.__suppress_context__:

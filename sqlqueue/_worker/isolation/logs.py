@@ -75,7 +75,7 @@ def _plain(value: Any) -> Any:
     `extra` may hold anything, also what cannot be pickled.
     """
     if type(value) is dict:
-        return {_plain(key): _plain(one) for key, one in value.items()}
+        return {_plain(key): _plain(item) for key, item in value.items()}
     if type(value) in (list, tuple):
         return type(value)(map(_plain, value))
     return value if value is None or type(value) in (bool, int, float) else str.__str__(str(value))

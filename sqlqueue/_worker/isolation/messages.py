@@ -52,18 +52,18 @@ class RunState(NamedTuple):
 
     report: RunReport
     has_lock: bool
-    has_place: bool
+    has_slot: bool
     is_committing: bool
     timeout_at: float
 
     @classmethod
     def of(cls, held: HeldJob, timeout_at: float) -> RunState:
-        return cls(held.report, held.has_lock(), held.has_place, held.is_committing, timeout_at)
+        return cls(held.report, held.has_lock(), held.has_slot, held.is_committing, timeout_at)
 
     def apply(self, held: HeldJob) -> None:
         held.note(**self.report._asdict())
         held.has_lock = lambda: self.has_lock
-        held.has_place, held.is_committing = self.has_place, self.is_committing
+        held.has_slot, held.is_committing = self.has_slot, self.is_committing
 
 
 class AskLease(NamedTuple):
