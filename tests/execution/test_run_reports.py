@@ -5,6 +5,7 @@ A run reports what it has produced, and leaves its delivery as the claim has mad
 from __future__ import annotations
 
 import pytest
+import sqlalchemy as sa
 
 from sqlqueue import Delivery, JobContext, Queue, batch
 from sqlqueue.events import JobAttempted, JobProcessed, JobProcessing
@@ -60,3 +61,43 @@ def test_events_show_the_attempt_that_a_checkpoint_has_given_back(queue: Queue) 
     Clock(queue).advance(minutes=2)
     assert [run.attempt for run in queue.drain()] == [1]
     assert attempts == [2, 1]
+
+
+class TakenAtStart(WithoutOverlapping):
+    """A claim does not compute the key of a subclass."""
+
+
+def test_a_slot_that_was_taken_at_the_start_is_handed_on_by_the_settlement(queue: Queue) -> None:
+    states: list[str] = []
+
+    def note_state() -> None:
+        record = queue.lookup(second.id)
+        assert record is not None
+        states.append(record.state)
+
+    @queue.job(name="alone", middleware=[TakenAtStart()])
+    def alone() -> None:
+        queue.drain(limit=1)  # the second job finds the slot taken, and is parked
+        note_state()
+
+    alone.enqueue_now()
+    second = alone.enqueue_now()
+    queue.drain(limit=1)
+    note_state()
+    assert states == ["blocked", "pending"]
+
+
+def test_a_key_that_was_freed_at_the_start_is_not_read_again_by_the_settlement(queue: Queue) -> None:
+    statements: list[str] = []
+    queue.job(name="job", unique=True, unique_until="started")(lambda: statements.clear()).enqueue_now()
+
+    def note(connection: object, cursor: object, statement: str, *rest: object) -> None:
+        statements.append(statement)
+
+    sa.event.listen(sa.Engine, "before_cursor_execute", note)
+    try:
+        queue.drain(limit=1).assert_all_done()
+    finally:
+        sa.event.remove(sa.Engine, "before_cursor_execute", note)
+    assert statements
+    assert [statement for statement in statements if "unique_key" in statement] == []

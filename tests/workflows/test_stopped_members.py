@@ -131,3 +131,23 @@ def test_cancelling_the_batch_still_skips_a_member_that_has_started(queue, push_
     fail_sibling(queue)
     queue.batches.cancel(id)
     assert ending(queue, id) == "skipped"
+
+
+def test_a_running_chunk_still_narrows_its_failure_after_the_batch_has_stopped(queue):
+    calls = []
+
+    @queue.chunked(name="items")
+    def items(numbers: list[int]):
+        calls.append(numbers)
+        if len(calls) == 1:
+            fail_sibling(queue)
+            worker.services.controls.run()
+            raise ValueError
+
+    with queue.begin() as session:
+        failing = queue.job(name="failing", queue="siblings")(lambda: Fail())
+        batch([items.bind(1), items.bind(2), failing.bind()], stop_on_failure=True).push(session)
+    with SteppedWorker(queue, "default") as worker:
+        worker.step("claimer")
+        assert worker.run_slot()
+    assert calls == [[1, 2], [1], [2]]
