@@ -226,7 +226,7 @@ class QueueDatabase:
         """
         Run the queue's transactions on one connection for a while, because handlers get none.
         """
-        self._configured().make_room()
+        self._configured().free_connections()
 
     def _set_source(self, engine: str | URL | Engine | AsyncEngine) -> None:
         self.source = source = _source(engine)

@@ -260,6 +260,7 @@ __all__ = [
     "outage_clock",
     "outages",
     "outcome_writer",
+    "on_pool_wait",
     "own_database",
     "parsing",
     "parts_of",
@@ -470,6 +471,24 @@ def listen(queue: Queue, queues: Iterable[str], wakeup: socket.socket) -> Listen
     """Open what hears of new jobs, as an idle worker does."""
     engine = own_database(queue).engine
     return database_of(engine.dialect).listen(engine, tables_of(queue), queues, wakeup)
+
+
+def on_pool_wait(pool: Any, action: Callable[[float], object], *, then_wait: bool = False) -> None:
+    """Call a function with the timeout wherever a checkout would wait for another one's connection."""
+
+    def replace(condition: Any) -> None:
+        wait_for = condition.wait_for
+
+        def instead(predicate: Callable[[], object], seconds: float) -> None:
+            if not predicate():
+                action(seconds)
+                wait_for(predicate, seconds if then_wait else 0)
+
+        condition.wait_for = instead
+
+    replace(pool._pool.not_empty)
+    if isinstance(pool, pools.SharingPool):
+        replace(pool._returned)
 
 
 def shorten_lock_waits(monkeypatch: pytest.MonkeyPatch) -> None:

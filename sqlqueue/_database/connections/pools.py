@@ -13,7 +13,7 @@ import math
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from typing import Any, cast
 
@@ -22,12 +22,16 @@ from sqlalchemy.exc import SQLAlchemyError
 from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, Pool, PoolProxiedConnection, QueuePool
 
 from ...errors import SqlQueueError
+from ..sockets import SILENCE
 
 __all__ = ["AsyncShrinkingPool", "SharingPool", "ShrinkingPool", "copies_of", "copy_pool", "outside_the_pool"]
 
-MAX_IDLE = 20.0  # seconds after which an unused connection is closed
-FULL_PAUSE, FULL_WAIT, FULL_POLL = 1.0, 2.0, 0.002  # after a refusal: between two connects, until the caller gets the error, between polls
-ROOM_SECONDS = 10.0
+MAX_IDLE = SILENCE - 10
+"""Seconds after which an unused connection is closed. MySQL would close it after `SILENCE`."""
+FULL_SERVER_WAIT = 2.0
+"""Seconds that callers wait for an open connection after the server has rejected a new one."""
+YIELD_SECONDS = 10.0
+"""How long a pool stays at one connection after it has freed the others. It covers the first retries of the job that needs one."""
 MAX_SHARE_WAIT, MAX_WAITS_PER_SECOND = 0.1, 5
 
 _is_outside = contextvars.ContextVar("sqlqueue_outside_the_pool", default=False)
@@ -39,6 +43,7 @@ class ShrinkingPool(QueuePool):
     """
 
     _sqla_logger_namespace = "sqlalchemy.pool.impl.QueuePool"  # or it would log each checkout as the queue's
+    _pool: Any
     on_get: Callable[[ConnectionPoolEntry], object] | None = None
     """Called with each entry that is taken, before its connection is pinged or opened."""
 
@@ -46,7 +51,6 @@ class ShrinkingPool(QueuePool):
         options["use_lifo"] = True
         super().__init__(*args, **options)
         self._used_at: dict[ConnectionPoolEntry, float] = {}
-        self._shrunk_at = time.monotonic()
         self._full_until = -math.inf
         self._line = threading.RLock()
 
@@ -58,102 +62,88 @@ class ShrinkingPool(QueuePool):
     def connect(self) -> PoolProxiedConnection:
         if _is_outside.get():
             return QueuePool.connect(self.recreate())
-        until = time.monotonic() + FULL_WAIT
+        until = time.monotonic() + FULL_SERVER_WAIT
         while True:
             try:
-                return self._wait_for_open() or super().connect()
+                return (time.monotonic() < self._full_until and self._wait_for_open(until)) or super().connect()
             except (SQLAlchemyError, SqlQueueError):
                 raise
             except Exception:  # libpq has no code for "too many connections". If the server is down, no open one is left soon.
-                if time.monotonic() > until or not self._open():
+                if time.monotonic() >= until or not _open(self._used_at):
                     raise
-                self._full_until = time.monotonic() + FULL_PAUSE
+                self._full_until = max(self._full_until, time.monotonic() + FULL_SERVER_WAIT)
 
     def shrink(self) -> None:
-        self._shrunk_at = now = time.monotonic()
-        stack: Any = self._pool
-        with stack.mutex:
-            for record in list(stack.queue):
-                if now - self._used_at.setdefault(record, now) >= MAX_IDLE:
+        """
+        Close the connections that were unused for `MAX_IDLE`. Each checkout does it, and so does a worker's heartbeat.
+        """
+        with self._pool.mutex:
+            for record in list(self._pool.queue):
+                if record.dbapi_connection is not None and time.monotonic() - self._used_at[record] >= MAX_IDLE:
                     record.close()
 
-    def make_room(self) -> None:
+    def free_connections(self) -> None:
         """
-        Do with one connection for a while, so that another pool can open one.
+        Work with one connection for a while, so that another pool can open one.
         """
-        self._full_until = time.monotonic() + ROOM_SECONDS
-        stack: Any = self._pool
-        with stack.mutex:
-            for record in list(stack.queue):
-                if len(self._open()) > 1:
+        self._full_until = time.monotonic() + YIELD_SECONDS
+        with self._pool.mutex:
+            for record in list(self._pool.queue):
+                if len(_open(self._used_at)) > 1:
                     record.close()
 
-    def _open(self) -> list[ConnectionPoolEntry]:
-        return [record for record in list(self._used_at) if record.dbapi_connection is not None]
-
-    def _wait_for_open(self) -> PoolProxiedConnection | None:
-        """
-        After a refusal, callers line up for the open connections. Otherwise a busy thread would take its own back at once.
-        """
-        if (now := time.monotonic()) < self._full_until:
-            with self._line:
-                while time.monotonic() < min(self._full_until, now + FULL_PAUSE) and (records := self._open()):
-                    if not all(record.in_use for record in records):
-                        return super().connect()
-                    time.sleep(FULL_POLL)
-        return None
+    def _wait_for_open(self, until: float) -> PoolProxiedConnection | None:
+        # Without the line, a busy thread would take its connection back before a waiting one has woken up.
+        with self._line:
+            with self._pool.not_empty:
+                seconds = min(until, self._full_until) - time.monotonic()
+                self._pool.not_empty.wait_for(lambda: _open(self._pool.queue) or not _open(self._used_at), seconds)
+            return super().connect() if _open(self._pool.queue) else None
 
     def _do_get(self) -> ConnectionPoolEntry:
-        record, now = super()._do_get(), time.monotonic()
-        if now - self._used_at.get(record, now) >= MAX_IDLE:  # MySQL is about to close it
-            record.close()
-        self._used_at[record] = now
+        self.shrink()
+        record = super()._do_get()
+        self._used_at[record] = time.monotonic()
         if self.on_get is not None:
             self.on_get(record)
         return record
 
     def _do_return_conn(self, record: ConnectionPoolEntry) -> None:
-        self._used_at[record] = now = time.monotonic()
-        stack: Any = self._pool
-        with stack.mutex:
+        self._used_at[record] = time.monotonic()
+        with self._pool.mutex:
             super()._do_return_conn(record)
             if record.dbapi_connection is None:
                 self._used_at.pop(record, None)
-                if record in stack.queue:
-                    stack.queue.rotate()
-        if now - self._shrunk_at > MAX_IDLE / 2:  # for processes without a worker
-            self.shrink()
+                if record in self._pool.queue:
+                    self._pool.queue.rotate()
+
+
+def _open(records: Iterable[ConnectionPoolEntry]) -> list[ConnectionPoolEntry]:
+    return [record for record in list(records) if record.dbapi_connection is not None]
 
 
 class SharingPool(ShrinkingPool):
     """
-    For short transactions. When two meet only now and then, as in an idle worker, the second waits instead of taking another connection.
+    For short transactions. When two overlap only now and then, as in an idle worker, the second waits instead of taking another connection.
     """
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._returned = threading.Condition()
         self._busy_until = 0.0
-        self._meetings = deque([-math.inf], maxlen=MAX_WAITS_PER_SECOND + 1)
+        self._contention_times = deque([-math.inf], maxlen=MAX_WAITS_PER_SECOND + 1)
 
     def _do_get(self) -> ConnectionPoolEntry:
         with self._returned:
             if (now := time.monotonic()) < self._busy_until:
-                self._meetings.append(now)
-                if now - self._meetings[0] > 1:
+                self._contention_times.append(now)
+                if now - self._contention_times[0] > 1:
                     self._returned.wait_for(lambda: not self._busy_until, self._busy_until - now)
             self._busy_until = time.monotonic() + MAX_SHARE_WAIT
-        try:
-            return super()._do_get()
-        except BaseException:
-            self._end_turn()
-            raise
+        return super()._do_get()
 
     def _do_return_conn(self, record: ConnectionPoolEntry) -> None:
         super()._do_return_conn(record)
-        self._end_turn()
-
-    def _end_turn(self) -> None:
         with self._returned:
             self._busy_until = 0.0
             self._returned.notify()

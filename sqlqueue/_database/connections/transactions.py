@@ -58,9 +58,9 @@ class Transactions:
         """
         return Wait(self.silence, None if connection is None else connection.connection) if self._has_server else nullcontext()
 
-    def make_room(self) -> None:
+    def free_connections(self) -> None:
         if isinstance(pool := self.engine.pool, ShrinkingPool):
-            pool.make_room()
+            pool.free_connections()
 
     def read(self, operation: Callable[[sa.Connection], T]) -> T:
         """
