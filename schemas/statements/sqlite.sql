@@ -103,8 +103,6 @@ COMMIT;
 
 BEGIN IMMEDIATE;
 
-SELECT 1 FROM pragma_index_list(:table, COALESCE(:schema, 'main')) WHERE name = :index;
-
 SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, last_error, batch_id, ordered_by,
     chain IS NOT NULL AS chained, CAST(available_at AS TEXT) AS due, reserved_until, reserved_by, reserved_token,
     strftime('%Y-%m-%d %H:%M:%f', 'now') || '000' AS now, CAST(NULLIF(created_at, available_at) AS TEXT) AS created,
@@ -218,8 +216,6 @@ BEGIN;
 COMMIT;
 
 BEGIN IMMEDIATE;
-
-SELECT 1 FROM pragma_index_list(:table, COALESCE(:schema, 'main')) WHERE name = :index;
 
 -- as in «Claim»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
@@ -337,8 +333,6 @@ BEGIN;
 COMMIT;
 
 BEGIN IMMEDIATE;
-
-SELECT 1 FROM pragma_index_list(:table, COALESCE(:schema, 'main')) WHERE name = :index;
 
 -- as in «Claim»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
@@ -465,8 +459,6 @@ BEGIN;
 COMMIT;
 
 BEGIN IMMEDIATE;
-
-SELECT 1 FROM pragma_index_list(:table, COALESCE(:schema, 'main')) WHERE name = :index;
 
 -- as in «Claim»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 

@@ -1,5 +1,5 @@
 """
-All that knows one database from another, apart from the column types in the schema.
+The schema, connections and transactions. Only `dialects/` tells one database from another, apart from the column types in the schema.
 
 `database_of(dialect)` finds the class of a database. `now()` and `after()` are its clock. `kind_of(error)` says what an error means.
 """
@@ -7,16 +7,17 @@ All that knows one database from another, apart from the column types in the sch
 from __future__ import annotations
 
 from .connections.connecting import SLOW_CONNECT
-from .connections.engines import consumer_engine, consumer_url, database_label, database_of, missing_file, producer_engine
+from .connections.engines import consumer_engine, producer_engine
 from .dialects.base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, ListenerLost, in_groups, schema_of, table_name, text
 from .dialects.claim_filter import ClaimFilter
+from .dialects.failover import failover_during, follow_failovers
 from .dialects.mysql import by_fair_index, by_ordered_index, by_primary_key, by_ready_index, joined_by_id
 from .dialects.notifications import channel_of, queue_list, wake_row_of, wake_sleepers
 from .dialects.postgresql import insert_with_key
 from .dialects.sqlite import READS
+from .dialects.urls import OFFLINE_URLS, consumer_url, database_label, database_of, missing_file
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of
 from .expressions import after, before, insert_rows, json_rows, microseconds, now, now_read, rows_as_json
-from .failover import failover_during, follow_failovers
 from .statements import lock_or_insert, wake_workers
 
 __all__ = [
@@ -68,11 +69,3 @@ __all__ = [
     "wake_sleepers",
     "wake_workers",
 ]
-
-OFFLINE_URLS = {
-    "postgresql": "postgresql+psycopg://",
-    "mysql": "mysql+pymysql://",
-    "mariadb": "mariadb+pymysql://",
-    "sqlite": "sqlite://",
-}
-"""For DDL without a connection: the names that a user may give, and the dialect behind each."""

@@ -4,38 +4,19 @@ Finds what the tables lack of their version. A script that went on after an erro
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
 
 import sqlalchemy as sa
 
 from .. import migrations
+from ..migrations._catalog import Found, read_catalog
+from . import database_of
 from .schema import JOB_COLUMNS_SINCE_V2, JOB_COLUMNS_SINCE_V3, OWN_NAME, Tables
 
 __all__ = ["HOW_TO_REPAIR", "Defect", "find_defects"]
 
 HOW_TO_REPAIR = "to repair the tables, run «sqlqueue migrate»"
-
-# Each returns the table, the kind and the name of all columns and indexes, and whether an index is usable and partial.
-# An index is invalid while it is being built. A role sees which index only in its own sessions, but the table of all.
-POSTGRESQL = """
-    WITH ours AS (SELECT name, to_regclass(concat(quote_ident(CAST(:schema AS text)) || '.', quote_ident(name))) AS id
-        FROM unnest(CAST(:tables AS text[])) AS name)
-    SELECT name, 'column', CAST(attname AS text), true, false FROM ours JOIN pg_attribute ON attrelid = id
-    UNION ALL SELECT name, 'index', CAST(relname AS text), CASE WHEN indisvalid THEN true WHEN EXISTS (
-            SELECT FROM pg_stat_progress_create_index JOIN pg_locks USING (pid)
-            WHERE datname = current_database() AND relation = id AND granted AND COALESCE(index_relid, 0) IN (0, indexrelid)
-        ) THEN NULL ELSE false END, indpred IS NOT NULL
-    FROM ours JOIN pg_index ON indrelid = id JOIN pg_class ON pg_class.oid = indexrelid"""
-SQLITE = """
-    SELECT value, 'column', name, 1, 0 FROM json_each(:tables), pragma_table_info(value, COALESCE(:schema, 'main'))
-    UNION ALL SELECT value, 'index', name, 1, 0 FROM json_each(:tables), pragma_index_list(value, COALESCE(:schema, 'main'))"""
-MYSQL = " UNION ALL ".join(
-    f"SELECT table_name, '{kind}', {kind}_name, 1, 0 FROM information_schema.{view}"
-    " WHERE table_schema = COALESCE(:schema, DATABASE()) AND table_name IN :tables"
-    for kind, view in (("column", "columns"), ("index", "statistics"))
-)
 
 
 class Defect(NamedTuple):
@@ -48,12 +29,6 @@ class Defect(NamedTuple):
         return f"the {self.kind} {f'{self.table.name}.' if self.kind == 'column' else ''}{self.name} is {self.state}"
 
 
-class _Found(NamedTuple):
-    is_valid: bool | None
-    """None while it is being built."""
-    is_partial: bool
-
-
 def find_defects(connection: sa.Connection, tables: Tables, version: int | None) -> list[Defect]:
     """
     Args:
@@ -61,12 +36,12 @@ def find_defects(connection: sa.Connection, tables: Tables, version: int | None)
     """
     if not version or version > migrations.VERSION:
         return []
-    catalog, is_postgresql = _read_catalog(connection, tables), connection.dialect.name == "postgresql"
+    catalog, is_concurrent = read_catalog(connection, tables.all), database_of(connection.dialect).builds_indexes_concurrently
     later = (*(JOB_COLUMNS_SINCE_V2 if version < 2 else ()), *((*JOB_COLUMNS_SINCE_V3, tables.fair_index) if version < 3 else ()))
     defects: list[Defect] = []
     for table in (table for table in tables.all if version > 1 or table not in tables.since_v2):
         if not (found := catalog.get(table.name.lower())):
-            if is_postgresql and table in tables.since_v2:  # MySQL also hides the tables that a user may not use
+            if is_concurrent and table in tables.since_v2:  # MySQL also hides the tables that a user may not use
                 defects.append(Defect("table", table, table.name))
             continue
         defects += (Defect("column", table, name) for name in table.c.keys() if name not in later and ("column", name) not in found)  # noqa: SIM118
@@ -77,12 +52,12 @@ def find_defects(connection: sa.Connection, tables: Tables, version: int | None)
                 defects.append(Defect("index", table, name))
             elif index.is_valid is False:
                 defects.append(Defect("index", table, name, "invalid"))
-        if is_postgresql and tables.ready_index in names:
+        if is_concurrent and tables.ready_index in names:
             defects += _examine_replacement(tables, version, {name: one for (kind, name), one in found.items() if kind == "index"})
     return defects
 
 
-def _examine_replacement(tables: Tables, version: int, indexes: dict[str, _Found]) -> Iterator[Defect]:
+def _examine_replacement(tables: Tables, version: int, indexes: dict[str, Found]) -> Iterator[Defect]:
     """
     The traces of version 3's change of the index of ready jobs.
     """
@@ -97,20 +72,3 @@ def _examine_replacement(tables: Tables, version: int, indexes: dict[str, _Found
         elif lanes not in indexes and not (ready in indexes and indexes[ready].is_partial):
             yield Defect("index", jobs, lanes)  # or the repair of the other index would tell workers that all older ones are gone
     yield from (Defect("index", jobs, name, "left over") for name in leftovers if name in indexes and indexes[name].is_valid is not None)
-
-
-def _read_catalog(connection: sa.Connection, tables: Tables) -> dict[str, dict[tuple[str, str], _Found]]:
-    """
-    In one statement, as each worker does it at its start. By the table's name in lower case, to which MySQL may have changed it.
-    """
-    names, dialect = [table.name for table in tables.all], connection.dialect.name
-    if dialect == "postgresql":
-        query = sa.text(POSTGRESQL).bindparams(tables=names)
-    elif dialect == "sqlite":
-        query = sa.text(SQLITE).bindparams(tables=json.dumps(names))
-    else:
-        query = sa.text(MYSQL).bindparams(sa.bindparam("tables", names, expanding=True))
-    catalog: dict[str, dict[tuple[str, str], _Found]] = {}
-    for table, kind, name, is_valid, is_partial in connection.execute(query, {"schema": connection.schema_for_object(tables.jobs)}):
-        catalog.setdefault(table.lower(), {})[kind, name] = _Found(is_valid, is_partial)
-    return catalog

@@ -1,5 +1,5 @@
 """
-SQL expressions that each database writes in its own way: the clock, and rows out of JSON.
+SQL expressions that each database writes in its own way: the clock, and rows out of JSON. `dialects/` renders them.
 
 There is one clock, the database's, in UTC. It has the same format as bound values.
 """
@@ -14,24 +14,11 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 from sqlalchemy.engine import Dialect
-from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 
-from ..errors import UnusableDatabase
-from .schema import INNODB, Instant, Tables, built_once
+from .schema import Instant, Tables, built_once
 
-__all__ = [
-    "after",
-    "before",
-    "insert_rows",
-    "json_rows",
-    "json_table_problem",
-    "microseconds",
-    "now",
-    "now_read",
-    "on_conflict",
-    "rows_as_json",
-]
+__all__ = ["JsonRows", "after", "before", "insert_rows", "json_rows", "microseconds", "now", "now_read", "on_conflict", "rows_as_json"]
 
 
 class _Reckoned(Instant):
@@ -90,67 +77,6 @@ class before(FunctionElement[datetime]):
         super().__init__(moment, sa.type_coerce(microseconds, sa.BigInteger()))
 
 
-# PostgreSQL's now() stands still in a transaction, and clock_timestamp() cannot bound an index scan.
-@compiles(now, "postgresql")
-def _(element: now, compiler: Any, **options: Any) -> str:
-    return "statement_timestamp()"
-
-
-# The driver reads timestamps in one DateStyle only.
-@compiles(now_read, "postgresql")
-def _(element: now_read, compiler: Any, **options: Any) -> str:
-    return "to_char(statement_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')"
-
-
-@compiles(after, "postgresql")
-def _(element: after, compiler: Any, **options: Any) -> str:
-    return f"(statement_timestamp() + {compiler.process(element.clauses, **options)} * interval '1 microsecond')"
-
-
-# NOW() and CURRENT_TIMESTAMP follow the session's time zone there.
-@compiles(now, *INNODB)
-def _(element: now, compiler: Any, **options: Any) -> str:
-    return "UTC_TIMESTAMP(6)"
-
-
-@compiles(after, *INNODB)
-def _(element: after, compiler: Any, **options: Any) -> str:
-    return f"(UTC_TIMESTAMP(6) + INTERVAL {compiler.process(element.clauses, **options)} MICROSECOND)"
-
-
-# SQLite counts milliseconds. The zeros make it the text that SQLAlchemy writes for a bound datetime.
-@compiles(now, "sqlite")
-def _(element: now, compiler: Any, **options: Any) -> str:
-    return "(strftime('%Y-%m-%d %H:%M:%f', 'now') || '000')"
-
-
-@compiles(after, "sqlite")
-def _(element: after, compiler: Any, **options: Any) -> str:
-    # Rounded up: a delay is a floor.
-    seconds = f"printf('%.3f seconds', ({compiler.process(element.clauses, **options)} + 999) / 1000 / 1000.0)"
-    return f"(strftime('%Y-%m-%d %H:%M:%f', 'now', {seconds}) || '000')"
-
-
-@compiles(before, "postgresql")
-def _(element: before, compiler: Any, **options: Any) -> str:
-    moment, length = (compiler.process(part, **options) for part in element.clauses)
-    return f"({moment} - {length} * interval '1 microsecond')"
-
-
-@compiles(before, *INNODB)
-def _(element: before, compiler: Any, **options: Any) -> str:
-    moment, length = (compiler.process(part, **options) for part in element.clauses)
-    return f"({moment} - INTERVAL {length} MICROSECOND)"
-
-
-@compiles(before, "sqlite")
-def _(element: before, compiler: Any, **options: Any) -> str:
-    # Counts milliseconds and rounds: the last three digits, which a bound datetime may have, stay out of it.
-    moment, length = (compiler.process(part, **options) for part in element.clauses)
-    seconds = f"printf('%.3f seconds', {length} / -1000000.0)"
-    return f"(strftime('%Y-%m-%d %H:%M:%f', substr({moment}, 1, 23), {seconds}) || substr({moment}, 24))"
-
-
 def insert_rows(connection: sa.Connection, tables: Tables, shared: Mapping[str, Any], listed: Mapping[str, Sequence[Any]]) -> None:
     """
     Insert many jobs with one statement. Their ids follow the order of the rows.
@@ -179,7 +105,7 @@ def json_rows(types: Mapping[str, Any]) -> sa.TableValuedAlias:
     The parameter `rows`, a JSON array of arrays, as a table with these columns.
     """
     columns = [sa.column(name, kind) for name, kind in types.items()]
-    return _json_rows(sa.bindparam("rows", type_=sa.Text()), *columns).table_valued(*columns).alias("listed")
+    return JsonRows(sa.bindparam("rows", type_=sa.Text()), *columns).table_valued(*columns).alias("listed")
 
 
 def rows_as_json(dialect: Dialect, table: sa.Table, listed: Mapping[str, Sequence[Any]]) -> str:
@@ -196,7 +122,7 @@ def _as_stored(dialect: Dialect, column: sa.Column[Any], values: Sequence[Any]) 
     return values if convert is None else [convert(value) for value in values]
 
 
-class _json_rows(FunctionElement[Any]):
+class JsonRows(FunctionElement[Any]):
     """
     A parameter, and the columns that its rows have: to be selected from.
     """
@@ -204,49 +130,13 @@ class _json_rows(FunctionElement[Any]):
     name = "sqlqueue_json_rows"
     inherit_cache = True
 
-
-def _typed_columns(element: _json_rows, compiler: Any) -> list[tuple[int, str, str]]:
-    _, *columns = element.clauses
-    kind = compiler.dialect.type_compiler_instance.process
-    return [(place, compiler.preparer.quote(column.name), kind(column.type)) for place, column in enumerate(columns)]
-
-
-def _parameter(element: _json_rows, compiler: Any, options: dict[str, Any]) -> str:
-    (parameter, *_) = element.clauses
-    return str(compiler.process(parameter, **options))
-
-
-@compiles(_json_rows, "postgresql")
-def _(element: _json_rows, compiler: Any, **options: Any) -> str:
-    columns = [(place, name, kind.partition(" COLLATE ")[0]) for place, name, kind in _typed_columns(element, compiler)]
-    cells = ", ".join(f"CAST(value ->> {place} AS {kind}) AS {name}" for place, name, kind in columns)
-    return f"(SELECT {cells} FROM jsonb_array_elements(CAST({_parameter(element, compiler, options)} AS jsonb)))"
-
-
-def json_table_problem(dialect: sa.Dialect) -> str | None:
-    """
-    Say so if the server is too old. MariaDB has JSON_TABLE since 10.6. Before 8.0.21 MySQL's turns a JSON null into the text `null`.
-    """
-    title, oldest = ("MariaDB", (10, 6)) if getattr(dialect, "is_mariadb", False) else ("MySQL", (8, 0, 21))
-    version = (dialect.server_version_info or oldest)[:3]
-    if version >= oldest:
-        return None
-    return f"sqlqueue needs {title} {'.'.join(map(str, oldest))} or newer, and this is {'.'.join(map(str, version))}"
-
-
-@compiles(_json_rows, *INNODB)
-def _(element: _json_rows, compiler: Any, **options: Any) -> str:
-    if (problem := json_table_problem(compiler.dialect)) is not None:
-        raise UnusableDatabase(problem)
-    # Without ERROR ON ERROR what does not fit the column would be NULL.
-    cells = ", ".join(f"{name} {kind} PATH '$[{place}]' ERROR ON ERROR" for place, name, kind in _typed_columns(element, compiler))
-    return f"JSON_TABLE({_parameter(element, compiler, options)}, '$[*]' COLUMNS ({cells}))"
-
-
-@compiles(_json_rows, "sqlite")
-def _(element: _json_rows, compiler: Any, **options: Any) -> str:
-    cells = ", ".join(f"json_extract(value, '$[{place}]') AS {name}" for place, name, _ in _typed_columns(element, compiler))
-    return f"(SELECT {cells} FROM json_each({_parameter(element, compiler, options)}))"
+    def parts(self, compiler: Any, options: dict[str, Any]) -> tuple[str, list[tuple[int, str, str]]]:
+        """
+        The rendered parameter, and the position, name and type of each column.
+        """
+        (parameter, *columns), kind = self.clauses, compiler.dialect.type_compiler_instance.process
+        typed = [(index, compiler.preparer.quote(column.name), kind(column.type)) for index, column in enumerate(columns)]
+        return compiler.process(parameter, **options), typed
 
 
 def on_conflict(insert: postgresql.Insert | sqlite.Insert, update: Sequence[str]) -> sa.Insert:

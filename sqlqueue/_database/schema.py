@@ -12,7 +12,7 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import lru_cache, partial, wraps
-from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar, cast
 from weakref import WeakValueDictionary
 
 import sqlalchemy as sa
@@ -22,9 +22,8 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator, TypeEngine
 
-from .. import migrations
 from ..errors import OptionError
-from ..migrations import _citus
+from ..migrations._create_all import complete_create_all
 
 __all__ = [
     "EARLIEST",
@@ -35,10 +34,10 @@ __all__ = [
     "LATEST",
     "NAME_LENGTH",
     "OWN_NAME",
-    "POSTGRESQL_STORAGE",
     "QUEUE_LENGTH",
     "Instant",
     "Query",
+    "Readable",
     "Tables",
     "build_tables",
     "built_for",
@@ -74,17 +73,7 @@ LATEST = datetime.max.replace(tzinfo=UTC)
 FAR = datetime(9500, 1, 1, tzinfo=UTC)
 """Only parked jobs are due later, also when a test has moved its clock."""
 
-# A claim rewrites the row it takes: room on the page lets the new version of each stay beside the old one, and vacuum must come
-# while the dead rows are a part of the backlog, not a part of all that has ever passed through.
-POSTGRESQL_STORAGE = ", ".join(
-    (
-        "fillfactor = 50",
-        "autovacuum_vacuum_scale_factor = 0.02",
-        "autovacuum_vacuum_threshold = 500",
-        "autovacuum_analyze_scale_factor = 0.05",
-        "autovacuum_vacuum_cost_delay = 0",
-    )
-)
+_STORED = sa.DateTime().with_variant(mysql.DATETIME(fsp=6), *INNODB).with_variant(postgresql.TIMESTAMP(timezone=True), "postgresql")
 
 
 class Instant(TypeDecorator[datetime]):
@@ -99,11 +88,7 @@ class Instant(TypeDecorator[datetime]):
     cache_ok = True
 
     def load_dialect_impl(self, dialect: Dialect) -> TypeEngine[Any]:
-        if dialect.name in INNODB:
-            return dialect.type_descriptor(mysql.DATETIME(fsp=6))
-        if dialect.name == "postgresql":
-            return dialect.type_descriptor(postgresql.TIMESTAMP(timezone=True))
-        return dialect.type_descriptor(sa.DateTime())
+        return _STORED.dialect_impl(dialect)
 
     def process_bind_param(self, value: datetime | None, dialect: Dialect) -> datetime | None:
         if value is None:
@@ -112,10 +97,10 @@ class Instant(TypeDecorator[datetime]):
             raise OptionError("a naive datetime cannot be stored: give it a time zone")
         utc = value.astimezone(UTC)
         # Drivers of MySQL and MariaDB disagree about offsets. A UTC value without one has one meaning.
-        return utc if dialect.name == "postgresql" else utc.replace(tzinfo=None)
+        return utc if cast(sa.DateTime, _STORED.dialect_impl(dialect)).timezone else utc.replace(tzinfo=None)
 
     def column_expression(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[Any]:
-        return _readable(column)
+        return Readable(column)
 
     def result_processor(self, dialect: Dialect, coltype: object) -> Callable[[Any], datetime | None]:
         # Instead of the dialect's own: that of SQLite raises for a text that is no moment.
@@ -151,7 +136,7 @@ def _instant() -> Instant:
     return Instant().with_variant(_InnodbInstant(fsp=6), *INNODB)
 
 
-class _readable(FunctionElement[datetime]):
+class Readable(FunctionElement[datetime]):
     """
     A moment, or the nearest that a datetime can hold where the driver raises for others: one such row would stop all readers.
     """
@@ -164,16 +149,9 @@ class _readable(FunctionElement[datetime]):
         self.type = moment.type
 
 
-@compiles(_readable)
-def _(element: _readable, compiler: Any, **options: Any) -> str:
+@compiles(Readable)
+def _(element: Readable, compiler: Any, **options: Any) -> str:
     return str(compiler.process(element.clauses, **options))
-
-
-@compiles(_readable, "postgresql")
-def _(element: _readable, compiler: Any, **options: Any) -> str:
-    moment = compiler.process(element.clauses, **options)
-    first, last = (f"TIMESTAMPTZ '{limit.isoformat()}'" for limit in (EARLIEST, LATEST))
-    return f"CASE WHEN {moment} < {first} THEN {first} WHEN {moment} > {last} THEN {last} ELSE {moment} END"
 
 
 def in_utc(moment: Any) -> datetime:
@@ -291,13 +269,8 @@ def build_tables(metadata: sa.MetaData | None, *, prefix: str = "sqlqueue_", sch
         [(ready, READY_COLUMNS), (ordered, ("ordered_by", "id")), (fair, ("fair_key", "available_at", "id"))],
         sqlite_autoincrement=True,
     )
-    if not sa.event.contains(jobs, "after_create", _set_storage):
-        sa.event.listen(jobs, "after_create", _set_storage)
-        sa.event.listen(metadata, "after_create", partial(_on_citus, _citus.add_triggers, jobs))
-        sa.event.listen(metadata, "before_drop", partial(_on_citus, _citus.drop_triggers, jobs))
     controls = _table(metadata, f"{prefix}controls", schema, _control_columns(), [])
-    if not sa.event.contains(controls, "after_create", _record_version):
-        sa.event.listen(controls, "after_create", _record_version)
+    complete_create_all(jobs, controls)
     return Tables(
         metadata=metadata,
         jobs=jobs,
@@ -379,37 +352,6 @@ def _table(
             partial = {"postgresql_where": table.c.queue.is_not(None)}
         sa.Index(index_name, *(table.c[column] for column in index_columns), info={OWN_NAME: index_name}, **partial)
     return table
-
-
-def _record_version(controls: sa.Table, connection: sa.Connection, **_: Any) -> None:
-    """
-    Say which version `create_all` has made.
-    """
-    prefix = controls.name.removesuffix("controls")
-    migrations.record_version(
-        connection.execute, connection.dialect.name, migrations.VERSION, prefix, connection.schema_for_object(controls)
-    )
-
-
-def _on_citus(change: Callable[..., None], jobs: sa.Table, _: sa.MetaData, connection: sa.Connection, **event: Any) -> None:
-    """
-    Take part in a `create_all` or `drop_all` that includes the jobs table.
-    """
-    if jobs in event["tables"] and isinstance(connection, sa.Connection):  # a mock engine answers no query
-        change(connection, jobs.name.removesuffix("jobs"), connection.schema_for_object(jobs))
-
-
-def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:
-    """
-    Leave room for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every supported SQLAlchemy.
-    """
-    if connection.dialect.name != "postgresql":
-        return
-    quote, schema = connection.dialect.identifier_preparer.quote, connection.schema_for_object(jobs)
-    table, index = (".".join(quote(part) for part in (schema, name) if part) for name in (jobs.name, f"{jobs.name}_pkey"))
-    # IF EXISTS: the application's naming convention may have given the index another name.
-    for statement in (f"ALTER TABLE {table} SET ({POSTGRESQL_STORAGE})", f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)"):
-        connection.execute(sa.DDL(statement))  # type: ignore[no-untyped-call,unused-ignore]  # SQLAlchemy's
 
 
 def _ascii(length: int) -> sa.String:

@@ -29,14 +29,6 @@ class Note(NamedTuple):
 
 
 POOLER = "connections go through a pooler or proxy, so only that can end the transactions of a host that has vanished"
-POOLER_SETTINGS = {
-    "postgresql": "in PgBouncer set tcp_keepidle = 10, tcp_keepintvl = 5, tcp_keepcnt = 4 and tcp_user_timeout = 30000",
-    "mysql": "let it send TCP keepalives to its clients, and give up on one after half a minute",
-}
-GRANTS = {
-    "postgresql": "grant it pg_read_all_stats and pg_signal_backend, and access to pg_stat_activity and pg_locks",
-    "mysql": "grant it PROCESS and CONNECTION_ADMIN (on MariaDB: CONNECTION ADMIN)",
-}
 NO_NAMED_LOCKS = Note(
     "this server has no GET_LOCK, so workers cannot end the transactions of a host that has vanished",
     "let the server send TCP keepalives: set tcp_keepalive_time = 10, tcp_keepalive_interval = 5 and tcp_keepalive_probes = 4",
@@ -58,18 +50,18 @@ def examine_sessions(database: QueueDatabase) -> Iterator[tuple[str, str]]:
 
 
 def _try_to_end_a_session(database: QueueDatabase, engine: sa.Engine) -> tuple[str, str] | None:
-    kind, owner = "postgresql" if engine.dialect.name == "postgresql" else "mysql", secrets.token_hex(16)
+    kind, owner = database_of(engine.dialect), secrets.token_hex(16)
     with engine.connect() as victim:
         victim.detach()
         with closing(driver := victim.connection.dbapi_connection):  # type: ignore[type-var]
             try:
                 if mark_session(driver, engine.dialect, owner, None) is None:
-                    return Note(POOLER, POOLER_SETTINGS[kind])
+                    return Note(POOLER, kind.pooler_advice)
                 victim.execute(sa.select(1))
                 if sessions := database.read(lambda connection: sessions_of(connection, owner, 0)):
                     database.read(lambda connection: end_session(connection, next(iter(sessions))))
                     return None
-                if engine.url.username == database.engine.url.username and kind == "mysql":
+                if engine.url.username == database.engine.url.username and kind.may_lack_named_locks:
                     return NO_NAMED_LOCKS
             except (sa.exc.DBAPIError, engine.dialect.loaded_dbapi.Error) as error:
                 if is_temporary(error):
@@ -77,4 +69,4 @@ def _try_to_end_a_session(database: QueueDatabase, engine: sa.Engine) -> tuple[s
             finally:
                 victim.invalidate()
     problem = "the queue's user cannot end the sessions of handlers, so a host that vanishes keeps its locks for hours"
-    return problem, f"{GRANTS[kind]}, or connect the queue as the user of its session_factory"
+    return problem, f"{kind.grant_advice}, or connect the queue as the user of its session_factory"

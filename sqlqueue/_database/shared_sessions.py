@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import sqlalchemy as sa
 
+from . import database_of
 from .connections.pools import outside_the_pool
 from .queue_database import QueueDatabase
 
@@ -14,21 +15,21 @@ __all__ = ["shares_sessions"]
 
 def shares_sessions(database: QueueDatabase) -> bool:
     """
-    Whether one connection is seen in two sessions of PostgreSQL, or two in one. False proves nothing: a pooler may do so at any time.
+    Whether one connection is seen in two sessions of the server, or two in one. False proves nothing: a pooler may do so at any time.
     """
-    if database.engine.dialect.name != "postgresql":
+    if not (query := database_of(database.engine.dialect).listener_session_query):
         return False
+
+    def session_of(connection: sa.Connection) -> int:
+        return int(connection.exec_driver_sql(query).scalar_one())
+
     with database.deadline(), outside_the_pool():  # the pool may have only one connection
         probe = database.engine.connect()
     with probe:
         probe.detach()
         with database.deadline(probe):
-            first = _session_of(probe)
+            first = session_of(probe)
             probe.rollback()
-            second = _session_of(probe)
+            second = session_of(probe)
             probe.rollback()
-        return first != second or database.read(_session_of) == second
-
-
-def _session_of(connection: sa.Connection) -> int:
-    return int(connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one())
+        return first != second or database.read(session_of) == second

@@ -9,9 +9,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .connections.engines import database_of
 from .dialects.base import in_groups
 from .dialects.notifications import channel_of, wake_sleepers
+from .dialects.urls import database_of
 from .schema import Query, Tables, built_once
 
 __all__ = ["lock_or_insert", "wake_workers"]

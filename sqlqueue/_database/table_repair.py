@@ -16,6 +16,7 @@ from ..migrations._indexes import changing_indexes
 from ..migrations._locking import alter_in_use
 from ..migrations._resumable import Resumable
 from ..migrations._script import Script, operations_for
+from . import database_of
 from .defects import Defect
 from .schema import JOB_COLUMNS_SINCE_V3, Tables
 
@@ -51,7 +52,7 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
     for table in reversed(tables.all):
         indexes = [defect for defect in defects if defect.kind == "index" and defect.table.name == table.name]
         indexes.sort(key=lambda defect: (defect.state == "left over", defect.name == tables.ready_index))
-        if indexes and op.get_context().dialect.name == "postgresql":
+        if indexes and database_of(op.get_context().dialect).builds_indexes_concurrently:
             _build_concurrently(op, tables, schema, version, indexes)
         else:
             for defect in indexes:
@@ -73,13 +74,13 @@ def _build_concurrently(op: Resumable, tables: Tables, schema: str | None, versi
                 indexes.create(defect.name, v3.LANES)
             else:
                 names = [column.name for column in _index_of(defect).columns]
-                where = _condition(_index_of(defect), "postgresql")
+                where = _condition(_index_of(defect))
                 indexes.create(defect.name, f"({', '.join(names)})" + (f" WHERE {where}" if where else ""))
 
 
 def _build(op: Resumable, index: sa.Index, schema: str | None) -> None:
     assert index.table is not None
-    names, where = [column.name for column in index.columns], _condition(index, "sqlite")
+    names, where = [column.name for column in index.columns], _condition(index)
     op.create_index(str(index.name), index.table.name, names, schema=schema, sqlite_where=sa.text(where) if where else None)
 
 
@@ -87,6 +88,6 @@ def _index_of(defect: Defect) -> sa.Index:
     return next(index for index in defect.table.indexes if index.name == defect.name)
 
 
-def _condition(index: sa.Index, dialect: str) -> str | None:
-    where = index.dialect_options[dialect]["where"]
+def _condition(index: sa.Index) -> str | None:
+    where = index.dialect_kwargs.get("sqlite_where")  # the same on PostgreSQL, except for the index of ready jobs
     return None if where is None else str(where.compile(compile_kwargs={"include_table": False}))

@@ -12,6 +12,7 @@ import sqlalchemy as sa
 
 from .. import migrations
 from ..errors import UnusableDatabase
+from ..migrations._catalog import has_column, has_last_index, qualified
 from .schema import JOB_COLUMNS_SINCE_V2, JOB_COLUMNS_SINCE_V3, Tables, built_once
 
 __all__ = [
@@ -37,7 +38,7 @@ def has_v2(connection: sa.Connection, tables: Tables) -> bool:
     """
     migrated = _migrated_engines(tables, 2)
     # By the column that the migration adds last. A table would not do: `create_all` adds the new tables to version 1, but no columns.
-    if connection.engine not in migrated and _has_column(connection, tables.jobs, JOB_COLUMNS_SINCE_V2[-1]):
+    if connection.engine not in migrated and has_column(connection, tables.jobs, JOB_COLUMNS_SINCE_V2[-1]):
         migrated.add(connection.engine)
     return connection.engine in migrated
 
@@ -47,7 +48,8 @@ def has_v3(connection: sa.Connection, tables: Tables) -> bool:
     As `has_v2`, by the index that the migration makes last.
     """
     migrated = _migrated_engines(tables, 3)
-    if connection.engine not in migrated and has_v2(connection, tables) and _has_last_index(connection, tables):
+    indexes = tables.ready_index, tables.fair_index
+    if connection.engine not in migrated and has_v2(connection, tables) and has_last_index(connection, tables.jobs, *indexes):
         migrated.add(connection.engine)
     return connection.engine in migrated
 
@@ -64,32 +66,14 @@ def has_fair_keys(connection: sa.Connection, tables: Tables) -> bool:
     return found
 
 
-def _has_last_index(connection: sa.Connection, tables: Tables) -> bool:
-    values = {"table": tables.jobs.name, "schema": connection.schema_for_object(tables.jobs), "index": tables.fair_index}
-    if connection.dialect.name == "postgresql":
-        source = "pg_catalog.pg_index WHERE indexrelid = to_regclass(:index) AND indpred IS NOT NULL"
-        values = {"index": _quoted(connection, tables, tables.ready_index)}
-    elif connection.dialect.name == "sqlite":
-        source = "pragma_index_list(:table, COALESCE(:schema, 'main')) WHERE name = :index"
-    else:
-        source = "information_schema.statistics WHERE table_schema = COALESCE(:schema, DATABASE()) AND table_name = :table"
-        source += " AND index_name = :index"
-    return bool(connection.execute(sa.text(f"SELECT 1 FROM {source}"), values).all())
-
-
 def serves_older_releases(connection: sa.Connection, tables: Tables) -> bool:
     """
     On PostgreSQL: whether processes before 0.4 may still use the tables. An operator says that they are gone by dropping their index.
     """
     exists = sa.text("SELECT to_regclass(:name) IS NOT NULL")
     return not has_v3(connection, tables) or bool(
-        connection.scalar(exists, {"name": _quoted(connection, tables, f"{tables.jobs.name}_lanes")})
+        connection.scalar(exists, {"name": qualified(connection, tables.jobs, f"{tables.jobs.name}_lanes")})
     )
-
-
-def _quoted(connection: sa.Connection, tables: Tables, index: str) -> str:
-    parts = (connection.schema_for_object(tables.jobs), index)
-    return ".".join(connection.dialect.identifier_preparer.quote(part) for part in parts if part)
 
 
 def require_v2(connection: sa.Connection, tables: Tables, feature: str) -> None:
@@ -133,22 +117,6 @@ def table_version(connection: sa.Connection, tables: Tables) -> int | None:
     if version is None and sa.inspect(connection).has_table(tables.history.name, schema):
         return 3 if has_v3(connection, tables) else 2 if has_v2(connection, tables) else 1
     return version
-
-
-def _has_column(connection: sa.Connection, table: sa.Table, column: str) -> bool:
-    """
-    One cheap statement that cannot fail, since it may run in a caller's transaction. Reflection takes milliseconds.
-    """
-    name, schema = table.name, connection.schema_for_object(table)
-    if connection.dialect.name == "postgresql":
-        name = ".".join(connection.dialect.identifier_preparer.quote(part) for part in (schema, name) if part)
-        source = "pg_catalog.pg_attribute WHERE attrelid = to_regclass(:table) AND attname = :column"
-    elif connection.dialect.name == "sqlite":
-        source = "pragma_table_info(:table, COALESCE(:schema, 'main')) WHERE name = :column"
-    else:
-        source = "information_schema.columns WHERE table_schema = COALESCE(:schema, DATABASE()) AND table_name = :table"
-        source += " AND column_name = :column"
-    return bool(connection.execute(sa.text(f"SELECT 1 FROM {source}"), {"table": name, "schema": schema, "column": column}).all())
 
 
 @built_once

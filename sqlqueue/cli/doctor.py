@@ -20,7 +20,6 @@ from .._admin.workers import is_unserved
 from .._consumer.server_check import find_obstacle, find_risks
 from .._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.connections.addresses import is_same_database
-from .._database.connections.limits import connection_limit
 from .._database.defects import HOW_TO_REPAIR, find_defects
 from .._database.schema import Tables
 from .._database.session_check import Note, examine_sessions
@@ -159,7 +158,8 @@ def _examine_connections(queue: Queue) -> Iterator[Finding]:
     The table of workers does not say how many transactional handlers each may run, so this assumes the default concurrency.
     """
     workers, registry = [worker for worker in queue.workers() if worker.alive], parts_of(queue).registry
-    if not workers or (found := parts_of(queue).database.read(connection_limit)) is None:
+    limits = parts_of(queue).database.read(lambda connection: database_of(connection.dialect).connection_limits(connection))
+    if not workers or not limits:
         return
     with user_code("imports"):
         registry.load()
@@ -169,7 +169,7 @@ def _examine_connections(queue: Queue) -> Iterator[Finding]:
         need += (
             OLD_WORKER_CONNECTIONS if worker.version.startswith(("0.2.", "0.3.")) else WORKER_CONNECTIONS
         ) + CONCURRENCY * is_transactional
-    limit, name = found
+    limit, name = min((limit, name) for name, limit in limits.items() if limit is not None and limit > 0)
     if need > limit:
         unless = "" if setting("app") else " with transactional jobs"
         yield (

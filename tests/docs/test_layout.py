@@ -15,10 +15,16 @@ ROOT = Path(__file__).parents[2]
 SOURCES = sorted((ROOT / "sqlqueue").rglob("*.py"))
 
 
-def test_databases_are_named_only_where_their_differences_live() -> None:
-    others = [path for path in SOURCES if path.relative_to(ROOT / "sqlqueue").parts[0] not in ("_database", "migrations")]
+def test_only_dialects_and_migrations_tell_databases_apart() -> None:
+    """The schema may declare variants of its column types."""
+    telling = re.compile(
+        r"""["'](postgresql|mysql|mariadb|sqlite)["']|get_backend_name|is_mariadb|"""
+        r"isinstance\([^#]*\b(PostgreSQL|MySQL|SQLite)\b|dialect\.name (==|!=|in|not in) |\[\w*\.?dialect\.name\]"
+    )
+    others = [path for path in SOURCES if not {"dialects", "migrations"} & set(path.relative_to(ROOT).parts)]
     assert others
-    assert [path for path in others if re.search(r"""["'](postgresql|mysql|mariadb|sqlite)["']""", path.read_text())] == []
+    found = [(path.name, line.strip()) for path in others for line in path.read_text().splitlines() if telling.search(line)]
+    assert [(name, line) for name, line in found if not (name == "schema.py" and re.search(r"with_variant|^INNODB = ", line))] == []
 
 
 def test_the_migrations_folder_does_not_shadow_the_library() -> None:

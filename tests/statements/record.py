@@ -24,6 +24,7 @@ HEADING = """\
 -- A long statement is shown once and then referred to. BEGIN is left out where the driver sends it."""
 CLAMP = "-- clamp(x) stands for a CASE that limits a timestamp to the years 1000 to 9999, so that the driver can read it."
 
+ONCE_PER_PROCESS = re.compile(r"SELECT 1 FROM (pg_catalog|information_schema|pragma_)")  # which version the tables have
 REPLACEMENTS = {
     r"/\* \d+ \*/ ": "/* :period */ ",  # makes PostgreSQL plan the statement anew
     r"%\((\w+)\)s": r":\1",
@@ -43,7 +44,7 @@ def record(url):
     @contextmanager
     def section(title):
         def note(statement):
-            if threading.current_thread() is thread:
+            if threading.current_thread() is thread and not ONCE_PER_PROCESS.match(statement):
                 sections.setdefault(title, []).append(normalize(statement))
 
         def execute(connection, cursor, statement, parameters, context, is_many):

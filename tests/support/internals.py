@@ -65,7 +65,7 @@ from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
-from sqlqueue._database.schema import INNODB, POSTGRESQL_STORAGE, Instant, Tables, build_tables
+from sqlqueue._database.schema import INNODB, Instant, Tables, build_tables
 from sqlqueue._database.versions import has_v2, has_v3
 from sqlqueue._execution import timeouts
 from sqlqueue._execution.blocking_calls import MAX_THREADS, BlockingCalls
@@ -124,6 +124,7 @@ from sqlqueue._worker.worker import check_jobs, settings_of
 from sqlqueue._workflows import nesting
 from sqlqueue.middleware._rates import Permit, Rate, closed_for, note_exception, take_permits
 from sqlqueue.migrations import _locking as migration_locking
+from sqlqueue.migrations._create_all import POSTGRESQL_STORAGE
 from sqlqueue.relay import _sender as relay_sender
 from sqlqueue.relay import _throttle as relay_throttle
 from sqlqueue.relay._narrowing import send_narrowing
@@ -256,11 +257,11 @@ __all__ = [
     "nesting",
     "note_exception",
     "now",
+    "on_pool_wait",
     "one_line",
     "outage_clock",
     "outages",
     "outcome_writer",
-    "on_pool_wait",
     "own_database",
     "parsing",
     "parts_of",

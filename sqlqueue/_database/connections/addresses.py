@@ -9,6 +9,8 @@ from pathlib import Path
 
 import sqlalchemy as sa
 
+from ..dialects.urls import has_server
+
 __all__ = ["Likeness", "is_same_address", "is_same_database", "likeness"]
 
 LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
@@ -53,7 +55,7 @@ def _address(url: sa.URL) -> object:
     """
     Where a database is, whatever the driver and user. None for one in memory, which no other engine sees.
     """
-    if url.get_backend_name() == "sqlite":
+    if not has_server(url):
         return None if not url.database or url.database == ":memory:" else Path(url.database).resolve()
     host = None if url.host in LOCAL_HOSTS else url.host
     port = None if url.port in DEFAULT_PORTS else url.port

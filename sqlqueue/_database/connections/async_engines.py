@@ -6,31 +6,27 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from importlib.util import find_spec
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from sqlalchemy import Dialect, event, util
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.pool import QueuePool
 
-from ...errors import NotConfigured
 from ..dialects.base import CONNECT_TIMEOUT
-from ..dialects.libpq_arguments import OF_OTHER_CLIENTS
+from ..dialects.failover import follow_failovers
 from ..dialects.postgresql import prepare_nothing_behind_a_pooler
-from ..failover import follow_failovers
+from ..dialects.urls import async_url, consumer_url, database_of, has_server, read_url
 from ..sockets import enable_keepalive
 from .awaiting import await_only
 from .connecting import connect_to_url
-from .engines import PRODUCER_WAIT, consumer_url, database_of, read_url
+from .engines import PRODUCER_WAIT
 from .pools import AsyncShrinkingPool
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
 __all__ = ["OwnAsyncEngines", "pool_capacity"]
-
-MYSQL_DRIVERS = ("asyncmy", "aiomysql")
-DRIVERS = {"postgresql": ("psycopg", "asyncpg"), "mysql": MYSQL_DRIVERS, "mariadb": MYSQL_DRIVERS, "sqlite": ("aiosqlite",)}
 
 
 class OwnAsyncEngines:
@@ -43,32 +39,8 @@ class OwnAsyncEngines:
 
     def __init__(self, url: str | URL, set_up: Callable[[Engine], object]) -> None:
         self._set_up = set_up
-        self._given = read_url(url)
-        self._normalized = consumer_url(url)
+        self.url = partial(async_url, read_url(url), consumer_url(url))
         self._engines: dict[asyncio.AbstractEventLoop, tuple[AsyncEngine, AsyncIterator[AsyncEngine]]] = {}
-
-    def url(self) -> URL:
-        """
-        The URL with the async driver that it names, or with one that is installed.
-
-        Raises:
-            NotConfigured: there is none, or it would not understand the URL's TLS options.
-        """
-        url, backend = self._normalized, self._normalized.get_backend_name()
-        drivers: tuple[str, ...] = DRIVERS[backend]
-        named = self._given.drivername.partition("+")[2]
-        if named == "asyncpg" and _needs_libpq(self._given):
-            drivers = ("psycopg",)
-        elif named in drivers:
-            drivers = (named,)
-            if named == "asyncpg":
-                url = url.set(query=self._given.query).difference_update_query(OF_OTHER_CLIENTS)
-        if backend in ("mysql", "mariadb") and named != "asyncmy" and any(name.startswith("ssl") for name in url.query):
-            raise NotConfigured("async MySQL drivers read TLS options differently than PyMySQL: give the queue an AsyncEngine")
-        for driver in drivers:
-            if find_spec(driver) is not None:
-                return url.set(drivername=f"{backend}+{driver}")
-        raise NotConfigured(f"async sessions need an async driver: pip install {drivers[0]}")
 
     async def get(self) -> AsyncEngine:
         loop = asyncio.get_running_loop()
@@ -92,7 +64,7 @@ async def _hold_engine(url: URL) -> AsyncIterator[AsyncEngine]:
     # A generator, because asyncio finalizes it on its own loop, both at shutdown and when the last reference is dropped.
     from sqlalchemy.ext.asyncio import create_async_engine
 
-    if url.get_backend_name() == "sqlite":
+    if not has_server(url):
         url = url.set(query={"timeout": str(PRODUCER_WAIT), **url.query})
     engine = create_async_engine(url, poolclass=AsyncShrinkingPool, pool_size=10, max_overflow=5, pool_pre_ping=True)
     follow_failovers(engine.sync_engine)
@@ -108,16 +80,6 @@ async def _hold_engine(url: URL) -> AsyncIterator[AsyncEngine]:
         yield engine
     finally:
         await engine.dispose()
-
-
-def _needs_libpq(url: URL) -> bool:
-    """
-    asyncpg takes neither libpq's options nor a timeout from a URL, and never gets past a first host that does not answer.
-    """
-    hosts = ",".join(url.normalized_query.get("host", ()))
-    return "," in hosts or any(
-        name in ("timeout", "connect_timeout", "options") or name.startswith("ssl") for name in url.query if name != "ssl"
-    )
 
 
 def _connect_in_time(dialect: Dialect, record: Any, args: Any, arguments: dict[str, Any]) -> Any:

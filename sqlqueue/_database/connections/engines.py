@@ -5,118 +5,34 @@ Engines that a queue makes for itself, out of a URL or an engine of the applicat
 from __future__ import annotations
 
 import math
-import os
 import time
 from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
-from pathlib import Path
 from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy import event
-from sqlalchemy.engine import URL, Engine, make_url
+from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.pool import AssertionPool, Pool, SingletonThreadPool, StaticPool
 
-from ...errors import NotConfigured, OptionError
-from ..dialects.base import Database, Untranslatable
-from ..dialects.mysql import MySQL
-from ..dialects.postgresql import PostgreSQL, prepare_nothing_behind_a_pooler
-from ..dialects.sqlite import SQLite
+from ...errors import NotConfigured
+from ..dialects.base import Database
+from ..dialects.failover import follow_failovers
+from ..dialects.postgresql import prepare_nothing_behind_a_pooler
+from ..dialects.urls import consumer_url, database_of, has_server
 from ..errors import ErrorKind, kind_of, note_failed_connect
-from ..failover import follow_failovers
 from ..sockets import enable_keepalive
 from .connecting import connect_like, connect_through, connect_to_url
 from .forks import FilePool
 from .pools import SharingPool, ShrinkingPool, copy_pool
 
-__all__ = [
-    "PRODUCER_WAIT",
-    "consumer_engine",
-    "consumer_url",
-    "database_label",
-    "database_of",
-    "missing_file",
-    "producer_engine",
-    "read_url",
-]
+__all__ = ["PRODUCER_WAIT", "consumer_engine", "producer_engine"]
 
-DATABASES: dict[str, Database] = {"postgresql": PostgreSQL(), "mysql": MySQL(), "mariadb": MySQL(), "sqlite": SQLite()}
-SCHEMES = {"postgres": "postgresql", "pgsql": "postgresql", "postgis": "postgresql", "mysql2": "mysql", "sqlite3": "sqlite"}
 PRODUCER_WAIT = 30  # seconds. On SQLite the write lock goes to one of those that wait, not to the first.
 SHORT_PAUSE = 0.05  # seconds in which no server is restarted
 RETURNED = "sqlqueue_returned"
-
-
-def database_of(dialect: sa.Dialect) -> Database:
-    """
-    The database that a dialect speaks to.
-    """
-    return DATABASES[dialect.name]
-
-
-def database_label(connection: sa.Connection) -> str:
-    """
-    The server with its version, and the database, for people.
-    """
-    dialect, url = connection.dialect, connection.engine.url
-    title = "MariaDB" if getattr(dialect, "is_mariadb", False) else database_of(dialect).title
-    version = ".".join(str(part) for part in dialect.server_version_info or () if isinstance(part, int))
-    place = f"{url.database} on {url.host}" if url.host else url.database
-    if dialect.name == "sqlite" and place and not place.startswith("file:"):
-        place = str(Path(place).absolute())  # two workers may mean different files by the same relative path
-    return f"{title} {version}" + (f" ({place})" if place else "")
-
-
-def missing_file(source: URL | Engine) -> str | None:
-    """
-    The file of a SQLite database that is not there. Whoever connects to it makes an empty one.
-    """
-    url = source if isinstance(source, URL) else source.url
-    is_file = url.get_backend_name() == "sqlite" and url.database and not url.database.startswith((":memory:", "file:"))
-    return os.path.abspath(str(url.database)) if is_file and not os.path.exists(str(url.database)) else None
-
-
-def consumer_url(url: str | URL) -> URL:
-    """
-    The URL with the driver of the queue's own connections.
-
-    Raises:
-        OptionError: not a URL of a database that sqlqueue serves, or an in-memory SQLite, which no worker could share.
-    """
-    try:
-        parsed = read_url(url)
-    except sa.exc.ArgumentError:
-        raise OptionError("url: this is not a database URL; it looks like postgresql://user:password@host/database") from None
-    scheme = parsed.get_backend_name().lower()
-    backend = SCHEMES.get(scheme, scheme)
-    if backend not in DATABASES:
-        raise OptionError(f"url: {parsed.drivername} is not supported; use postgresql, mysql, mariadb or sqlite")
-    try:
-        query = DATABASES[backend].translated_query(parsed.drivername.partition("+")[2], parsed.query)
-    except Untranslatable as reason:
-        raise OptionError(f"url: {reason}") from None
-    parsed = parsed.set(drivername=f"{backend}+{DATABASES[backend].driver}", query=query)
-    if isinstance(query.get("password"), str):  # only in its usual place is it hidden when the URL is shown
-        parsed = parsed.set(password=query["password"]).difference_update_query(["password"])
-    if backend != "sqlite":
-        return parsed
-    file = parsed.database or ""
-    if file in ("", ":memory:") or "mode=memory" in file or parsed.query.get("mode") == "memory":
-        raise OptionError("url: an in-memory SQLite database cannot be shared with a worker; name a file, as in sqlite:///queue.db")
-    # Absolute: the engine is made when it is first needed, and a daemon or a handler may have changed the folder by then.
-    return parsed if file.startswith("file:") else parsed.set(database=os.path.abspath(file))
-
-
-def read_url(url: str | URL) -> URL:
-    """
-    Parse a URL, without the line break of a secrets file or the quotes that `docker run --env-file` keeps.
-    """
-    if isinstance(url, str):
-        url = url.strip()
-        url = url[1:-1] if url[:1] + url[-1:] in ('""', "''") else url
-    return make_url(url)
 
 
 def consumer_engine(source: URL | Engine) -> Engine:
@@ -165,7 +81,7 @@ def producer_engine(source: URL | Engine) -> Engine:
         _ping_after_a_pause(engine)
         event.listen(engine, "connect", lambda connection, record: enable_keepalive(connection))
     follow_failovers(engine)
-    if isinstance(database, PostgreSQL):
+    if engine.driver == "psycopg":
         event.listen(engine, "connect", prepare_nothing_behind_a_pooler)
     return engine
 
@@ -177,7 +93,7 @@ def _inherited_options(source: URL | Engine) -> dict[str, Any]:
 
 def _set_up_connecting(engine: Engine, database: Database, source: URL | Engine) -> None:
     event.listen(engine, "connect", _end_transaction, insert=True)
-    if isinstance(database, SQLite):
+    if not has_server(engine.url):
         return
     if isinstance(source, URL):
         connect_to_url(engine, database)
@@ -190,11 +106,9 @@ def _usable(url: URL) -> Database:
     Raises:
         NotConfigured: the driver is not installed, or cannot be imported.
     """
-    backend = url.get_backend_name()
-    database = DATABASES[backend]
+    database = database_of(dialect := url.get_dialect())
     if find_spec(database.package) is None:
-        extra = "postgresql" if backend == "postgresql" else "mysql"
-        raise NotConfigured(f"the driver for {backend} is not installed: pip install 'sqlqueue-outbox[{extra}]'")
+        raise NotConfigured(f"the driver for {dialect.name} is not installed: pip install 'sqlqueue-outbox[{database.title.lower()}]'")
     try:
         import_module(database.package)
     except ImportError as error:

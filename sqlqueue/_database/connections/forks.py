@@ -20,6 +20,7 @@ from sqlalchemy.pool import Pool, PoolProxiedConnection, QueuePool
 from sqlalchemy.util.queue import Empty
 
 from ...errors import UnusableDatabase
+from ..dialects.urls import has_server
 from .pools import ShrinkingPool
 
 __all__ = ["FilePool", "OwnEngine"]
@@ -51,7 +52,7 @@ class OwnEngine:
 
     @property
     def file_pool(self) -> Pool | None:
-        return self._engine.pool if self._engine is not None and self._engine.dialect.name == "sqlite" else None
+        return self._engine.pool if self._engine is not None and not has_server(self._engine.url) else None
 
     def get(self) -> Engine:
         """

@@ -15,6 +15,7 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 
 from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
+from ..dialects.urls import has_server
 from .forks import OwnEngine
 from .pools import ShrinkingPool
 from .silence import SilenceWatch, Wait
@@ -37,7 +38,7 @@ class Transactions:
         self._own: OwnEngine = OwnEngine(lambda: watch_own(consumer_engine(source), self.silence))
         self.shrink = self._own.shrink
         self.silence: SilenceWatch = SilenceWatch(self._own.get)
-        self._has_server = (source if isinstance(source, URL) else source.url).get_backend_name() != "sqlite"
+        self._has_server = has_server(source if isinstance(source, URL) else source.url)
         if isinstance(source, Engine):
             follow_failovers(source)
 

@@ -22,11 +22,11 @@ from sqlalchemy.util import greenlet_spawn
 from ..._jobs.context import current_run
 from ..._telemetry.logs import log
 from ..dialects.server_sessions import mark_session
+from ..dialects.urls import database_of, has_server
 from ..errors import first_line
 from ..listening import listen_first
 from ..sockets import SILENCE, enable_keepalive
 from .awaiting import await_only
-from .engines import database_of
 from .pools import ShrinkingPool, copies_of
 from .silence import DEADLINE, REPORT_DEADLINE, SESSION, SilenceWatch, Wait, own_wait
 
@@ -47,7 +47,7 @@ def watch_own(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
     Set up the engine of the queue's own transactions, so that each `Wait` around one learns its connection before that is first used.
     """
-    if engine.dialect.name == "sqlite":
+    if not has_server(engine.url):
         return engine
     marker, owner = _Marker(engine.dialect), secrets.token_hex(16)
 
@@ -79,7 +79,7 @@ def watch_jobs(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
     Watch what jobs send through an engine, and mark their sessions as their worker's. Outside a job nothing changes.
     """
-    if engine.dialect.name != "sqlite" and "sqlqueue_watch" not in (known := vars(engine.dialect)):
+    if "sqlqueue_watch" not in (known := vars(engine.dialect)) and has_server(engine.url):
         with _installing:
             if "sqlqueue_watch" not in known:
                 _install(engine, watch)

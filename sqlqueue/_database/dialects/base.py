@@ -17,9 +17,9 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
 from ...errors import NotTransactional
-from ..failover import follow_failovers
-from ..schema import Query, Tables, built_for, built_once
+from ..schema import EARLIEST, Instant, Query, Tables, built_for, built_once
 from .claim_filter import ClaimFilter
+from .failover import follow_failovers
 
 __all__ = [
     "CONNECT_TIMEOUT",
@@ -159,6 +159,15 @@ class Database(ABC):
     """The Python package of that driver."""
     tls_example: ClassVar[str] = ""
     """The options of a URL that verify the server's certificate."""
+    pooler_advice: ClassVar[str] = "let it send TCP keepalives to its clients, and give up on one after half a minute"
+    """How a pooler or proxy comes to end the transactions of a host that has vanished."""
+    grant_advice: ClassVar[str] = ""
+    """How a user comes to see and end the sessions of others."""
+    may_lack_named_locks: ClassVar[bool] = False
+    listener_session_query: ClassVar[str] = ""
+    """Returns the id of the server's session, where a listener needs one to itself."""
+    builds_indexes_concurrently: ClassVar[bool] = False
+    """Outside the migration's transaction, so an interrupted migration can leave indexes invalid and tables missing."""
     poll_max: ClassVar[float]
     """The longest pause between two polls of an idle worker, in seconds, where nothing wakes it."""
     lease_grace: ClassVar[float] = 0.0
@@ -318,6 +327,18 @@ class Database(ABC):
         """
         return None
 
+    @abstractmethod
+    def reporting(self, connection: sa.Connection, milliseconds: int | None) -> AbstractContextManager[None]:
+        """
+        Inside the block, statements may read whole tables, and are interrupted after this time.
+        """
+
+    def connection_limits(self, connection: sa.Connection) -> Mapping[str, int | None]:
+        """
+        The limits on this user's connections, by the names of their settings. Only positive ones apply.
+        """
+        return {}
+
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         """
         Find settings and states of this database that cause trouble. Returns each with what to do about it.
@@ -474,6 +495,27 @@ class Database(ABC):
         `insert_if_absent` for callers that are going to change the row if it is there.
         """
         return self.insert_if_absent(connection, table, values)
+
+    @abstractmethod
+    def id_counter(self, connection: sa.Connection, table: sa.Table) -> int:
+        """
+        The highest id that the table's counter has handed out, or 0.
+        """
+
+    @abstractmethod
+    def id_counter_fix(self, connection: sa.Connection, table: sa.Table, used: int) -> str | None:
+        """
+        The SQL with which an operator raises a counter that is below this id. None if it only seems to be.
+        """
+
+    def raise_id_counter(self, connection: sa.Connection, table: sa.Table, id: int, last: int) -> None:
+        """
+        Let new rows have higher ids than `id`, and than `last`, the highest that the table has had.
+        """
+        if id > last:  # a row that is deleted again needs no ALTER privilege
+            blank = {c.name: EARLIEST if isinstance(c.type, Instant) else c.type.python_type() for c in table.c if not c.nullable}
+            connection.execute(sa.insert(table).values(blank | {"id": id}))
+            connection.execute(sa.delete(table).where(table.c.id == id))
 
     def wakes_by_push(self, connection: sa.Connection) -> bool:
         """

@@ -24,14 +24,15 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator
 
+from ...errors import UnusableDatabase
 from ..errors import ErrorKind, kind_of
-from ..expressions import json_table_problem
-from ..failover import follow_failovers
+from ..expressions import JsonRows, after, before, now
 from ..listening import listen_once
 from ..schema import INNODB, Query, Tables, built_for
 from ..sockets import SILENCE, enable_keepalive
 from .base import CONNECT_TIMEOUT, LOCK_WAIT, Connect, Database, FairShare, not_among, table_name, text
 from .claim_filter import CLAIMED, ClaimFilter
+from .failover import follow_failovers
 from .pymysql_arguments import for_pymysql, query_for_pymysql
 from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
 
@@ -54,6 +55,8 @@ class MySQL(Database):
     driver = package = "pymysql"
     poll_max = 0.3
     has_old_snapshots = True
+    may_lack_named_locks = True
+    grant_advice = "grant it PROCESS and CONNECTION_ADMIN (on MariaDB: CONNECTION ADMIN)"
     tls_example = "ssl_ca=/path/to/ca.pem"
 
     def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -117,7 +120,7 @@ class MySQL(Database):
                 connection.exec_driver_sql(f"SET SESSION innodb_lock_wait_timeout = {theirs}")
 
     def version_problem(self, dialect: sa.Dialect) -> str | None:
-        return json_table_problem(dialect)
+        return _json_table_problem(dialect)
 
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
@@ -135,6 +138,29 @@ class MySQL(Database):
         wanted = f"JSON_TABLE(:ids, '$[*]' COLUMNS (id {_type_of(key)} PATH '$')) AS wanted"
         found = f"<{table.fullname}> AS t FORCE INDEX (PRIMARY) ON t.{quote.quote(key.name)} = wanted.id"
         return _TextOnTable(f"DELETE t FROM {wanted} STRAIGHT_JOIN {found}", table).bindparams(sa.bindparam("ids", type_=_JSONList()))
+
+    @contextmanager
+    def reporting(self, connection: sa.Connection, milliseconds: int | None) -> Iterator[None]:
+        if milliseconds is None:
+            yield
+            return
+        is_mariadb = getattr(connection.dialect, "is_mariadb", False)
+        name, value = ("max_statement_time", milliseconds / 1000) if is_mariadb else ("max_execution_time", milliseconds)
+        before = connection.exec_driver_sql(f"SELECT @@SESSION.{name}").scalar_one()
+        connection.exec_driver_sql(f"SET SESSION {name} = {value}")
+        try:
+            yield
+        finally:
+            if not connection.invalidated:
+                try:
+                    connection.exec_driver_sql(f"SET SESSION {name} = {before}")
+                except DBAPIError:  # a worker must not get a connection that still has the limit
+                    connection.invalidate()
+                    raise
+
+    def connection_limits(self, connection: sa.Connection) -> Mapping[str, int | None]:
+        # The session's value is the account's own limit, if it has one.
+        return {name: connection.exec_driver_sql(f"SELECT @@{name}").scalar() for name in ("max_connections", "max_user_connections")}
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         variable = "tx_isolation" if getattr(connection.dialect, "is_mariadb", False) else "transaction_isolation"
@@ -265,6 +291,15 @@ class MySQL(Database):
 
     def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
         return _Replace(table).from_select(source.selected_columns.keys(), source)
+
+    def id_counter(self, connection: sa.Connection, table: sa.Table) -> int:
+        if not getattr(connection.dialect, "is_mariadb", False):
+            connection.exec_driver_sql("SET information_schema_stats_expiry = 0")  # or the answer can be a day old
+        query = "SELECT auto_increment FROM information_schema.tables WHERE table_schema = COALESCE(:db, DATABASE()) AND table_name = :name"
+        return int(connection.scalar(sa.text(query), {"db": connection.schema_for_object(table), "name": table.name}) or 1) - 1
+
+    def id_counter_fix(self, connection: sa.Connection, table: sa.Table, used: int) -> str:
+        return f"ALTER TABLE {table_name(connection, table)} AUTO_INCREMENT = {used + 1}"
 
     def max_row_bytes(self, connection: sa.Connection) -> tuple[int, str]:
         packet = int(connection.exec_driver_sql("SELECT @@max_allowed_packet").scalar_one())
@@ -466,3 +501,41 @@ class _JSONList(TypeDecorator[Sequence[Any]]):
 
 def _type_of(key: sa.Column[Any]) -> str:
     return "BIGINT" if isinstance(key.type, sa.BigInteger) else f"VARCHAR({key.type.length}) CHARACTER SET ascii COLLATE ascii_bin"  # type: ignore[attr-defined]
+
+
+# NOW() and CURRENT_TIMESTAMP follow the session's time zone.
+@compiles(now, *INNODB)
+def _(element: now, compiler: Any, **options: Any) -> str:
+    return "UTC_TIMESTAMP(6)"
+
+
+@compiles(after, *INNODB)
+def _(element: after, compiler: Any, **options: Any) -> str:
+    return f"(UTC_TIMESTAMP(6) + INTERVAL {compiler.process(element.clauses, **options)} MICROSECOND)"
+
+
+@compiles(before, *INNODB)
+def _(element: before, compiler: Any, **options: Any) -> str:
+    timestamp, length = (compiler.process(part, **options) for part in element.clauses)
+    return f"({timestamp} - INTERVAL {length} MICROSECOND)"
+
+
+@compiles(JsonRows, *INNODB)
+def _(element: JsonRows, compiler: Any, **options: Any) -> str:
+    if (problem := _json_table_problem(compiler.dialect)) is not None:
+        raise UnusableDatabase(problem)
+    rows, columns = element.parts(compiler, options)
+    # Without ERROR ON ERROR what does not fit the column would be NULL.
+    cells = ", ".join(f"{name} {kind} PATH '$[{index}]' ERROR ON ERROR" for index, name, kind in columns)
+    return f"JSON_TABLE({rows}, '$[*]' COLUMNS ({cells}))"
+
+
+def _json_table_problem(dialect: sa.Dialect) -> str | None:
+    """
+    Say so if the server is too old. MariaDB has JSON_TABLE since 10.6. Before 8.0.21 MySQL's turns a JSON null into the text `null`.
+    """
+    title, oldest = ("MariaDB", (10, 6)) if getattr(dialect, "is_mariadb", False) else ("MySQL", (8, 0, 21))
+    version = (dialect.server_version_info or oldest)[:3]
+    if version >= oldest:
+        return None
+    return f"sqlqueue needs {title} {'.'.join(map(str, oldest))} or newer, and this is {'.'.join(map(str, version))}"

@@ -23,10 +23,10 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.dml import ReturningInsert
 from sqlalchemy.sql.functions import FunctionElement
 
+from ...migrations._create_all import POSTGRESQL_STORAGE
 from ...migrations.v3 import LANES
-from ..expressions import json_rows, on_conflict, rows_as_json
-from ..failover import follow_failovers
-from ..schema import EARLIEST, LATEST, POSTGRESQL_STORAGE, Query, Tables, built_for
+from ..expressions import JsonRows, after, before, json_rows, now, now_read, on_conflict, rows_as_json
+from ..schema import EARLIEST, LATEST, Query, Readable, Tables, built_for
 from ..sockets import SILENCE, enable_keepalive
 from ..versions import has_v3, serves_older_releases
 from .base import (
@@ -43,6 +43,7 @@ from .base import (
     text,
 )
 from .claim_filter import CLAIMED, ClaimFilter
+from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener
 
@@ -83,6 +84,10 @@ class PostgreSQL(Database):
     poll_max = 1.0
     writes_with_key = True
     walks_dead_rows = True
+    builds_indexes_concurrently = True
+    listener_session_query = "SELECT pg_backend_pid()"
+    pooler_advice = "in PgBouncer set tcp_keepidle = 10, tcp_keepintvl = 5, tcp_keepcnt = 4 and tcp_user_timeout = 30000"
+    grant_advice = "grant it pg_read_all_stats and pg_signal_backend, and access to pg_stat_activity and pg_locks"
     tls_example = "sslmode=verify-full&sslrootcert=/path/to/ca.pem"
 
     def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -181,6 +186,25 @@ class PostgreSQL(Database):
 
     def joined_among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
         return self.among(column)
+
+    @contextmanager
+    def reporting(self, connection: sa.Connection, milliseconds: int | None) -> Iterator[None]:
+        # The queue's connections are tuned for claims: index scans only, and cached plans.
+        settings = {"enable_seqscan": "on", "enable_bitmapscan": "on", "plan_cache_mode": "force_custom_plan"}
+        if milliseconds is not None:
+            settings["statement_timeout"] = str(milliseconds)
+        connection.execute(sa.select(*(sa.func.set_config(name, value, True) for name, value in settings.items())))
+        yield
+
+    def connection_limits(self, connection: sa.Connection) -> Mapping[str, int | None]:
+        # Superusers are exempt from the limits of roles and databases. The clients of a pooler share connections.
+        query = """
+            SELECT current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+                    - coalesce(current_setting('reserved_connections', true)::int, 0),
+                CASE WHEN NOT rolsuper THEN rolconnlimit END, CASE WHEN NOT rolsuper THEN datconnlimit END
+            FROM pg_roles, pg_database WHERE rolname = session_user AND datname = current_database()"""
+        names = "max_connections", "the role's CONNECTION LIMIT", "the database's CONNECTION LIMIT"
+        return {} if connection.info.get(POOLED) else dict(zip(names, connection.exec_driver_sql(query).one(), strict=True))
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         level = connection.exec_driver_sql("SELECT reset_val FROM pg_settings WHERE name = 'default_transaction_isolation'").scalar()
@@ -333,9 +357,27 @@ class PostgreSQL(Database):
         names = source.selected_columns.keys()
         return on_conflict(postgresql.insert(table).from_select(names, source), names)
 
+    def id_counter(self, connection: sa.Connection, table: sa.Table) -> int:
+        return int(connection.scalar(sa.select(sa.func.pg_sequence_last_value(_sequence(connection, table)))) or 0)
+
+    def id_counter_fix(self, connection: sa.Connection, table: sa.Table, used: int) -> str | None:
+        sequence = _sequence(connection, table)
+        # A sequence that was just restarted shows no value until it is used.
+        if not self.id_counter(connection, table) and connection.execute(sa.select(sa.func.nextval(sequence))).scalar_one() >= used:
+            return None
+        return f"SELECT setval('{connection.scalar(sa.select(sequence))}', {used})"
+
+    def raise_id_counter(self, connection: sa.Connection, table: sa.Table, id: int, last: int) -> None:
+        if id or last:
+            connection.execute(sa.select(sa.func.setval(_sequence(connection, table), max(id, last))))
+
     def wakes_by_push(self, connection: sa.Connection) -> bool:
         # A transaction that has notified cannot be prepared for a two-phase commit.
         return not isinstance(connection.get_transaction(), TwoPhaseTransaction)
+
+
+def _sequence(connection: sa.Connection, table: sa.Table) -> sa.ColumnElement[Any]:
+    return sa.func.pg_get_serial_sequence(table_name(connection, table), "id")
 
 
 def _examine_lanes_index(connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
@@ -525,3 +567,41 @@ def _(element: _sequence_of, compiler: Any, **options: Any) -> str:
     (column,) = element.clauses
     # Dollar quotes: a translated schema is filled in later, so its apostrophes cannot be escaped here.
     return f"pg_get_serial_sequence($table${compiler.preparer.format_table(column.table)}$table$, '{column.name}')"
+
+
+# --- expressions ----------------------------------------------------------------------------------------------------------
+
+
+# PostgreSQL's now() stands still in a transaction, and clock_timestamp() cannot bound an index scan.
+@compiles(now, "postgresql")
+def _(element: now, compiler: Any, **options: Any) -> str:
+    return "statement_timestamp()"
+
+
+# The driver reads timestamps in one DateStyle only.
+@compiles(now_read, "postgresql")
+def _(element: now_read, compiler: Any, **options: Any) -> str:
+    return "to_char(statement_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')"
+
+
+@compiles(after, "postgresql")
+def _(element: after, compiler: Any, **options: Any) -> str:
+    return f"(statement_timestamp() + {compiler.process(element.clauses, **options)} * interval '1 microsecond')"
+
+
+@compiles(before, "postgresql")
+def _(element: before, compiler: Any, **options: Any) -> str:
+    timestamp, length = (compiler.process(part, **options) for part in element.clauses)
+    return f"({timestamp} - {length} * interval '1 microsecond')"
+
+
+@compiles(Readable, "postgresql")
+def _(element: Readable, compiler: Any, **options: Any) -> str:
+    return _readable(compiler.process(element.clauses, **options))
+
+
+@compiles(JsonRows, "postgresql")
+def _(element: JsonRows, compiler: Any, **options: Any) -> str:
+    rows, columns = element.parts(compiler, options)
+    cells = ", ".join(f"CAST(value ->> {index} AS {kind.partition(' COLLATE ')[0]}) AS {name}" for index, name, kind in columns)
+    return f"(SELECT {cells} FROM jsonb_array_elements(CAST({rows} AS jsonb)))"

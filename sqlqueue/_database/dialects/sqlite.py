@@ -10,6 +10,7 @@ import socket
 import sqlite3
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Any
 from weakref import WeakSet
 
@@ -17,9 +18,10 @@ import sqlalchemy as sa
 from sqlalchemy import event
 from sqlalchemy.dialects import sqlite
 from sqlalchemy.engine import Engine
+from sqlalchemy.ext.compiler import compiles
 
 from ...errors import NotTransactional
-from ..expressions import on_conflict
+from ..expressions import JsonRows, after, before, now, on_conflict
 from ..schema import Query, Tables, built_for
 from .base import (
     LOCK_WAIT,
@@ -39,13 +41,14 @@ __all__ = ["READS", "TEST_SAVEPOINTS", "SQLite"]
 
 READS = "sqlqueue_reads"
 """The execution option of a connection whose transaction only reads."""
-NOW = "strftime('%Y-%m-%d %H:%M:%f', 'now') || '000'"
+NOW = "strftime('%Y-%m-%d %H:%M:%f', 'now') || '000'"  # with the zeros it is the string that SQLAlchemy writes for a datetime
 RECIPE = (
     "see «Serializable isolation / Savepoints / Transactional DDL» in SQLAlchemy's SQLite dialect documentation: "
     "isolation_level=None on connect, BEGIN on begin"
 )
 LOOK, SELDOM = 0.008, 0.04  # seconds between two looks at a file, and after a minute of silence
 REPEATS = (0.002, 0.008, 0.032, 0.25)  # seconds after which a change is reported again
+STEPS_PER_CHECK = 200_000  # of a time limit. Each check has to take the GIL
 TEST_SAVEPOINTS: WeakSet[sa.NestedTransaction] = WeakSet()
 """Those that stand for a worker's transactions in `drain(connection)`, which has sent a BEGIN first. A push in them is safe."""
 
@@ -101,6 +104,19 @@ class SQLite(Database):
 
     def lock(self, query: Query, *, wait: bool = False) -> Query:
         return query  # the transaction has locked the whole database
+
+    @contextmanager
+    def reporting(self, connection: sa.Connection, milliseconds: int | None) -> Iterator[None]:
+        if milliseconds is None:
+            yield
+            return
+        driver, deadline = driver_connection(connection), time.monotonic() + milliseconds / 1000
+        driver.set_progress_handler(lambda: time.monotonic() >= deadline, STEPS_PER_CHECK)
+        try:
+            yield
+        finally:
+            if not connection.invalidated:
+                driver.set_progress_handler(None, 0)
 
     def findings(self, connection: sa.Connection, tables: Tables) -> Iterator[tuple[str, str]]:
         if connection.exec_driver_sql("PRAGMA journal_mode").scalar() not in ("wal", "memory"):
@@ -185,6 +201,16 @@ class SQLite(Database):
     ) -> None:
         connection.execute(built_for(table, (self, update), lambda: on_conflict(sqlite.insert(table), update)), rows)
 
+    def id_counter(self, connection: sa.Connection, table: sa.Table) -> int:
+        if not sa.inspect(connection).has_table("sqlite_sequence", schema := connection.schema_for_object(table)):
+            return 0
+        counters = sa.table("sqlite_sequence", sa.column("name"), sa.column("seq"), schema=schema)
+        return int(connection.scalar(sa.select(counters.c.seq).where(counters.c.name == table.name)) or 0)
+
+    def id_counter_fix(self, connection: sa.Connection, table: sa.Table, used: int) -> str:
+        counters = table_name(connection, sa.Table("sqlite_sequence", sa.MetaData(), schema=table.schema))
+        return f"DELETE FROM {counters} WHERE name = '{table.name}'; INSERT INTO {counters} VALUES ('{table.name}', {used})"
+
     def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
         names = source.selected_columns.keys()
         return on_conflict(sqlite.insert(table).from_select(names, source), names)
@@ -211,6 +237,31 @@ def _later(microseconds: str) -> str:
     The clock so many microseconds from now. SQLite counts milliseconds, so they are rounded up: a lease is not too short.
     """
     return f"strftime('%Y-%m-%d %H:%M:%f', 'now', printf('%.3f seconds', ({microseconds} + 999) / 1000 / 1000.0)) || '000'"
+
+
+@compiles(now, "sqlite")
+def _(element: now, compiler: Any, **options: Any) -> str:
+    return f"({NOW})"
+
+
+@compiles(after, "sqlite")
+def _(element: after, compiler: Any, **options: Any) -> str:
+    return f"({_later(compiler.process(element.clauses, **options))})"
+
+
+@compiles(before, "sqlite")
+def _(element: before, compiler: Any, **options: Any) -> str:
+    # Counts milliseconds and rounds: the last three digits, which a bound datetime may have, stay out of it.
+    timestamp, length = (compiler.process(part, **options) for part in element.clauses)
+    seconds = f"printf('%.3f seconds', {length} / -1000000.0)"
+    return f"(strftime('%Y-%m-%d %H:%M:%f', substr({timestamp}, 1, 23), {seconds}) || substr({timestamp}, 24))"
+
+
+@compiles(JsonRows, "sqlite")
+def _(element: JsonRows, compiler: Any, **options: Any) -> str:
+    rows, columns = element.parts(compiler, options)
+    cells = ", ".join(f"json_extract(value, '$[{index}]') AS {name}" for index, name, _ in columns)
+    return f"(SELECT {cells} FROM json_each({rows}))"
 
 
 def _set_up(connection: Any, record: Any) -> None:

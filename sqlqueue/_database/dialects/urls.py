@@ -1,0 +1,142 @@
+"""
+From a URL or a dialect to the class of its database, and to the URL for the queue's own drivers.
+"""
+
+from __future__ import annotations
+
+import os
+from importlib.util import find_spec
+from pathlib import Path
+
+import sqlalchemy as sa
+from sqlalchemy.engine import URL, Engine, make_url
+
+from ...errors import NotConfigured, OptionError
+from ..schema import INNODB
+from .base import Database, Untranslatable
+from .libpq_arguments import OF_OTHER_CLIENTS
+from .mysql import MySQL
+from .postgresql import PostgreSQL
+from .sqlite import SQLite
+
+__all__ = ["OFFLINE_URLS", "async_url", "consumer_url", "database_label", "database_of", "has_server", "missing_file", "read_url"]
+
+DATABASES: dict[str, Database] = {"postgresql": PostgreSQL(), "mysql": MySQL(), "mariadb": MySQL(), "sqlite": SQLite()}
+SCHEMES = {"postgres": "postgresql", "pgsql": "postgresql", "postgis": "postgresql", "mysql2": "mysql", "sqlite3": "sqlite"}
+ASYNC_DRIVERS = {"postgresql": ("psycopg", "asyncpg"), "sqlite": ("aiosqlite",)} | dict.fromkeys(INNODB, ("asyncmy", "aiomysql"))
+OFFLINE_URLS = {name: f"{name}+{database.driver}://" for name, database in DATABASES.items()}
+"""For DDL without a connection: the names that a user may give, and the dialect behind each."""
+
+
+def database_of(dialect: sa.Dialect | type[sa.Dialect]) -> Database:
+    """
+    The database that a dialect speaks to.
+    """
+    return DATABASES[dialect.name]
+
+
+def has_server(url: URL) -> bool:
+    """
+    Also takes the URL of a database that sqlqueue does not serve.
+    """
+    return url.get_backend_name() != "sqlite"
+
+
+def database_label(connection: sa.Connection) -> str:
+    """
+    The server with its version, and the database, for people.
+    """
+    dialect, url = connection.dialect, connection.engine.url
+    title = "MariaDB" if getattr(dialect, "is_mariadb", False) else database_of(dialect).title
+    version = ".".join(str(part) for part in dialect.server_version_info or () if isinstance(part, int))
+    place = f"{url.database} on {url.host}" if url.host else url.database
+    if dialect.name == "sqlite" and place and not place.startswith("file:"):
+        place = str(Path(place).absolute())  # two workers may mean different files by the same relative path
+    return f"{title} {version}" + (f" ({place})" if place else "")
+
+
+def missing_file(source: URL | Engine) -> str | None:
+    """
+    The file of a SQLite database that is not there. Whoever connects to it makes an empty one.
+    """
+    url = source if isinstance(source, URL) else source.url
+    is_file = url.get_backend_name() == "sqlite" and url.database and not url.database.startswith((":memory:", "file:"))
+    return os.path.abspath(str(url.database)) if is_file and not os.path.exists(str(url.database)) else None
+
+
+def consumer_url(url: str | URL) -> URL:
+    """
+    The URL with the driver of the queue's own connections.
+
+    Raises:
+        OptionError: not a URL of a database that sqlqueue serves, or an in-memory SQLite, which no worker could share.
+    """
+    try:
+        parsed = read_url(url)
+    except sa.exc.ArgumentError:
+        raise OptionError("url: this is not a database URL; it looks like postgresql://user:password@host/database") from None
+    scheme = parsed.get_backend_name().lower()
+    backend = SCHEMES.get(scheme, scheme)
+    if backend not in DATABASES:
+        raise OptionError(f"url: {parsed.drivername} is not supported; use postgresql, mysql, mariadb or sqlite")
+    try:
+        query = DATABASES[backend].translated_query(parsed.drivername.partition("+")[2], parsed.query)
+    except Untranslatable as reason:
+        raise OptionError(f"url: {reason}") from None
+    parsed = parsed.set(drivername=f"{backend}+{DATABASES[backend].driver}", query=query)
+    if isinstance(query.get("password"), str):  # only in its usual place is it hidden when the URL is shown
+        parsed = parsed.set(password=query["password"]).difference_update_query(["password"])
+    if backend != "sqlite":
+        return parsed
+    file = parsed.database or ""
+    if file in ("", ":memory:") or "mode=memory" in file or parsed.query.get("mode") == "memory":
+        raise OptionError("url: an in-memory SQLite database cannot be shared with a worker; name a file, as in sqlite:///queue.db")
+    # Absolute: the engine is made when it is first needed, and a daemon or a handler may have changed the folder by then.
+    return parsed if file.startswith("file:") else parsed.set(database=os.path.abspath(file))
+
+
+def read_url(url: str | URL) -> URL:
+    """
+    Parse a URL, without the line break of a secrets file or the quotes that `docker run --env-file` keeps.
+    """
+    if isinstance(url, str):
+        url = url.strip()
+        url = url[1:-1] if url[:1] + url[-1:] in ('""', "''") else url
+    return make_url(url)
+
+
+def async_url(given: URL, url: URL) -> URL:
+    """
+    The URL with the async driver that it names, or with one that is installed.
+
+    Args:
+        given, url: as the application has written it, and what `consumer_url` makes of that.
+
+    Raises:
+        NotConfigured: there is none, or it would not understand the URL's TLS options.
+    """
+    backend = url.get_backend_name()
+    drivers: tuple[str, ...] = ASYNC_DRIVERS[backend]
+    named = given.drivername.partition("+")[2]
+    if named == "asyncpg" and _needs_libpq(given):
+        drivers = ("psycopg",)
+    elif named in drivers:
+        drivers = (named,)
+        if named == "asyncpg":
+            url = url.set(query=given.query).difference_update_query(OF_OTHER_CLIENTS)
+    if backend in INNODB and named != "asyncmy" and any(name.startswith("ssl") for name in url.query):
+        raise NotConfigured("async MySQL drivers read TLS options differently than PyMySQL: give the queue an AsyncEngine")
+    for driver in drivers:
+        if find_spec(driver) is not None:
+            return url.set(drivername=f"{backend}+{driver}")
+    raise NotConfigured(f"async sessions need an async driver: pip install {drivers[0]}")
+
+
+def _needs_libpq(url: URL) -> bool:
+    """
+    asyncpg takes neither libpq's options nor a timeout from a URL, and never gets past a first host that does not answer.
+    """
+    hosts = ",".join(url.normalized_query.get("host", ()))
+    return "," in hosts or any(
+        name in ("timeout", "connect_timeout", "options") or name.startswith("ssl") for name in url.query if name != "ssl"
+    )

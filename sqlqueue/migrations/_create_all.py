@@ -1,0 +1,63 @@
+"""
+What the migrations do beside creating tables, for `create_all` and `drop_all`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import sqlalchemy as sa
+
+from . import VERSION, _citus, record_version
+from ._catalog import qualified
+
+# A claim rewrites the row it takes: room on the page lets the new version of each stay beside the old one, and vacuum must come
+# while the dead rows are a part of the backlog, not a part of all that has ever passed through.
+POSTGRESQL_STORAGE = ", ".join(
+    (
+        "fillfactor = 50",
+        "autovacuum_vacuum_scale_factor = 0.02",
+        "autovacuum_vacuum_threshold = 500",
+        "autovacuum_analyze_scale_factor = 0.05",
+        "autovacuum_vacuum_cost_delay = 0",
+    )
+)
+
+
+def complete_create_all(jobs: sa.Table, controls: sa.Table) -> None:
+    if not sa.event.contains(jobs, "after_create", _set_storage):
+        sa.event.listen(jobs, "after_create", _set_storage)
+        sa.event.listen(jobs.metadata, "after_create", partial(_on_citus, _citus.add_triggers, jobs))
+        sa.event.listen(jobs.metadata, "before_drop", partial(_on_citus, _citus.drop_triggers, jobs))
+    if not sa.event.contains(controls, "after_create", _record_version):
+        sa.event.listen(controls, "after_create", _record_version)
+
+
+def _record_version(controls: sa.Table, connection: sa.Connection, **_: Any) -> None:
+    """
+    Say which version `create_all` has made.
+    """
+    prefix = controls.name.removesuffix("controls")
+    record_version(connection.execute, connection.dialect.name, VERSION, prefix, connection.schema_for_object(controls))
+
+
+def _on_citus(change: Callable[..., None], jobs: sa.Table, _: sa.MetaData, connection: sa.Connection, **event: Any) -> None:
+    """
+    Take part in a `create_all` or `drop_all` that includes the jobs table.
+    """
+    if jobs in event["tables"] and isinstance(connection, sa.Connection):  # a mock engine answers no query
+        change(connection, jobs.name.removesuffix("jobs"), connection.schema_for_object(jobs))
+
+
+def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:
+    """
+    Leave room for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every supported SQLAlchemy.
+    """
+    if connection.dialect.name != "postgresql":
+        return
+    table, index = (qualified(connection, jobs, name) for name in (jobs.name, f"{jobs.name}_pkey"))
+    # IF EXISTS: the application's naming convention may have given the index another name.
+    for statement in (f"ALTER TABLE {table} SET ({POSTGRESQL_STORAGE})", f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)"):
+        connection.execute(sa.DDL(statement))  # type: ignore[no-untyped-call,unused-ignore]  # SQLAlchemy's
