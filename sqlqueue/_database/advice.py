@@ -23,7 +23,7 @@ def unusable(error: Exception) -> UnusableDatabase:
             if "certificate" in what:
                 line = f"no trusted connection to the database: {what}; check the TLS settings"
             else:
-                line = f"the database refuses us: {what}; check user, password, database name and privileges"
+                line = f"the database denied access: {what}; check user, password, database name and privileges"
             return UnusableDatabase(line)
         case ErrorKind.UNSUPPORTED:
             return UnusableDatabase(f"the server does not support a statement of the queue: {what}; run «sqlqueue doctor»")

@@ -53,7 +53,7 @@ def find_defects(connection: sa.Connection, tables: Tables, version: int | None)
             elif index.is_valid is False:
                 defects.append(Defect("index", table, name, "invalid"))
         if is_concurrent and tables.ready_index in names:
-            defects += _examine_replacement(tables, version, {name: one for (kind, name), one in found.items() if kind == "index"})
+            defects += _examine_replacement(tables, version, {name: index for (kind, name), index in found.items() if kind == "index"})
     return defects
 
 

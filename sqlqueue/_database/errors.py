@@ -181,7 +181,7 @@ def _wrapped(error: BaseException | None) -> DBAPIError | None:
     if error is None or not any(kind.__module__.lstrip("_").startswith(DRIVERS) for kind in kinds):
         return None
     names = {kind.__name__ for kind in kinds}
-    wrapper = next((one for one in (OperationalError, InterfaceError, InternalError) if one.__name__ in names), DBAPIError)
+    wrapper = next((kind for kind in (OperationalError, InterfaceError, InternalError) if kind.__name__ in names), DBAPIError)
     return wrapper(None, None, error)
 
 

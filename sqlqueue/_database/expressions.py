@@ -23,7 +23,7 @@ __all__ = ["JsonRows", "after", "before", "insert_rows", "json_rows", "microseco
 
 class _Reckoned(Instant):
     """
-    A moment that is not read from a row, so that a datetime can hold it.
+    A timestamp that is not read from a row, so that a datetime can hold it.
     """
 
     cache_ok = True
@@ -34,7 +34,7 @@ class _Reckoned(Instant):
 
 class now(FunctionElement[datetime]):
     """
-    This statement's moment.
+    The statement's timestamp.
     """
 
     name = "sqlqueue_now"
@@ -44,7 +44,7 @@ class now(FunctionElement[datetime]):
 
 class now_read(now):
     """
-    This statement's moment, for reading it on a connection of the application's: in a form that none of its settings changes.
+    The statement's timestamp, for reading it on a connection of the application's: in a form that none of its settings changes.
     """
 
     name = "sqlqueue_now_read"
@@ -53,7 +53,7 @@ class now_read(now):
 
 class after(FunctionElement[datetime]):
     """
-    This statement's moment plus an expression or bound parameter in microseconds.
+    The statement's timestamp plus an expression or bound parameter in microseconds.
     """
 
     name = "sqlqueue_after"
@@ -66,15 +66,15 @@ class after(FunctionElement[datetime]):
 
 class before(FunctionElement[datetime]):
     """
-    A column's moment minus an expression or bound parameter in microseconds.
+    A column's timestamp minus an expression or bound parameter in microseconds.
     """
 
     name = "sqlqueue_before"
     type = Instant()
     inherit_cache = True
 
-    def __init__(self, moment: sa.ColumnElement[datetime], microseconds: Any) -> None:
-        super().__init__(moment, sa.type_coerce(microseconds, sa.BigInteger()))
+    def __init__(self, timestamp: sa.ColumnElement[datetime], microseconds: Any) -> None:
+        super().__init__(timestamp, sa.type_coerce(microseconds, sa.BigInteger()))
 
 
 def insert_rows(connection: sa.Connection, tables: Tables, shared: Mapping[str, Any], listed: Mapping[str, Sequence[Any]]) -> None:

@@ -20,7 +20,7 @@ def overdue_workers(connection: sa.Connection, tables: Tables) -> dict[tuple[str
     """
     The name and the last heartbeat of each, with the seconds since.
     """
-    return {(name, beat): (moment - beat).total_seconds() for name, beat, moment in connection.execute(_overdue(tables))}
+    return {(name, beat): (timestamp - beat).total_seconds() for name, beat, timestamp in connection.execute(_overdue(tables))}
 
 
 @built_once

@@ -117,8 +117,8 @@ class QueueDatabase:
                 raise OptionError(f"shards: {twin} and {name} are the same database")
             shards[name] = shard
         self.shards.update(shards)
-        for one in (self, *shards.values()):
-            one.session_factory = session_factory or one.session_factory
+        for database in (self, *shards.values()):
+            database.session_factory = session_factory or database.session_factory
 
     def likeness(self, bind: Engine | sa.Connection) -> Likeness:
         """

@@ -68,7 +68,7 @@ JOB_COLUMNS_SINCE_V3 = ("fair_key",)
 
 EARLIEST = datetime(1000, 1, 2, tzinfo=UTC)  # MySQL and MariaDB know no year before 1000
 LATEST = datetime.max.replace(tzinfo=UTC)
-"""What is read where a row has a moment that no datetime can hold, as PostgreSQL's infinity."""
+"""What is read where a row has a timestamp that no datetime can hold, as PostgreSQL's infinity."""
 
 FAR = datetime(9500, 1, 1, tzinfo=UTC)
 """Only parked jobs are due later, also when a test has moved its clock."""
@@ -78,7 +78,7 @@ _STORED = sa.DateTime().with_variant(mysql.DATETIME(fsp=6), *INNODB).with_varian
 
 class Instant(TypeDecorator[datetime]):
     """
-    A moment in UTC: aware datetimes in Python, whatever the database calls it.
+    A timestamp in UTC: aware datetimes in Python, whatever the database calls it.
 
     PostgreSQL stores `timestamptz`, MySQL and MariaDB `DATETIME(6)` in UTC, and SQLite text that sorts by time. The clock in `_database`
     has the same format.
@@ -103,7 +103,7 @@ class Instant(TypeDecorator[datetime]):
         return Readable(column)
 
     def result_processor(self, dialect: Dialect, coltype: object) -> Callable[[Any], datetime | None]:
-        # Instead of the dialect's own: that of SQLite raises for a text that is no moment.
+        # Instead of the dialect's own: that of SQLite raises for a string that is not a timestamp.
         return lambda value: None if value is None else in_utc(value)
 
     def __repr__(self) -> str:
@@ -131,22 +131,22 @@ _InnodbInstant.__module__ = "sqlalchemy.dialects.mysql"
 
 def _instant() -> Instant:
     """
-    The type of a column that holds a moment.
+    The type of a column that holds a timestamp.
     """
     return Instant().with_variant(_InnodbInstant(fsp=6), *INNODB)
 
 
 class Readable(FunctionElement[datetime]):
     """
-    A moment, or the nearest that a datetime can hold where the driver raises for others: one such row would stop all readers.
+    A timestamp, or the nearest that a datetime can hold where the driver raises for others: one such row would stop all readers.
     """
 
     name = "sqlqueue_readable"
     inherit_cache = True
 
-    def __init__(self, moment: sa.ColumnElement[Any]) -> None:
-        super().__init__(moment)
-        self.type = moment.type
+    def __init__(self, timestamp: sa.ColumnElement[Any]) -> None:
+        super().__init__(timestamp)
+        self.type = timestamp.type
 
 
 @compiles(Readable)
@@ -154,16 +154,16 @@ def _(element: Readable, compiler: Any, **options: Any) -> str:
     return str(compiler.process(element.clauses, **options))
 
 
-def in_utc(moment: Any) -> datetime:
+def in_utc(timestamp: Any) -> datetime:
     """
-    Convert a moment from the driver to an aware datetime. It may be naive, or text on SQLite. Text that is no moment becomes the earliest
-    or the latest moment, depending on where it sorts.
+    Convert a timestamp from the driver to an aware datetime. It may be naive, or a string on SQLite. Any other string becomes the earliest
+    or the latest timestamp, depending on where it sorts.
     """
     try:
-        known = moment if isinstance(moment, datetime) else datetime.fromisoformat(moment)
+        known = timestamp if isinstance(timestamp, datetime) else datetime.fromisoformat(timestamp)
         return known.replace(tzinfo=UTC) if known.tzinfo is None else known.astimezone(UTC)
     except (OverflowError, TypeError, ValueError):
-        return EARLIEST if str(moment) < "9" else LATEST
+        return EARLIEST if str(timestamp) < "9" else LATEST
 
 
 @dataclass(frozen=True, eq=False, slots=True, weakref_slot=True)
@@ -340,7 +340,7 @@ def _table(
     known = metadata.tables.get(name if schema is None else f"{schema}.{name}")
     if known is not None:  # a second queue over the same metadata shares the tables
         return known
-    # Error texts hold any character, whatever the database's own default is.
+    # Error messages hold any character, whatever the database's own default is.
     for database in INNODB:
         options |= {f"{database}_engine": "InnoDB", f"{database}_charset": "utf8mb4", f"{database}_collate": "utf8mb4_bin"}
     table = sa.Table(name, metadata, *columns, schema=schema, **options)
@@ -535,7 +535,7 @@ def _stored_schedule_columns() -> list[sa.Column[Any]]:
         sa.Column("overlap", sa.Boolean(), nullable=False),
         sa.Column("paused", sa.Boolean(), nullable=False),
         sa.Column("next_at", _instant(), nullable=False),
-        sa.Column("available_at", _instant(), nullable=False),  # when workers look at it: next_at, or later after an error or a lock
+        sa.Column("available_at", _instant(), nullable=False),  # when workers check it: next_at, or later after an error or a lock
         sa.Column("last_at", _instant()),
         sa.Column("last_job_id", sa.BigInteger()),
         sa.Column("last_is_batch", sa.Boolean()),

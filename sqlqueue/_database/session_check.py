@@ -21,7 +21,7 @@ __all__ = ["Note", "examine_sessions"]
 
 class Note(NamedTuple):
     """
-    Something that has to be set where `doctor` cannot look. It does not count as a problem.
+    Something that has to be set where `doctor` cannot check it. It does not count as a problem.
     """
 
     fact: str

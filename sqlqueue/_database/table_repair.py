@@ -66,7 +66,7 @@ def _build_concurrently(op: Resumable, tables: Tables, schema: str | None, versi
         for defect in defects:
             if defect.state == "left over":
                 # The replacement takes that one over. If it fails, the leftover is the only index for claims.
-                if not (defect.name == f"{tables.ready_index}_new" and any(one.name == tables.ready_index for one in defects)):
+                if not (defect.name == f"{tables.ready_index}_new" and any(other.name == tables.ready_index for other in defects)):
                     indexes.drop(defect.name)
             elif defect.name == tables.ready_index:
                 indexes.replace(defect.name, v3.READY, where="queue IS NOT NULL" if version >= 3 else None)

@@ -28,7 +28,7 @@ __all__ = [
     "table_version",
 ]
 
-ASK_AGAIN = 5.0
+RECHECK_SECONDS = 5.0  # saves each claim a catalog query until the tables are migrated
 HOW_TO_MIGRATE = "run «sqlqueue migrate», or in an Alembic project «sqlqueue install» and its upgrade"
 
 
@@ -58,11 +58,11 @@ def has_fair_keys(connection: sa.Connection, tables: Tables) -> bool:
     """
     `has_v3` for each claim: a no is cached for some seconds.
     """
-    asked = _asked_in_vain(tables)
-    if time.monotonic() < asked.get(connection.engine, 0.0):
+    recheck_at = _recheck_times(tables)
+    if time.monotonic() < recheck_at.get(connection.engine, 0.0):
         return False
     if not (found := has_v3(connection, tables)):
-        asked[connection.engine] = time.monotonic() + ASK_AGAIN
+        recheck_at[connection.engine] = time.monotonic() + RECHECK_SECONDS
     return found
 
 
@@ -125,5 +125,5 @@ def _migrated_engines(tables: Tables, version: int) -> WeakSet[sa.Engine]:
 
 
 @built_once
-def _asked_in_vain(tables: Tables) -> WeakKeyDictionary[sa.Engine, float]:
+def _recheck_times(tables: Tables) -> WeakKeyDictionary[sa.Engine, float]:
     return WeakKeyDictionary()

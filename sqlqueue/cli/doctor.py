@@ -4,12 +4,10 @@ The command `doctor`: what is wrong with a set-up, and what mends it.
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Any
 
 import click
 import sqlalchemy as sa
@@ -20,6 +18,7 @@ from .._admin.workers import is_unserved
 from .._consumer.server_check import find_obstacle, find_risks
 from .._database import DATABASE_ERRORS, ErrorKind, database_of, first_line, kind_of, now, schema_of
 from .._database.connections.addresses import is_same_database
+from .._database.connections.async_engines import pool_capacity
 from .._database.defects import HOW_TO_REPAIR, find_defects
 from .._database.schema import Tables
 from .._database.session_check import Note, examine_sessions
@@ -36,10 +35,10 @@ from .output import add_to_total, plural, printable
 
 __all__ = ["doctor"]
 
-MOST_SKEW = timedelta(seconds=5)
-LEFT_FOR = timedelta(minutes=5)
+MAX_CLOCK_SKEW = timedelta(seconds=5)
+MAX_ABANDONED = timedelta(minutes=5)
 COUNTED_TO = 10_000
-CONCURRENCY, PATIENCE = 10, 3.0
+CONCURRENCY = 10
 WORKER_CONNECTIONS, OLD_WORKER_CONNECTIONS = 4, 6  # of a busy worker, without its handlers. Before 0.4 its pool kept five
 
 Finding = tuple[str, str]
@@ -56,8 +55,8 @@ def doctor() -> None:
     """
     queue = open_queue()
     found = list(_examine(queue))
-    findings = [one for one in found if not isinstance(one, Note)]
-    for fact, advice in (one for one in found if isinstance(one, Note)):
+    findings = [finding for finding in found if not isinstance(finding, Note)]
+    for fact, advice in (note for note in found if isinstance(note, Note)):
         click.echo(f"note: {fact}\n    {advice}")
     add_to_total("problems", len(findings))
     for problem, remedy in findings:
@@ -92,21 +91,21 @@ def _examine(queue: Queue) -> Iterator[Finding]:
         yield from find_risks(connection, tables)
         yield from database_of(engine.dialect).findings(connection, tables)
         yield from database_of(engine.dialect).old_transactions(connection)
-        moment: datetime = connection.execute(sa.select(now())).scalar_one()
-        skew = datetime.now(UTC) - moment  # before the trial claim, which may wait for a lock
+        at: datetime = connection.execute(sa.select(now())).scalar_one()
+        skew = datetime.now(UTC) - at  # before the trial claim, which may wait for a lock
         yield from _examine_claims(connection, tables)
-    if abs(skew) > MOST_SKEW:
+    if abs(skew) > MAX_CLOCK_SKEW:
         way = "ahead of" if skew > timedelta() else "behind"
         yield (
             f"the clock of this host is {abs(skew).total_seconds():.0f} s {way} the database's",
             "let both follow a time server: due times that your code computes are wrong by that",
         )
     source = parts_of(queue).database.source
-    if isinstance(source, sa.Engine) and isinstance(source.pool, sa.QueuePool) and not source.dialect.is_async:
+    if isinstance(source, sa.Engine) and not source.dialect.is_async:
         yield from _examine_pool(source)
     yield from _examine_connections(queue)
     yield from examine_sessions(parts_of(queue).database)
-    yield from _examine_jobs(queue, moment)
+    yield from _examine_jobs(queue, at)
     yield from _examine_keys(queue)
     yield from _examine_schemas(queue)
     yield from _examine_start(queue)
@@ -125,28 +124,7 @@ def _examine_claims(connection: sa.Connection, tables: Tables) -> Iterator[Findi
 
 
 def _examine_pool(engine: sa.Engine) -> Iterator[Finding]:
-    """
-    Take as many connections of the application's engine as a worker has transactional handlers at once.
-    """
-    pool, taken, counted = engine.pool.recreate(), list[Any](), threading.Event()
-
-    def take() -> None:
-        with suppress(Exception):  # the pool is exhausted, or the database refuses more
-            while len(taken) < CONCURRENCY and not counted.is_set():
-                taken.append(pool.connect())
-
-    thread = threading.Thread(target=take, daemon=True)  # an exhausted pool lets it wait
-    thread.start()
-    thread.join(PATIENCE)
-    count = len(taken)
-    counted.set()
-    for connection in taken[:count]:
-        connection.close()  # the thread gets it, and ends
-    thread.join(PATIENCE)
-    for connection in taken[count:]:
-        connection.close()
-    pool.dispose()
-    if count < CONCURRENCY:
+    if (count := pool_capacity(engine)) is not None and count < CONCURRENCY:
         yield (
             f"your engine gives {plural(count, 'connection')} at once, and a worker runs {CONCURRENCY} jobs: transactional ones wait",
             f"use create_engine(…, pool_size={CONCURRENCY}), or sqlqueue work --concurrency {count}",
@@ -178,7 +156,7 @@ def _examine_connections(queue: Queue) -> Iterator[Finding]:
         )
 
 
-def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
+def _examine_jobs(queue: Queue, at: datetime) -> Iterator[Finding]:
     workers = [worker for worker in queue.workers() if worker.alive]
     for worker in workers:
         if worker.trouble is not None:
@@ -192,7 +170,7 @@ def _examine_jobs(queue: Queue, moment: datetime) -> Iterator[Finding]:
         elif row.pending and not everything and row.queue not in watched:
             command = f"sqlqueue work --queue {row.queue}" if watched else "sqlqueue work"
             yield f"jobs are pending on the queue {row.queue}, and no live worker takes them", f"run: {command}"
-    left = [job for job in queue.find(state="abandoned", limit=COUNTED_TO) if job.available_at and moment - job.available_at > LEFT_FOR]
+    left = [job for job in queue.find(state="abandoned", limit=COUNTED_TO) if job.available_at and at - job.available_at > MAX_ABANDONED]
     if left:
         what = f"{plural(len(left), 'job')} of dead workers wait for another one"
         yield what, "start a worker that takes their queues: sqlqueue jobs list --state abandoned"
@@ -223,7 +201,7 @@ def _examine_schemas(queue: Queue) -> Iterator[Finding]:
     A push follows the `schema_translate_map` of its connection, and a worker serves one schema.
     """
     database = parts_of(queue).database
-    beside = [one.engine for one in database.shards.values() if is_same_database(one.source, database.engine)]
+    beside = [shard.engine for shard in database.shards.values() if is_same_database(shard.source, database.engine)]
     of_shards = {schema_of(engine, database.tables.jobs) for engine in beside}  # each has its own report
     for schema in database.read(lambda connection: database_of(connection.dialect).other_schemas(connection, database.tables)):
         if schema not in of_shards and database.read(partial(is_unserved, tables=database.tables, schema=schema)):

@@ -59,7 +59,7 @@ def _defects_if_reachable(queue: Queue) -> list[Defect]:
     `install` needs no database.
     """
     defects: list[Defect] = []
-    for database in (parts_of(one).database for one in parts_of(queue).shards.values() or [queue]):
+    for database in (parts_of(shard).database for shard in parts_of(queue).shards.values() or [queue]):
         if database.source is not None and missing_file(database.source) is None:
             with suppress(*DATABASE_ERRORS, SqlQueueError, ImportError), database.engine.connect() as connection:
                 defects += find_defects(connection, database.tables, table_version(connection, database.tables))

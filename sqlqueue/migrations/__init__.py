@@ -134,8 +134,8 @@ def record_version(execute: Any, dialect: str, version: int, prefix: str, schema
     Write the version of new tables into the database.
     """
     controls = _controls(prefix, schema)
-    moment: Any = sa.text("UTC_TIMESTAMP(6)" if dialect in ("mysql", "mariadb") else "CURRENT_TIMESTAMP")
-    execute(sa.insert(controls).values(name="schema_version", value=str(version), created_at=moment))
+    timestamp: Any = sa.text("UTC_TIMESTAMP(6)" if dialect in ("mysql", "mariadb") else "CURRENT_TIMESTAMP")
+    execute(sa.insert(controls).values(name="schema_version", value=str(version), created_at=timestamp))
 
 
 def _change_version(version: int, prefix: str, schema: str | None) -> sa.Update:

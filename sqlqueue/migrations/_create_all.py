@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from . import VERSION, _citus, record_version
 from ._catalog import qualified
 
-# A claim rewrites the row it takes: room on the page lets the new version of each stay beside the old one, and vacuum must come
+# A claim rewrites the row it takes: free space on the page lets the new version of each stay beside the old one, and vacuum must come
 # while the dead rows are a part of the backlog, not a part of all that has ever passed through.
 POSTGRESQL_STORAGE = ", ".join(
     (
@@ -53,7 +53,7 @@ def _on_citus(change: Callable[..., None], jobs: sa.Table, _: sa.MetaData, conne
 
 def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:
     """
-    Leave room for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every supported SQLAlchemy.
+    Leave space for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every supported SQLAlchemy.
     """
     if connection.dialect.name != "postgresql":
         return

@@ -14,10 +14,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ._locking import PATIENCE
+from ._locking import LOCK_RETRY_PAUSE, PATIENCE
 from ._transaction import HAS_OWN_LOCK
 
-PAUSE = 0.2
 NOT_SUPPORTED = 1235  # GET_LOCK, by some versions of Galera
 
 _logger = logging.getLogger("sqlqueue")
@@ -47,7 +46,7 @@ def exclusive_transaction(engine: sa.Engine, prefix: str, schema: str | None) ->
             connection.rollback()
             if not tries:
                 _logger.warning("waiting for another process that migrates or has locked the database")
-            time.sleep(PAUSE)
+            time.sleep(LOCK_RETRY_PAUSE)
         migrating = after_commit.enter_context(_beside(connection)) if engine.dialect.name == "postgresql" else connection
         yield migrating
         migrating.commit()

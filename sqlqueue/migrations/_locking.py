@@ -14,8 +14,8 @@ import sqlalchemy as sa
 
 from ..errors import UnusableDatabase
 
-PATIENCE = 60.0
-PAUSE = 1.0
+PATIENCE = 60.0  # seconds for which a migration tries to get a lock
+LOCK_RETRY_PAUSE = 1.0
 POSTGRESQL_WAIT = "250ms"  # below deadlock_timeout, so that the migration yields and not the application
 MYSQL_WAIT = 1  # seconds; the shortest that MySQL accepts
 
@@ -58,7 +58,7 @@ def _repeat(attempt: Callable[[], None], tables: Sequence[str]) -> None:
         if not has_logged:
             _logger.warning("%s: the migration keeps trying for %g s", problem, PATIENCE)
             has_logged = True
-        time.sleep(PAUSE)
+        time.sleep(LOCK_RETRY_PAUSE)
 
 
 def _try_on_postgresql(connection: sa.Connection, tables: str, alter: Callable[[], None]) -> None:

@@ -340,7 +340,7 @@ def test_an_unreachable_database_is_told_in_one_line(directory: Path, database: 
 def test_a_wrong_password_is_told_in_one_line(directory: Path, database: Database) -> None:
     url = make_url(database.url).set(password="wr0ng-secret").render_as_string(hide_password=False)
     line = refused(1, "status", "--url", url)
-    assert line.startswith("the database refuses us: ")
+    assert line.startswith("the database denied access: ")
     assert "wr0ng" not in line
 
 

@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 import re
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
@@ -121,7 +120,7 @@ def test_a_paused_queue_and_an_application_without_its_jobs_are_found(
 
 
 def test_a_clock_that_is_off_is_found(queue: Queue, database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(doctor, "MOST_SKEW", timedelta(days=-1))
+    monkeypatch.setattr(doctor, "MAX_CLOCK_SKEW", timedelta(days=-1))
     assert "the clock of this host is 0 s " in findings(database)
 
 
@@ -199,7 +198,6 @@ def test_an_engine_with_few_connections_is_found(queue: Queue, database: Databas
     monkeypatch.syspath_prepend(tmp_path)
     said = run("doctor", "--app", "small_pool:queue").output
     assert "your engine gives 3 connections at once, and a worker runs 10 jobs: transactional ones wait" in said
-    assert not [thread.name for thread in threading.enumerate() if "take" in thread.name], "it has given them all back"
 
 
 @pytest.mark.databases("sqlite")
@@ -212,7 +210,7 @@ def test_a_slow_trial_claim_is_not_taken_for_a_wrong_clock(queue: Queue, databas
     def wait_a_day(*arguments: object) -> None:
         monkeypatch.setattr(doctor, "datetime", SimpleNamespace(now=lambda zone: datetime.now(zone) + timedelta(days=1)))
 
-    monkeypatch.setattr(doctor, "MOST_SKEW", timedelta(hours=1))
+    monkeypatch.setattr(doctor, "MAX_CLOCK_SKEW", timedelta(hours=1))
     monkeypatch.setattr(doctor, "find_obstacle", wait_a_day)
     assert "the clock" not in run("doctor", "--url", database.url).output
 

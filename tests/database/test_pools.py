@@ -122,7 +122,7 @@ def test_a_pool_that_has_freed_its_connections_does_not_open_them_again_for_a_wh
     pool = fake.pool(3)
     pool.free_connections()
     assert fake.open == {1}
-    fake.now += 7  # a job without a connection is retried after 1, 2 and 4 seconds
+    fake.now += 5  # a job without a connection is retried after 1, 2 and 4 seconds
     held = pool.connect()
     on_pool_wait(pool, lambda seconds: held.close())
     assert use(pool) == 1

@@ -288,7 +288,7 @@ def test_a_file_that_cannot_be_watched_is_looked_at(runs: Runs, engine: Engine, 
 
 
 @pytest.mark.databases("sqlite")
-def test_a_file_is_looked_at_less_often_after_some_silence(runs: Runs, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_file_is_polled_less_often_after_some_silence(runs: Runs, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
     os.utime(str(engine.url.database), (0, 0))  # so that the push is in another tick of the file system's clock
     bell = SocketWakeup()
     watch: Any = listen(runs.queue, ("default",), bell.socket)
@@ -314,7 +314,7 @@ def test_a_file_is_looked_at_less_often_after_some_silence(runs: Runs, engine: E
 def test_a_commit_is_found_that_becomes_visible_after_its_last_write(runs, engine, monkeypatch):
     """In WAL mode it is visible only after the fsync, which does not change the file."""
     writes = []
-    monkeypatch.setattr(sqlite.FileListener, "_look", lambda listener: len(writes))
+    monkeypatch.setattr(sqlite.FileListener, "_stat_files", lambda listener: len(writes))
     with engine.connect() as connection:
         connection.exec_driver_sql("PRAGMA journal_mode = WAL")
         with asleep(runs.queue) as worker:

@@ -96,7 +96,7 @@ def test_a_stop_ends_the_waiting(database: Database) -> None:
 @SERVERS
 def test_a_wrong_password_is_told_at_once(database: Database) -> None:
     queue = Queue(make_url(database.url).set(password="wrong"))
-    with pytest.raises(UnusableDatabase, match="refuses us") as found:
+    with pytest.raises(UnusableDatabase, match="denied access") as found:
         Worker(queue, wait_for_database=3600).run()
     assert "wrong" not in str(found.value)
     queue.close()

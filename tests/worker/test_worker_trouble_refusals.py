@@ -263,7 +263,7 @@ def test_one_privilege_that_is_taken_away_ends_the_worker_and_loses_no_job(plain
     gate.open()
     ids += push(queue, "noop")  # where a row may be locked by who may only delete it, only a claim shows what is missing
     with pytest.raises(
-        UnusableDatabase, match=rf"the database refuses us: .*{table}.*; check user, password, database name and privileges"
+        UnusableDatabase, match=rf"the database denied access: .*{table}.*; check user, password, database name and privileges"
     ):
         ended.result(PATIENCE)
     assert not {row["id"] for row in jobs(observer, queue)} & {row["id"] for row in failures(observer, queue)}
@@ -288,7 +288,7 @@ def test_a_claim_that_may_not_move_what_is_used_up_ends_the_worker(plain: Queue,
         connection.execute(sa.update(tables_of(queue).jobs).where(tables_of(queue).jobs.c.id == used_up).values(attempts=5))
     administrator = Administrator(observer, queue)
     administrator.take("INSERT", "sqlqueue_failed_jobs")
-    assert re.search(r"refuses us.*sqlqueue_failed_jobs", end_of(Worker(plain)))
+    assert re.search(r"denied access.*sqlqueue_failed_jobs", end_of(Worker(plain)))
     assert [row["attempts"] for row in jobs(observer, queue)] == [5, 0]
     assert not ran.is_set()
 

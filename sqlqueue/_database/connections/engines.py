@@ -31,7 +31,7 @@ from .pools import SharingPool, ShrinkingPool, copy_pool
 __all__ = ["PRODUCER_WAIT", "consumer_engine", "producer_engine"]
 
 PRODUCER_WAIT = 30  # seconds. On SQLite the write lock goes to one of those that wait, not to the first.
-SHORT_PAUSE = 0.05  # seconds in which no server is restarted
+PING_AFTER_IDLE = 0.05  # seconds in which no server is restarted
 RETURNED = "sqlqueue_returned"
 
 
@@ -161,7 +161,7 @@ def _ping_after_a_pause(engine: Engine) -> None:
         record.info[RETURNED] = time.monotonic()
 
     def taken(connection: Any, record: Any, proxy: Any) -> None:
-        if time.monotonic() - record.info.get(RETURNED, math.inf) > SHORT_PAUSE:
+        if time.monotonic() - record.info.get(RETURNED, math.inf) > PING_AFTER_IDLE:
             try:
                 engine.dialect.do_ping(connection)
             except Exception as error:

@@ -26,7 +26,7 @@ from .pools import ShrinkingPool
 __all__ = ["FilePool", "OwnEngine"]
 
 FORK_WAIT = 0.5  # seconds that a fork waits for transactions of other threads, and they for a fork
-POLL = 0.0005
+FORK_POLL_SECONDS = 0.0005
 
 _forking: set[int] = set()
 """
@@ -110,7 +110,7 @@ class FilePool(QueuePool):
             self.callers.add(thread)
             while _forking and time.monotonic() < until:
                 self.callers.discard(thread)
-                time.sleep(POLL)
+                time.sleep(FORK_POLL_SECONDS)
                 self.callers.add(thread)
             return super().connect()
         finally:
@@ -135,7 +135,7 @@ def _before_fork() -> None:
     until = time.monotonic() + FORK_WAIT
     while any(_is_in_use(own.file_pool) for own in list(_all)) and time.monotonic() < until:
         _forking.discard(thread)  # an open transaction may need a second connection to finish
-        time.sleep(POLL)
+        time.sleep(FORK_POLL_SECONDS)
         _forking.add(thread)
     for own in list(_all):
         if (pool := own.file_pool) is not None and (isinstance(pool, FilePool) or not _is_in_use(pool)):

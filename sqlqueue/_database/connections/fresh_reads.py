@@ -43,7 +43,7 @@ def read_fresh(connection: sa.Connection, read: Callable[[sa.Connection], T]) ->
 @contextmanager
 def _second_connection(engine: sa.Engine) -> Iterator[sa.Connection]:
     """
-    From a copy of the pool if that has no room: its holders could all be waiting here.
+    From a copy of the pool if that is exhausted: its holders could all be waiting here.
     """
     pool, capacity = engine.pool, pool_capacity(engine)
     with ExitStack() as cleanup:

@@ -21,6 +21,7 @@ from sqlalchemy import util
 from sqlalchemy.exc import SQLAlchemyError
 from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, Pool, PoolProxiedConnection, QueuePool
 
+from ..._jobs.faults import RESOURCE_BACKOFF
 from ...errors import SqlQueueError
 from ..sockets import SILENCE
 
@@ -30,8 +31,8 @@ MAX_IDLE = SILENCE - 10
 """Seconds after which an unused connection is closed. MySQL would close it after `SILENCE`."""
 FULL_SERVER_WAIT = 2.0
 """Seconds that callers wait for an open connection after the server has rejected a new one."""
-YIELD_SECONDS = 10.0
-"""How long a pool stays at one connection after it has freed the others. It covers the first retries of the job that needs one."""
+YIELD_SECONDS = RESOURCE_BACKOFF(4)
+"""How long a pool stays at one connection after it has freed the others. It outlasts the first delays of the job that needs one."""
 MAX_SHARE_WAIT, MAX_WAITS_PER_SECOND = 0.1, 5
 
 _is_outside = contextvars.ContextVar("sqlqueue_outside_the_pool", default=False)

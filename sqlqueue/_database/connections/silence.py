@@ -185,14 +185,14 @@ class SilenceWatch:
         while not stop.wait(self.tick):
             was_used, self._is_used = self._is_used, False
             try:
-                self._look()
+                self._check_waits()
             except Exception as error:  # such as a limit on threads. If this thread ended, no wait would have a deadline
                 self._inquiry = None
                 log.warning("silent connections cannot be checked at present: %s", first_line(error))
             if not was_used:
                 self._stop()
 
-    def _look(self) -> None:
+    def _check_waits(self) -> None:
         silent = []
         for wait in list(self.waits):
             wait.count()

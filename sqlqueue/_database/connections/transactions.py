@@ -26,7 +26,7 @@ __all__ = ["TRIES", "Run", "Transactions"]
 T = TypeVar("T")
 
 TRIES = 5
-PAUSE = 0.02
+RETRY_PAUSE = 0.02
 
 
 class Transactions:
@@ -109,7 +109,7 @@ class Transactions:
                     again = False  # the connect has timed out: report it now, not after several timeouts
                 if not again or not left:
                     raise
-                time.sleep(PAUSE * (tries - left) * (0.5 + random.random()))
+                time.sleep(RETRY_PAUSE * (tries - left) * (0.5 + random.random()))
         raise AssertionError("unreachable")
 
 

@@ -303,11 +303,11 @@ class Database(ABC):
         """
         return ""
 
-    def stored_moment(self, moment: datetime) -> Any:
+    def stored_moment(self, timestamp: datetime) -> Any:
         """
         An aware datetime as the driver stores it in a column.
         """
-        return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S.%f}"
+        return f"{timestamp.astimezone(UTC):%Y-%m-%d %H:%M:%S.%f}"
 
     def storable(self, connection: sa.Connection, text: str) -> str:
         """

@@ -307,7 +307,7 @@ class MySQL(Database):
 
     def insert_or_lock(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
         """
-        Lock the row alone, and always return False: the caller looks at it in any case.
+        Lock the row alone, and always return False: the caller reads it in any case.
 
         The error 1062 leaves a shared lock. Two transactions that have one, and both want to change the row, are a deadlock.
         """
@@ -409,7 +409,7 @@ def _hinted(query: Query, table: sa.Table, hint: str) -> Query:
 
 def _set_up(connection: Any, record: Any) -> None:
     enable_keepalive(connection)
-    # An application may connect with a smaller character set, and error texts hold any character.
+    # An application may connect with a smaller character set, and error messages hold any character.
     if getattr(connection, "charset", "utf8mb4") != "utf8mb4":
         connection.set_character_set("utf8mb4")
     # An application in a laxer mode may have written a date of zeros, and its row must not be refused by the failed table.

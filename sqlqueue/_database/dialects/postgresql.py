@@ -57,7 +57,7 @@ SETTINGS = {
     "idle_in_transaction_session_timeout": f"{SILENCE}s",
     # That does not cover a session whose client vanishes in the middle of a message, or outside a transaction.
     **{"tcp_user_timeout": f"{SILENCE}s", "tcp_keepalives_idle": "10", "tcp_keepalives_interval": "5", "tcp_keepalives_count": "4"},
-    # In another time zone a moment far away can lie beyond the years that Python has. The driver reads dates in ISO style only.
+    # In another time zone a timestamp far away can lie beyond the years that Python has. The driver reads dates in ISO style only.
     "TimeZone": "UTC",
     "DateStyle": "ISO",
     "client_encoding": "UTF8",
@@ -168,8 +168,8 @@ class PostgreSQL(Database):
         """
         return f"/* {time.monotonic() // 5:.0f} */ "
 
-    def stored_moment(self, moment: datetime) -> Any:
-        return moment
+    def stored_moment(self, timestamp: datetime) -> Any:
+        return timestamp
 
     def storable(self, connection: sa.Connection, text: str) -> str:
         """
@@ -391,7 +391,7 @@ def _examine_lanes_index(connection: sa.Connection, tables: Tables) -> Iterator[
     if exists and are_old and not any(are_old):
         yield (
             f"the index {name} serves only workers before 0.4, and while it exists, long transactions slow down order keys and limits",
-            f"once all older workers and producers are gone for good, run: DROP INDEX CONCURRENTLY {index}",
+            f"once all older workers and producers are permanently gone, run: DROP INDEX CONCURRENTLY {index}",
         )
     elif any(are_old) and not exists:
         target = f"{connection.dialect.identifier_preparer.quote(name)} ON {table_name(connection, tables.jobs)}"
@@ -469,12 +469,12 @@ def _insert_rows(connection: sa.Connection, table: sa.Table, rows: Sequence[Mapp
     connection.execute(built_for(table, (PostgreSQL, names, update), build), {"rows": listed})
 
 
-def _readable(moment: str) -> str:
+def _readable(timestamp: str) -> str:
     """
-    A moment, or the nearest that a datetime can hold: for `infinity` the driver would raise, and one such row would stop all readers.
+    A timestamp, or the nearest that a datetime can hold: for `infinity` the driver would raise, and one such row would stop all readers.
     """
     first, last = (f"TIMESTAMPTZ '{limit.isoformat()}'" for limit in (EARLIEST, LATEST))
-    return f"CASE WHEN {moment} < {first} THEN {first} WHEN {moment} > {last} THEN {last} ELSE {moment} END"
+    return f"CASE WHEN {timestamp} < {first} THEN {first} WHEN {timestamp} > {last} THEN {last} ELSE {timestamp} END"
 
 
 # --- settings of a connection ---------------------------------------------------------------------------------------------

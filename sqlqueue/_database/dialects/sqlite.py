@@ -46,8 +46,8 @@ RECIPE = (
     "see «Serializable isolation / Savepoints / Transactional DDL» in SQLAlchemy's SQLite dialect documentation: "
     "isolation_level=None on connect, BEGIN on begin"
 )
-LOOK, SELDOM = 0.008, 0.04  # seconds between two looks at a file, and after a minute of silence
-REPEATS = (0.002, 0.008, 0.032, 0.25)  # seconds after which a change is reported again
+POLL_SECONDS, IDLE_POLL_SECONDS = 0.008, 0.04  # between two polls of the file, and the same after a minute without a change
+REPEAT_DELAYS = (0.002, 0.008, 0.032, 0.25)  # seconds after which a change is reported again
 STEPS_PER_CHECK = 200_000  # of a time limit. Each check has to take the GIL
 TEST_SAVEPOINTS: WeakSet[sa.NestedTransaction] = WeakSet()
 """Those that stand for a worker's transactions in `drain(connection)`, which has sent a BEGIN first. A push in them is safe."""
@@ -304,29 +304,29 @@ class FileListener:
         self._selector = selectors.DefaultSelector()
         self._selector.register(wakeup, selectors.EVENT_READ)
         self._quiet_since = time.monotonic()
-        self._seen = self._look()
+        self._seen = self._stat_files()
         self._repeat_at: list[float] = []
 
     def wait(self, timeout: float) -> bool:
         until = time.monotonic() + timeout
-        while (found := self._look()) == self._seen:
+        while (found := self._stat_files()) == self._seen:
             now = time.monotonic()
             if self._repeat_at and self._repeat_at[0] <= now:
                 self._repeat_at = [at for at in self._repeat_at if at > now]
                 return True
-            # Each look wakes a core, so there are fewer after some silence: a thousandth of it lies between them.
-            pause = min(max(LOOK, (now - self._quiet_since) / 1000), SELDOM, min([until, *self._repeat_at]) - now)
+            # Each poll wakes a core, so the interval grows to a thousandth of the time without a change.
+            pause = min(max(POLL_SECONDS, (now - self._quiet_since) / 1000), IDLE_POLL_SECONDS, min([until, *self._repeat_at]) - now)
             if pause <= 0 or self._selector.select(pause):
                 return False
         self._seen = found
         self._quiet_since = time.monotonic()
-        self._repeat_at = [self._quiet_since + delay for delay in REPEATS]
+        self._repeat_at = [self._quiet_since + delay for delay in REPEAT_DELAYS]
         return True
 
     def announced(self) -> list[tuple[str, int]]:
         return []
 
-    def _look(self) -> list[tuple[int, int]]:
+    def _stat_files(self) -> list[tuple[int, int]]:
         found = []
         for file in self._files:
             try:
