@@ -73,7 +73,7 @@ class QueueDatabase:
 
     def __str__(self) -> str:
         if self.has_shards:
-            return ", ".join(f"{name}={one}" for name, one in self.shards.items())
+            return ", ".join(f"{name}={shard}" for name, shard in self.shards.items())
         url = self.source if isinstance(self.source, URL) else getattr(self.source, "url", None)
         return url.render_as_string(hide_password=True) if url is not None else "not configured"
 
@@ -113,7 +113,7 @@ class QueueDatabase:
                 shard.configure(engine)
             except OptionError as error:
                 raise OptionError(f"shard {name}: {error}") from None
-            if twin := next((other for other, one in shards.items() if _same(one.source, shard.source)), None):
+            if twin := next((other for other, known in shards.items() if _same(known.source, shard.source)), None):
                 raise OptionError(f"shards: {twin} and {name} are the same database")
             shards[name] = shard
         self.shards.update(shards)

@@ -17,6 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
 from ...errors import NotTransactional
+from ..expressions import on_conflict
 from ..schema import EARLIEST, Instant, Query, Tables, built_for, built_once
 from .claim_filter import ClaimFilter
 from .failover import follow_failovers
@@ -157,6 +158,8 @@ class Database(ABC):
     """The driver of the queue's own connections."""
     package: ClassVar[str]
     """The Python package of that driver."""
+    insert: Callable[[sa.Table], Any]
+    """The INSERT with ON CONFLICT. A database without it overrides `insert_if_absent` and `replace_from`."""
     tls_example: ClassVar[str] = ""
     """The options of a URL that verify the server's certificate."""
     pooler_advice: ClassVar[str] = "let it send TCP keepalives to its clients, and give up on one after half a minute"
@@ -454,11 +457,13 @@ class Database(ABC):
 
     # --- writing ----------------------------------------------------------------------------------------------------------
 
-    @abstractmethod
     def insert_if_absent(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
         """
         Insert a row unless its key is taken. Returns whether it was written. Waits for an open transaction that inserted the same key.
         """
+        # inline: without it SQLAlchemy asks for the key back. Without preserve_rowcount a closed cursor may have forgotten the count.
+        statement: sa.Insert = self.insert(table).values(dict(values)).on_conflict_do_nothing().inline()
+        return connection.execute(statement, execution_options={"preserve_rowcount": True}).rowcount == 1
 
     @abstractmethod
     def insert_missing(
@@ -484,11 +489,12 @@ class Database(ABC):
         """
         return set()
 
-    @abstractmethod
     def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
         """
         INSERT … SELECT, by the labels of the source, that overwrites rows with the same primary key.
         """
+        names = source.selected_columns.keys()
+        return on_conflict(self.insert(table).from_select(names, source), names)
 
     def insert_or_lock(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
         """

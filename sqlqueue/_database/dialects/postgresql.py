@@ -26,7 +26,7 @@ from sqlalchemy.sql.functions import FunctionElement
 from ...migrations._create_all import POSTGRESQL_STORAGE
 from ...migrations.v3 import LANES
 from ..expressions import JsonRows, after, before, json_rows, now, now_read, on_conflict, rows_as_json
-from ..schema import EARLIEST, LATEST, Query, Readable, Tables, built_for
+from ..schema import EARLIEST, LATEST, Readable, Tables, built_for
 from ..sockets import SILENCE, enable_keepalive
 from ..versions import has_v3, serves_older_releases
 from .base import (
@@ -81,6 +81,7 @@ class PostgreSQL(Database):
 
     title = "PostgreSQL"
     driver = package = "psycopg"
+    insert = staticmethod(postgresql.insert)
     poll_max = 1.0
     writes_with_key = True
     walks_dead_rows = True
@@ -335,11 +336,6 @@ class PostgreSQL(Database):
             connection, table_name(connection, tables.jobs), queues, now="statement_timestamp()", next_at=next_at
         )
 
-    def insert_if_absent(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
-        # inline: without it SQLAlchemy asks for the key back. Without preserve_rowcount a closed cursor may have forgotten the count.
-        statement = postgresql.insert(table).values(dict(values)).on_conflict_do_nothing().inline()
-        return connection.execute(statement, execution_options={"preserve_rowcount": True}).rowcount == 1
-
     def insert_missing(
         self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
     ) -> None:
@@ -352,10 +348,6 @@ class PostgreSQL(Database):
         (key,) = table.primary_key.columns
         source = sa.select(sa.func.unnest(sa.literal(list(keys), sa.ARRAY(sa.Text()))))
         return set(connection.scalars(postgresql.insert(table).from_select([key], source).on_conflict_do_nothing().returning(key)))
-
-    def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
-        names = source.selected_columns.keys()
-        return on_conflict(postgresql.insert(table).from_select(names, source), names)
 
     def id_counter(self, connection: sa.Connection, table: sa.Table) -> int:
         return int(connection.scalar(sa.select(sa.func.pg_sequence_last_value(_sequence(connection, table)))) or 0)

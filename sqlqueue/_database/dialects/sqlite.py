@@ -60,6 +60,7 @@ class SQLite(Database):
 
     title = "SQLite"
     driver, package = "pysqlite", "sqlite3"
+    insert = staticmethod(sqlite.insert)
     poll_max = 0.2
     lease_grace = 1 / 3  # renewals wait for the one lock that there is
     locks_rows = False
@@ -192,10 +193,6 @@ class SQLite(Database):
         jobs = table_name(connection, tables.jobs)
         return find_lanes_by_recursion(connection, jobs, queues, now=NOW, next_at="CAST(first.available_at AS TEXT)", seeks_rows=False)
 
-    def insert_if_absent(self, connection: sa.Connection, table: sa.Table, values: Mapping[str, Any]) -> bool:
-        statement = sqlite.insert(table).values(dict(values)).on_conflict_do_nothing().inline()
-        return connection.execute(statement, execution_options={"preserve_rowcount": True}).rowcount == 1
-
     def insert_missing(
         self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
     ) -> None:
@@ -210,10 +207,6 @@ class SQLite(Database):
     def id_counter_fix(self, connection: sa.Connection, table: sa.Table, used: int) -> str:
         counters = table_name(connection, sa.Table("sqlite_sequence", sa.MetaData(), schema=table.schema))
         return f"DELETE FROM {counters} WHERE name = '{table.name}'; INSERT INTO {counters} VALUES ('{table.name}', {used})"
-
-    def replace_from(self, table: sa.Table, source: Query) -> sa.Insert:
-        names = source.selected_columns.keys()
-        return on_conflict(sqlite.insert(table).from_select(names, source), names)
 
 
 def _driver(connection: sa.Connection) -> Any:
