@@ -6,7 +6,9 @@ import asyncio
 import socket
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
+import psycopg
 import pytest
 import sqlalchemy as sa
 from sqlalchemy import event
@@ -14,8 +16,8 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from sqlqueue import NotConfigured, Queue, Worker
-from tests.support.internals import own_database
-from tests.support.workers import PATIENCE, ends, eventually, push, run_beside, work_off_in_threads, working
+from tests.support.internals import database_of, own_database
+from tests.support.workers import PATIENCE, ends, eventually, push, run_beside, work_off, work_off_in_threads, working
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
@@ -176,3 +178,23 @@ async def test_async_sessions_of_a_url_give_up_on_a_silent_server(engine, silent
         async with asyncio.timeout(PATIENCE / 2), Queue(url.set(host="127.0.0.1", port=silent_port)).begin_async() as session:
             with pytest.raises((DBAPIError, TimeoutError)):
                 await session.connection()
+
+
+@pytest.mark.databases("postgresql")
+def test_the_connection_that_a_static_pool_shares_stays_open(queue, database):
+    url = sa.make_url(database.url)
+    with psycopg.connect(url.set(drivername="postgresql").render_as_string(hide_password=False)) as shared:
+        with Queue(sa.create_engine(url, creator=lambda: shared, poolclass=sa.StaticPool)) as own:
+            assert own.size("default") == 0
+        assert not shared.closed
+
+
+@pytest.mark.databases("postgresql")
+def test_a_connect_is_timed_once_after_a_worker_has_wrapped_the_applications_dialect(queue, engine, monkeypatch):
+    """Otherwise each slow connect is logged twice."""
+    work_off(queue)
+    queue.size("default")
+    queue.close()
+    monkeypatch.setattr(database := database_of(engine.dialect), "connect", connect := Mock(wraps=database.connect))
+    queue.size("default")
+    assert connect.call_count == 1

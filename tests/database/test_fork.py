@@ -552,3 +552,12 @@ def test_a_job_that_is_registered_while_a_worker_lists_its_queues(queue: Queue, 
     monkeypatch.setattr(registry_of(queue), "push_options", meanwhile)
     queue.job(name="early")(lambda: None)
     assert work_off(queue).counts == {}
+
+
+@pytest.mark.databases("sqlite")
+def test_a_child_does_not_wait_for_the_fork_that_made_it(shop: Queue, fork: Fork) -> None:
+    def use_without_sleeping() -> None:
+        with patch("time.sleep", side_effect=AssertionError("it waits")):
+            use_consumer(shop)
+
+    fork(use_without_sleeping).join()

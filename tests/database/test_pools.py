@@ -155,3 +155,10 @@ def test_a_connection_outside_the_pool_leaves_the_pool_its_own(fake):
     connection.detach()
     connection.close()
     assert use(pool) == 1
+
+
+def test_a_pool_that_replaces_a_disposed_one_still_tells_the_silence_watch_of_its_checkouts(fake):
+    pool, taken = fake.pool(0), []
+    pool.on_get = taken.append
+    use(pool.recreate())
+    assert len(taken) == 1

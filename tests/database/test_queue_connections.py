@@ -4,8 +4,12 @@ The connections that a queue makes for itself: where they lead, that they are cl
 
 from __future__ import annotations
 
+import asyncio
+import gc
+import sqlite3
 import time
 import uuid
+import weakref
 from collections.abc import Iterator
 from typing import Any
 
@@ -159,3 +163,27 @@ def close_idle_connections(queue: Queue, observer: Engine) -> None:
         alive = sa.text("SELECT pid FROM pg_stat_activity" if is_postgresql else "SELECT id FROM information_schema.processlist")
         eventually(lambda: set(connection.scalars(alive)).isdisjoint(idle))
     time.sleep(0.1)  # no server is back sooner
+
+
+@pytest.mark.databases("sqlite")
+def test_the_queue_does_not_use_the_one_connection_of_a_static_pool(queue: Queue, database: Database) -> None:
+    shared = sqlite3.connect(str(sa.make_url(database.url).database))
+    engine = sa.create_engine(database.url, creator=lambda: shared, poolclass=sa.StaticPool)
+    with Queue(engine) as own, engine.begin() as connection:
+        own.push_named(connection, "note", {})
+        assert own.size("default") == 0
+        connection.rollback()
+    assert queue.size("default") == 0
+
+
+@pytest.mark.databases("sqlite")
+def test_an_event_loop_that_was_closed_is_not_kept_alive(own: Queue) -> None:
+    async def use() -> weakref.ref[asyncio.AbstractEventLoop]:
+        async with own.begin_async() as session:
+            await session.connection()
+        return weakref.ref(asyncio.get_running_loop())
+
+    first = asyncio.run(use())
+    asyncio.run(use())
+    gc.collect()
+    assert first() is None

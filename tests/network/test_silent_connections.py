@@ -3,10 +3,12 @@ One connection falls silent while new ones work, as after a failover.
 """
 
 import asyncio
+import math
 import re
 import threading
 import time
 import uuid
+from contextlib import ExitStack, contextmanager
 
 import pytest
 import sqlalchemy as sa
@@ -19,7 +21,7 @@ from tests.support.internals import local_address, own_database, server_sessions
 from tests.support.network import COMMIT
 from tests.support.servers import find_pgbouncer, needed, pooler_before
 from tests.support.stepped import SteppedWorker
-from tests.support.workers import PATIENCE, eventually, push, work_off, working
+from tests.support.workers import PATIENCE, Gate, eventually, push, work_off, working
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
@@ -386,3 +388,56 @@ def test_behind_a_pooler_only_the_waits_of_a_worker_have_a_short_deadline(queue,
         slow_report()
         with SteppedWorker(far), pytest.raises(sa.exc.OperationalError):
             slow_report()
+
+
+@contextmanager
+def silent_wait(far):
+    """A wait on a connection that sends nothing, which only the server's verdict can end."""
+    with own_database(far).engine.connect() as connection, ExitStack() as waiting:
+        waiting.enter_context(own_database(far).deadline(connection))
+        silence.own_wait.get().deadline = math.inf
+        yield connection, waiting.close
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("meanwhile", ["the wait ends", "data arrives"])
+def test_a_verdict_that_is_out_of_date_closes_no_connection(queue, database, monkeypatch, meanwhile):
+    gate, inquiries = Gate(), []
+
+    def activity_of(*arguments):
+        inquiries.append(threading.current_thread())
+        gate.pass_through()
+        return server_sessions.Activity.ABSENT if len(inquiries) == 1 else server_sessions.Activity.WORKING
+
+    monkeypatch.setattr(silence, "activity_of", activity_of)
+    monkeypatch.setattr(silence.Wait, "count", lambda wait: inquiries or (wait.has_moved(), setattr(wait, "ticks", silence.ASK_AFTER)))
+    with watch_quickly(Queue(database.url)) as far, silent_wait(far) as (connection, end_wait):
+        gate.await_arrivals()
+        end_wait() if meanwhile == "the wait ends" else connection.scalar(sa.select(1))
+        gate.open()
+        inquiries[0].join(PATIENCE)
+        assert connection.scalar(sa.select(1)) == 1
+
+
+@pytest.mark.databases("postgresql")
+def test_the_server_is_asked_again_after_no_thread_could_be_started_for_it(queue, database, monkeypatch, caplog):
+    start, refusals = threading.Thread.start, [RuntimeError("can't start new thread")]
+
+    def start_or_refuse(thread):
+        if thread.name == "sqlqueue-inquiry" and refusals:
+            raise refusals.pop()
+        start(thread)
+
+    monkeypatch.setattr(threading.Thread, "start", start_or_refuse)
+    with watch_quickly(Queue(database.url)) as far, silent_wait(far) as (connection, _):
+        eventually(lambda: CLOSED in caplog.text)
+        connection.invalidate()
+    assert not refusals
+
+
+@pytest.mark.databases("postgresql")
+def test_a_deadline_does_not_close_a_connection_that_is_back_in_the_pool(queue, database):
+    with Queue(database.url) as far, own_database(far).deadline():
+        with own_database(far).engine.connect():
+            assert silence.own_wait.get().dbapi_connection is not None
+        assert silence.own_wait.get().dbapi_connection is None
