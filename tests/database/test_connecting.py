@@ -192,8 +192,8 @@ def test_the_connection_that_a_static_pool_shares_stays_open(queue, database):
 @pytest.mark.databases("postgresql")
 def test_a_connect_is_timed_once_after_a_worker_has_wrapped_the_applications_dialect(queue, engine, monkeypatch):
     """Otherwise each slow connect is logged twice."""
-    work_off(queue)
     queue.size("default")
+    work_off(queue)
     queue.close()
     monkeypatch.setattr(database := database_of(engine.dialect), "connect", connect := Mock(wraps=database.connect))
     queue.size("default")

@@ -21,6 +21,8 @@ class Server:
 
     def connect(self):
         self.connects = number = self.connects + 1
+        if number > 50:
+            pytest.fail("the pool connects in a loop")
         if len(self.open) >= self.limit:
             raise ConnectionError("too many connections")
         self.open.add(number)
