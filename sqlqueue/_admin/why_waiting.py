@@ -36,10 +36,10 @@ def explain(connection: sa.Connection, tables: Tables, row: sa.RowMapping, job: 
         reasons.append(f"batch {job.batch} was cancelled or has stopped, so the job will be skipped")
     shows_keys = job.arguments is not None and HIDDEN not in job.arguments.values()  # a key may hold the value of any argument
     blockers = find_blockers(connection, tables, row, is_parked=job.state == "blocked", shows_keys=shows_keys)
-    reasons += [one.reason for one in blockers]
+    reasons += [blocker.reason for blocker in blockers]
     if (own := _own_reason(row, job, is_blocked=bool(blockers))) is not None:
         reasons.append(own)
-    blocked_by = next((one.job for one in blockers if one.job), None)
+    blocked_by = next((blocker.job for blocker in blockers if blocker.job), None)
     return replace(job, why_waiting=tuple(reasons) or ("it is due, and waits for a worker to have a free slot",), blocked_by=blocked_by)
 
 

@@ -44,14 +44,14 @@ def admit(
     Args:
         take_by_id: leases and screens more jobs, which join a chunk.
     """
-    admitted, admission = Admitted([one.delivery for one in candidates]), transition.admission
+    admitted, admission = Admitted([job.delivery for job in candidates]), transition.admission
     if request.find_limits is not None:
         request.find_limits(admitted.deliveries)
     admission.lock(waiting := gated(admitted.deliveries))
     if waiting or has_lookahead or request.chunk_sizes:
         admitted = _choose(transition, request, candidates, take_by_id)
     if admitted.surplus:
-        undo_lease(transition.connection, transition.tables, [one.row for one in admitted.surplus])
+        undo_lease(transition.connection, transition.tables, [job.row for job in admitted.surplus])
     if admitted.parked and not admitted.deliveries:
         admitted.parked_unread = admission.park_backlog()
     if request.starting:
@@ -63,12 +63,12 @@ def admit_ungated(request: ClaimRequest, candidates: Sequence[Candidate], *, is_
     """
     Without a transaction: the jobs that wait for no other. None if a backlog may call for fair keys or weighted queues to take turns.
     """
-    deliveries = [one.delivery for one in candidates]
+    deliveries = [job.delivery for job in candidates]
     if is_full and request.limit > 1 and deliveries and (deliveries[0].fair_key is not None or request.weights):
         return []
     if request.find_limits is not None:
         request.find_limits(deliveries)
-    return [one for one in deliveries if not one.is_gated]
+    return [job for job in deliveries if not job.is_gated]
 
 
 def _choose(transition: Transition, request: ClaimRequest, candidates: list[Candidate], take_by_id: TakeById) -> Admitted:
@@ -76,7 +76,7 @@ def _choose(transition: Transition, request: ClaimRequest, candidates: list[Cand
 
     def take_followers(lane: Lane, ids: list[int]) -> list[Candidate]:
         found = take_by_id(lane, ids)
-        admission.lock([one.delivery for one in found])  # a push may have given one another key meanwhile
+        admission.lock([job.delivery for job in found])  # a push may have given one another key meanwhile
         candidates.extend(found)
         return found
 
@@ -84,20 +84,20 @@ def _choose(transition: Transition, request: ClaimRequest, candidates: list[Cand
     max_jobs = min(request.max_jobs, max(MAX_JOBS_PER_CLAIM, request.limit + request.prefetch))
     runs = 0  # single jobs and chunks
     left_out: set[int] = set()
-    for one in candidates:  # grows by the followers that chunks lease
-        delivery, room = one.delivery, max_jobs - len(admitted.deliveries)
-        if one.id in chunker.joined:
+    for job in candidates:  # grows by the followers that chunks lease
+        delivery, room = job.delivery, max_jobs - len(admitted.deliveries)
+        if job.id in chunker.joined:
             continue
         is_chunked = delivery.name in request.chunk_sizes
-        joins = is_chunked and chunker.has_room_for(one)
+        joins = is_chunked and chunker.has_room_for(job)
         if admission.park_if_blocked(delivery):
-            admitted.parked.append(one)
-            left_out.add(one.id)
+            admitted.parked.append(job)
+            left_out.add(job.id)
         elif room <= 0 or not (joins or runs < request.limit + request.prefetch * delivery.may_wait):
-            admitted.surplus.append(one)
-            left_out.add(one.id)
+            admitted.surplus.append(job)
+            left_out.add(job.id)
         else:
-            taken = chunker.add(one, starts_at_once=runs < request.limit, room=room, decided=left_out) if is_chunked else [one]
+            taken = chunker.add(job, starts_at_once=runs < request.limit, room=room, decided=left_out) if is_chunked else [job]
             admitted.deliveries += [member.delivery for member in taken]
             admission.admit(delivery)
             runs += not joins
@@ -105,8 +105,8 @@ def _choose(transition: Transition, request: ClaimRequest, candidates: list[Cand
 
 
 def _free_keys_at_start(transition: Transition, candidates: Sequence[Candidate], deliveries: Sequence[Delivery]) -> None:
-    starting = {one.id: one for one in deliveries if one.until_started}
-    keyed = [(one.id, str(one.row.unique_key)) for one in candidates if one.id in starting]
+    starting = {job.id: job for job in deliveries if job.until_started}
+    keyed = [(job.id, str(job.row.unique_key)) for job in candidates if job.id in starting]
     free_keys_at_start(transition.connection, transition.tables, keyed, starting=True)
     for delivery in starting.values():
         delivery.unique = delivery.until_started = False

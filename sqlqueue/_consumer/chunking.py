@@ -37,7 +37,7 @@ def fill_filters(
         has_lookahead: jobs that can be blocked probably are, so they get no chunk.
     """
     sizes = request.chunk_sizes
-    leading = [one.row for one in candidates[start:] if one.row.name in sizes and not (has_lookahead and one.delivery.is_gated)]
+    leading = [job.row for job in candidates[start:] if job.row.name in sizes and not (has_lookahead and job.delivery.is_gated)]
     for name, count in Counter(row.name for row in leading).items():
         # The filter admits more jobs like these. Otherwise each claim would search the whole backlog in vain.
         largest = max(len(str(row.payload).encode()) for row in leading if row.name == name)
@@ -55,15 +55,15 @@ class _Chunk:
     bytes_left: int = MAX_CHUNK_BYTES
     ids: list[int] = field(default_factory=list)
 
-    def fits(self, one: Candidate) -> bool:
-        may_join = (self.starts_at_once or one.delivery.may_wait) and not _runs_alone(one)
-        return may_join and self.jobs_left > 0 and len(one.row.payload) <= self.bytes_left
+    def fits(self, job: Candidate) -> bool:
+        may_join = (self.starts_at_once or job.delivery.may_wait) and not _runs_alone(job)
+        return may_join and self.jobs_left > 0 and len(job.row.payload) <= self.bytes_left
 
-    def add(self, one: Candidate) -> None:
-        self.ids.append(one.id)
+    def add(self, job: Candidate) -> None:
+        self.ids.append(job.id)
         self.jobs_left -= 1
-        self.bytes_left -= len(one.row.payload)
-        one.delivery.chunk, one.delivery.payload_text = self.ids[0], one.row.payload
+        self.bytes_left -= len(job.row.payload)
+        job.delivery.chunk, job.delivery.payload_text = self.ids[0], job.row.payload
 
 
 class Chunker:
@@ -86,18 +86,18 @@ class Chunker:
         """The ids of all jobs in chunks."""
         self._transition = transition
         self._request = request
-        self._leased = {one.id: one for one in candidates}
+        self._leased = {job.id: job for job in candidates}
         self._lease = lease
         self._open: dict[tuple[str, str], _Chunk] = {}
 
-    def has_room_for(self, one: Candidate) -> bool:
+    def has_room_for(self, job: Candidate) -> bool:
         """
         Whether a job fits into a chunk that has been begun.
         """
-        chunk = self._open.get((one.delivery.name, one.delivery.queue))
-        return chunk is not None and chunk.fits(one)
+        chunk = self._open.get((job.delivery.name, job.delivery.queue))
+        return chunk is not None and chunk.fits(job)
 
-    def add(self, one: Candidate, *, starts_at_once: bool, room: int, decided: Container[int]) -> list[Candidate]:
+    def add(self, job: Candidate, *, starts_at_once: bool, room: int, decided: Container[int]) -> list[Candidate]:
         """
         Put a job into a chunk, and with it those that follow it at its gate. Returns them all.
 
@@ -106,16 +106,16 @@ class Chunker:
             room: how many more jobs the claim may take.
             decided: the ids of jobs that the claim has parked or put back.
         """
-        delivery = one.delivery
-        if not self.has_room_for(one):
+        delivery = job.delivery
+        if not self.has_room_for(job):
             self._open[delivery.name, delivery.queue] = _Chunk(
-                1 if _runs_alone(one) else self._request.chunk_sizes[delivery.name], starts_at_once
+                1 if _runs_alone(job) else self._request.chunk_sizes[delivery.name], starts_at_once
             )
         chunk = self._open[delivery.name, delivery.queue]
-        chunk.add(one)
-        added = [one]
+        chunk.add(job)
+        added = [job]
         if delivery.is_gated and (count := min(chunk.jobs_left, (delivery.findings.max_call or room) - 1, room - 1)) > 0:
-            for id in takewhile(lambda id: id not in decided, self._lease_followers(one, count, chunk.bytes_left)):
+            for id in takewhile(lambda id: id not in decided, self._lease_followers(job, count, chunk.bytes_left)):
                 follower = self._leased.get(id)
                 # One that is locked elsewhere, or has been replaced meanwhile, ends the run.
                 if follower is None or _kind(follower.delivery) != _kind(delivery) or keys_of(follower.delivery) != keys_of(delivery):
@@ -140,14 +140,14 @@ class Chunker:
             return True
         return (own, first.row.batch_id) != (other, batch) and registry.shows_context(name, first.delivery.queue)
 
-    def _lease_followers(self, one: Candidate, count: int, bytes_left: int) -> list[int]:
+    def _lease_followers(self, job: Candidate, count: int, bytes_left: int) -> list[int]:
         """
         Returns the ids of the jobs that directly follow this one, as far as they have its name and its lane.
         """
-        delivery, ids = one.delivery, list[int]()
+        delivery, ids = job.delivery, list[int]()
         for row in self._transition.admission.followers(delivery, count):
             bytes_left -= row.size
-            if _kind(row) != _kind(delivery) or bytes_left < 0 or self._ends_run(one, row.headers, row.batch_id):
+            if _kind(row) != _kind(delivery) or bytes_left < 0 or self._ends_run(job, row.headers, row.batch_id):
                 break
             ids.append(row.id)
         if missing := [id for id in ids if id not in self._leased]:
@@ -158,9 +158,9 @@ class Chunker:
 _kind = attrgetter("name", "queue", "priority")
 
 
-def _runs_alone(one: Candidate) -> bool:
+def _runs_alone(job: Candidate) -> bool:
     """
     A job that has lost attempts to dying workers may be what kills them, or may have shared a chunk with it. Its last attempt is its own.
     """
-    delivery = one.delivery
+    delivery = job.delivery
     return delivery.attempt > 1 and delivery.last_attempt and (delivery.reclaimed_from is not None or delivery.last_error is None)

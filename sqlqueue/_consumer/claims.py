@@ -74,7 +74,7 @@ class Claim:
         """
         rows, lease = self._lease(wanted)
         deliveries = admit_ungated(self._request, self.screening.runnable(lane, rows, lease), is_full=len(rows) == wanted.limit)
-        taken = {one.id for one in deliveries}
+        taken = {job.id for job in deliveries}
         return deliveries, [row for row in rows if row.id not in taken]
 
     def _take_by_id(self, lane: Lane, ids: list[int]) -> list[Candidate]:

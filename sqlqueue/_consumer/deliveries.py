@@ -27,7 +27,7 @@ from .._runs.report import NO_REPORT, RunReport
 from .._telemetry.event_bus import Listeners
 from ..errors import LockTimeout, OptionError, StaleDelivery
 from .consumer import Consumer, host_name
-from .leases import lease_end
+from .leases import MAX_LEASE, MIN_LEASE, lease_end
 from .renewals import renew_leases
 from .requests import ClaimRequest
 from .settlements import Settlement
@@ -35,7 +35,6 @@ from .settlements import Settlement
 __all__ = ["DEFAULT_LEASE", "LOCKED_ROW_PAUSE", "Deliveries", "Queues", "check_lease", "check_queues", "check_weights"]
 
 DEFAULT_LEASE = 60.0
-MIN_LEASE, MAX_LEASE = 1.0, 86_400.0
 MAX_CLAIMED = 1000
 MAX_RELEASE_DELAY = 10 * 366 * 86_400
 LOCKED_ROW_PAUSE = 0.05  # between the tries of a caller that waits for a renewal or a settlement

@@ -34,7 +34,7 @@ from .requests import ClaimRequest
 
 __all__ = ["JobSource"]
 
-CLEARING_TIME = 1.0  # seconds for which a best-effort claim goes on that finds only jobs that must not run
+CLEARING_TIME = 1.0  # seconds for which a best-effort claim continues while it finds only jobs that must not run
 REFUSED_PAUSE = 60.0
 MAX_REFUSED = 100  # rows that one claim passes over before it raises the error instead
 
@@ -159,10 +159,9 @@ class JobSource:
         """
         if not (lanes := self._finder.open([Lane(*lane)])):
             return []
+        claim = Claim(self._transition(connection), request, self._clock)
         try:
-            deliveries, others = Claim(self._transition(connection), request, self._clock).take_announced(
-                *self._finder.announced(lanes[0], request)
-            )
+            deliveries, others = claim.take_announced(*self._finder.announced(lanes[0], request))
         except Exception as error:
             if may_be_of_one_row(error) or (isinstance(error, DBAPIError) and kind_of(error) is ErrorKind.CONFLICT):
                 return []

@@ -151,5 +151,5 @@ def checked_headers(text: Any) -> dict[str, str]:
     except ArgumentError:  # it speaks of a payload
         headers = {"": None}
     if not all(isinstance(value, str) for value in headers.values()):
-        raise ArgumentError("headers are not a mapping of text to text")
+        raise ArgumentError("headers are not a mapping of strings to strings")
     return {name: str(value) for name, value in headers.items()}

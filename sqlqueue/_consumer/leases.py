@@ -21,6 +21,8 @@ from .._runs.held_job import Progress
 from .lanes import find_lanes, in_lane
 
 __all__ = [
+    "MAX_LEASE",
+    "MIN_LEASE",
     "NO_NOTES",
     "ClaimedRow",
     "Lease",
@@ -34,6 +36,8 @@ __all__ = [
     "renew",
     "undo_lease",
 ]
+
+MIN_LEASE, MAX_LEASE = 1.0, 86_400.0
 
 
 # --- claiming -------------------------------------------------------------------------------------------------------------
@@ -165,9 +169,9 @@ def renew(
         connection.execute(_extending(tables, database), lengths | {"ids": ids})
         said = {id: asdict(progress[id]) for id in ids if id in progress}
         if running := [id for id in ids if id in started]:
-            moment, clock = connection.execute(sa.select(now())).scalar_one(), notes.clock()
+            timestamp, clock = connection.execute(sa.select(now())).scalar_one(), notes.clock()
             for id in running:  # with a part of the token, as the note stays when another claim takes the job from a dead worker
-                said.setdefault(id, {})["run"] = [tokens[id][:8], (moment - timedelta(seconds=clock - started[id])).isoformat()]
+                said.setdefault(id, {})["run"] = [tokens[id][:8], (timestamp - timedelta(seconds=clock - started[id])).isoformat()]
         if said:
             connection.execute(_noting_progress(tables), [{"row": id, "said": to_json(note)} for id, note in said.items()])
     return set(ids)

@@ -79,20 +79,20 @@ class OutcomeWriter:
         claims: list[Claim] = []
 
         def note() -> None:
-            maybe_applied.update(dict.fromkeys((one.id, one.token) for one, _, _ in group))
+            maybe_applied.update(dict.fromkeys((job.id, job.token) for job, _, _ in group))
             while len(maybe_applied) > MAX_MAYBE_APPLIED:  # some never ask again
                 del maybe_applied[next(iter(maybe_applied))]
             if claims:
                 self.note_lost(claims[-1])
 
         def write(connection: sa.Connection) -> tuple[Results, FollowUp]:
-            repeated = {one.id for one, _, _ in group if (one.id, one.token) in maybe_applied} if maybe_applied else frozenset()
+            repeated = {job.id for job, _, _ in group if (job.id, job.token) in maybe_applied} if maybe_applied else frozenset()
             transition = self._transition(connection)
             results = settle(transition, group, worker, repeated=repeated, is_last_try=is_last_try)
             if handover is not None:
                 claims.append(claim := Claim(transition, handover, self._clock))
                 # Only within the lanes of the settled jobs: the worker serves these, and no priority is overtaken.
-                lanes = sorted({(one.queue, one.priority) for one in gated([one for one, _, _ in group])})
+                lanes = sorted({(job.queue, job.priority) for job in gated([job for job, _, _ in group])})
                 claim.take_successors(self._finder.open([Lane(*lane) for lane in lanes]))
                 results.successors = claim.admitted.deliveries
             return results, transition.finish()
@@ -107,18 +107,17 @@ class OutcomeWriter:
             claims[-1].screening.report(self._listeners)
         results.batches = work.batches
         results.has_woken = self._repairs.follow_up(replace(work, batches=set(), has_woken=work.has_woken or results.has_woken))
-        for one, _, _ in group if maybe_applied else ():
-            if one.id not in results.blocked:
-                maybe_applied.pop((one.id, one.token), None)
+        for job, _, _ in group if maybe_applied else ():
+            if job.id not in results.blocked:
+                maybe_applied.pop((job.id, job.token), None)
         return results
 
     def note_lost(self, claim: Claim) -> None:
         """
         A claim may have been committed. Nobody would run its jobs, and when their leases end they would count as abandoned.
         """
-        self._lost_claims.append(
-            (self._clock() + LOST_CLAIM_TIME, [Settlement(delivery, RETURNED) for delivery in claim.admitted.deliveries])
-        )
+        returns = [Settlement(delivery, RETURNED) for delivery in claim.admitted.deliveries]
+        self._lost_claims.append((self._clock() + LOST_CLAIM_TIME, returns))
 
     def return_lost_claims(self) -> None:
         """

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from contextlib import suppress
+from dataclasses import dataclass
 
 from .._database import DATABASE_ERRORS, database_of
 from .._database.queue_database import QueueDatabase
@@ -18,17 +19,16 @@ from .finding.finder import Finder
 __all__ = ["Repairs"]
 
 
+@dataclass(eq=False)
 class Repairs:
     """
     Passes turns and slots on, and folds batches, in transactions of their own.
     """
 
-    def __init__(self, database: QueueDatabase, finder: Finder, locked: LockedKeys, watch: SnapshotWatch) -> None:
-        self._database = database
-        self._tables = database.tables
-        self._finder = finder
-        self._watch = watch
-        self._locked = locked
+    _database: QueueDatabase
+    _finder: Finder
+    _locked: LockedKeys
+    _watch: SnapshotWatch
 
     def follow_up(self, work: FollowUp) -> bool:
         """
@@ -36,7 +36,7 @@ class Repairs:
         """
         if work.unparked:
             self._finder.note_unparked(work.unparked)
-        if has_changed := follow_up(self._locked, self._watch, self._tables, work):
+        if has_changed := follow_up(self._locked, self._watch, self._database.tables, work):
             self._finder.invalidate()
         return has_changed
 
@@ -45,7 +45,7 @@ class Repairs:
         Not those of locked keys: a repair would be in vain, and the next one would come later and later.
         """
         self._locked.recheck()
-        stalls = self._database.read(lambda connection: find_stalls(connection, self._tables, self._watch))
+        stalls = self._database.read(lambda connection: find_stalls(connection, self._database.tables, self._watch))
         return {stall for stall in stalls if (stall.kind, stall.key) not in self._locked.keys}
 
     def watch(self) -> set[Stall]:
@@ -56,7 +56,7 @@ class Repairs:
         was_on = watch.is_on
         if database_of(engine.dialect).walks_dead_rows and (stalls or was_on or watch.has_seen_keys):
             with suppress(*DATABASE_ERRORS):  # the role may be denied the server's views. The repair has to go on, and the journal ends
-                watch.sample(self._database.write, self._tables)
+                watch.sample(self._database.write, self._database.tables)
         return self.find_stalls() if watch.is_on and not was_on else stalls  # forwarded rows have counted as stalls
 
     def repair(self, stalls: Collection[Stall] | None = None) -> bool:

@@ -26,7 +26,7 @@ from .._telemetry.logs import log, log_ended
 from .._telemetry.tracing import report_failure
 from .._unique.freeing import LOCKED_KEY_PAUSE, free_keys_at_start
 from .._waiting.gate import keys_of
-from .._waiting.locked_keys import RECHECK
+from .._waiting.locked_keys import RECHECK_SECONDS
 from .._workflows.nesting import stopped_batches
 from ..errors import ArgumentError
 from ..events import JobFailed
@@ -183,26 +183,26 @@ class Screening:
         """
         A job with `unique_until="started"` must not start while a duplicate of it is being pushed.
         """
-        if not (keyed := [(one.id, one.row.unique_key) for one in candidates if one.row.unique_key is not None]):
+        if not (keyed := [(job.id, job.row.unique_key) for job in candidates if job.row.unique_key is not None]):
             return candidates
         until_started, locked = free_keys_at_start(self._connection, self._tables, keyed, starting=False)
-        for one in candidates:
-            one.delivery.until_started = one.id in until_started
-        self._postpone([one.row for one in candidates if one.id in locked], now + timedelta(seconds=LOCKED_KEY_PAUSE))
+        for job in candidates:
+            job.delivery.until_started = job.id in until_started
+        self._postpone([job.row for job in candidates if job.id in locked], now + timedelta(seconds=LOCKED_KEY_PAUSE))
         self.has_locked_keys |= bool(locked)
-        return [one for one in candidates if one.id not in locked]
+        return [job for job in candidates if job.id not in locked]
 
     def _postpone_blocked(self, candidates: list[Candidate], now: datetime) -> list[Candidate]:
         """
         A job cannot even be parked while another transaction holds its order key or its limit.
         """
         if self._request.find_limits is not None:
-            self._request.find_limits([one.delivery for one in candidates])
+            self._request.find_limits([job.delivery for job in candidates])
         locked = self._transition.admission.locked_keys
-        blocked = {one.id: one.row for one in candidates if not locked.isdisjoint(keys_of(one.delivery))}
-        self._postpone(list(blocked.values()), now + timedelta(seconds=RECHECK))
+        blocked = {job.id: job.row for job in candidates if not locked.isdisjoint(keys_of(job.delivery))}
+        self._postpone(list(blocked.values()), now + timedelta(seconds=RECHECK_SECONDS))
         self.has_locked_keys |= bool(blocked)
-        return [one for one in candidates if one.id not in blocked]
+        return [job for job in candidates if job.id not in blocked]
 
     def _remove(self, endings: Sequence[Ending], rows: Sequence[ClaimedRow], now: datetime) -> set[int]:
         """

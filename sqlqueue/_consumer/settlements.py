@@ -149,10 +149,10 @@ def _give_up_slots(admission: Admission, staying: Sequence[Settlement]) -> None:
     """
     Free the slots of jobs that stay, and park those that found no slot when they started.
     """
-    for one in staying:
-        admission.settled(one.delivery, stays=True)
-    at_once = [one for one in staying if one.outcome.status is Status.RELEASED and not one.outcome.delay]
-    admission.park_refused([(one.delivery, one.report.blocked_by) for one in at_once if one.report.blocked_by is not None])
+    for job in staying:
+        admission.settled(job.delivery, stays=True)
+    at_once = [job for job in staying if job.outcome.status is Status.RELEASED and not job.outcome.delay]
+    admission.park_refused([(job.delivery, job.report.blocked_by) for job in at_once if job.report.blocked_by is not None])
 
 
 def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> None:

@@ -222,7 +222,7 @@ class QueueDatabase:
             self._transactions.shrink()
             self._producer.shrink()
 
-    def make_room(self) -> None:
+    def free_connections(self) -> None:
         """
         Run the queue's transactions on one connection for a while, because handlers get none.
         """

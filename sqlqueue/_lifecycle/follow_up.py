@@ -76,14 +76,17 @@ def find_stalls(connection: sa.Connection, tables: Tables, watch: SnapshotWatch)
     """
     *gates_in_use, has_changes = connection.execute(_in_use(tables)).one()
     found = {Stall(*key, state) for key, state in stalled_keys(connection, tables, watch, gates_in_use).items()}
-    return found | {Stall(BATCH, *one) for one in unfolded_batches(connection, tables).items()} if has_changes else found
+    return found | {Stall(BATCH, *batch) for batch in unfolded_batches(connection, tables).items()} if has_changes else found
 
 
 def repair_of(stalls: Collection[Stall]) -> FollowUp:
     """
     What ends these stalls.
     """
-    batches, keys = {one.key for one in stalls if one.kind == BATCH}, {(one.kind, one.key) for one in stalls if one.kind != BATCH}
+    batches, keys = (
+        {stall.key for stall in stalls if stall.kind == BATCH},
+        {(stall.kind, stall.key) for stall in stalls if stall.kind != BATCH},
+    )
     return FollowUp(batches, keys, is_repair=True)
 
 

@@ -113,7 +113,7 @@ class Admission:
         Park jobs that found these limits full when they started, if they still are.
         """
         waiting = [replace(delivery, ordered_by=None, limits=(limit,)) for delivery, limit in refused]
-        if waiting := [one for one in waiting if self.locked_keys.isdisjoint(keys_of(one))]:
+        if waiting := [job for job in waiting if self.locked_keys.isdisjoint(keys_of(job))]:
             self.lock(waiting)
         for delivery in waiting:
             self.park_if_blocked(delivery)

@@ -34,7 +34,7 @@ def gated(deliveries: Iterable[Delivery]) -> list[Delivery]:
     """
     Those that have keys. It takes many, so that a plain job costs no call.
     """
-    return [one for one in deliveries if one.ordered_by is not None or one.limits]
+    return [job for job in deliveries if job.ordered_by is not None or job.limits]
 
 
 class Blocker(NamedTuple):

@@ -20,12 +20,11 @@ from .._database import database_of, in_groups, json_rows, now, rows_as_json
 from .._database.schema import EARLIEST, Query, Tables, built_once
 from ..migrations._journal import DIGITS, FORWARDED, OWNER, prefix_of
 
-__all__ = ["FORWARDED", "IDLE", "ONE", "OWNER", "Entry", "Journal", "has_prefix", "lease_runs", "name_of", "prefix_of"]
+__all__ = ["FORWARDED", "IDLE_SECONDS", "ONE", "OWNER", "Entry", "Journal", "has_prefix", "lease_runs", "name_of", "prefix_of"]
 
 ONE = sa.literal_column("1", sa.Integer())  # with a parameter as its LIMIT, PostgreSQL plans each execution anew
-IDLE = 60.0  # seconds without a change after which a key returns to its own row
-KEPT = timedelta(days=1)  # an entry that nobody has deleted
-MICROSECOND = timedelta(microseconds=1)
+IDLE_SECONDS = 60.0  # without a change, after which a key returns to its own row
+KEPT_FOR = timedelta(days=1)  # an entry that nobody has deleted
 
 
 class Entry(NamedTuple):
@@ -43,7 +42,7 @@ class Entry(NamedTuple):
 
     @property
     def is_idle(self) -> bool:
-        return self.age > IDLE
+        return self.age > IDLE_SECONDS
 
 
 class Journal:
@@ -76,7 +75,7 @@ class Journal:
                 if name is not None:
                     key, number = missing[name[:-DIGITS]], int(name[-DIGITS:])
                     self._numbers[key] = number
-                    self._entries[key] = Entry(key, *values)._replace(age=(self._moment - number) / 1e6)
+                    self._entries[key] = Entry(key, *values)._replace(age=(self._microseconds - number) / 1e6)
 
     def put(self, key: str, job_id: int | None, owner: str | None, expires_at: datetime | None = None) -> None:
         self._changes[key] = Entry(key, job_id, owner, expires_at)
@@ -91,10 +90,10 @@ class Journal:
             self._connection.execute(self._database.delete_by_key(table), {"ids": names})
         rows = [
             {
-                "key": self._name(key, max(self._moment, self._numbers.get(key, 0) + 1)),
+                "key": self._name(key, max(self._microseconds, self._numbers.get(key, 0) + 1)),
                 "job_id": entry.job_id,
                 "owner": entry.owner,
-                "expires_at": entry.expires_at or self._now + KEPT,
+                "expires_at": entry.expires_at or self._now + KEPT_FOR,
             }
             for key, entry in self._changes.items()
             if entry is not None
@@ -103,8 +102,8 @@ class Journal:
             self._database.insert_all(self._connection, table, rows)
 
     @property
-    def _moment(self) -> int:
-        return (self._now - EARLIEST) // MICROSECOND
+    def _microseconds(self) -> int:
+        return (self._now - EARLIEST) // timedelta.resolution
 
     def _name(self, key: str, number: int) -> str:
         return name_of(self._kind, key, number)

@@ -20,7 +20,7 @@ from .._jobs.endings import Ending
 from .cancelled import cancelled_leases
 from .fair_waiters import waiters_in_turn
 from .gate import LIMIT, Blocker, Gate
-from .journal import FORWARDED, IDLE, OWNER, Entry
+from .journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
 from .limit_rows import (
     HAS_WAITING,
     LOCK,
@@ -233,7 +233,7 @@ class Limits(Gate):
             journal.put(slot.key, slot.job_id, slot.owner, slot.expires_at)
         ranks = [rank_of(row["key"]) for row in usage.new_waiters] + ([] if usage.floor is None else [usage.floor])
         floor = str(min(ranks)) if ranks else None
-        if usage.stored.job_id != FORWARDED or floor != journal[key + LOCK].owner or journal[key + LOCK].age > IDLE / 3:
+        if usage.stored.job_id != FORWARDED or floor != journal[key + LOCK].owner or journal[key + LOCK].age > IDLE_SECONDS / 3:
             journal.put(key + LOCK, None, floor)
         return [Entry(slot.key, FORWARDED, OWNER) for number, slot in usage.new_slots.items() if number not in usage.forwarded]
 

@@ -25,14 +25,14 @@ from .._telemetry.logs import log
 from .gate import Key
 from .gates import GATES
 
-__all__ = ["BATCH", "RECHECK", "LockedKeys"]
+__all__ = ["BATCH", "RECHECK_SECONDS", "LockedKeys"]
 
 T = TypeVar("T")
 
 BATCH = "batch"  # the kind of a batch's id, beside those of the gates
-RECHECK = 2.0  # seconds
-MAX_SEARCH = 0.25  # seconds for telling locked keys from free ones. The next search goes on with the rest
-ROUNDS = 3
+RECHECK_SECONDS = 2.0
+MAX_SEARCH_SECONDS = 0.25  # for telling locked keys from free ones. The next search continues with the rest
+MAX_TRIES = 3
 
 _may_wait = ContextVar("sqlqueue_may_wait", default=True)  # not of the thread: `drain_async` runs the transaction in another one
 
@@ -48,7 +48,7 @@ class _Blocked(Exception):
 
 class LockedKeys:
     """
-    What one consumer knows of them. It costs no statement until a lock has timed out.
+    The locked keys that one consumer knows. It costs no statement until a lock has timed out.
     """
 
     def __init__(self, database: QueueDatabase, clock: Callable[[], float]) -> None:
@@ -69,7 +69,7 @@ class LockedKeys:
             self.recheck()
         # One transaction may hold many keys. To wait for each of them in turn would hold up all other jobs again.
         _may_wait.set(not self.keys or self._clock() > self._wary_until)
-        for left in reversed(range(ROUNDS)):
+        for left in reversed(range(MAX_TRIES)):
             try:
                 return self._database.write(operation, **options)
             except _Blocked as blocked:
@@ -99,7 +99,7 @@ class LockedKeys:
 
     def recheck(self) -> None:
         """
-        Forget the keys that are free again, if it is time to look.
+        Forget the keys that are free again, if it is time to check.
         """
         if self.keys and self._clock() >= self._recheck_at and self._searching.acquire(blocking=False):
             try:
@@ -112,11 +112,11 @@ class LockedKeys:
         """
         Bisect, and return what may be locked. A row that another transaction has inserted is invisible, so only a try to lock it can tell.
         """
-        until, locked = self._clock() + MAX_SEARCH, deque[list[Key]]()
+        until, locked = self._clock() + MAX_SEARCH_SECONDS, deque[list[Key]]()
         while groups and self._clock() <= until:
             if (group := groups.popleft()) and not self._are_free(group):
                 (locked if len(group) == 1 else groups).extend(filter(None, (group[::2], group[1::2])))
-        self._recheck_at = self._clock() + RECHECK
+        self._recheck_at = self._clock() + RECHECK_SECONDS
         return groups + locked
 
     def _are_free(self, part: list[Key]) -> bool:

@@ -98,7 +98,7 @@ class Turns(Gate):
         """
         A key without a row gets one meanwhile. Otherwise a concurrent claim could give the turn to a job that is being deleted here.
         """
-        own = {one.id: one.ordered_by for one in claimed if one.ordered_by is not None}
+        own = {job.id: job.ordered_by for job in claimed if job.ordered_by is not None}
         self._present |= own
         wanted, ended = set(own.values()), {id for id, _ in settled}
         _, new = self.lock_rows(self._tables, (wanted | left) - self._turns.keys())

@@ -65,7 +65,7 @@ class ChangeListener:
                 self._register(is_idle=True)
         except CannotListen as error:
             self._retry_at = math.inf
-            log.info("looking for new jobs at intervals: %s", error)
+            log.info("polling for new jobs: %s", error)
         except Exception as error:  # also the driver's own, and those of the operating system: jobs are found without it
             self._lose(error)
         return self.is_listening
@@ -73,7 +73,7 @@ class ChangeListener:
     def _open(self, wakeup: SocketWakeup) -> Listener | None:
         engine, tables, force = self._database.engine, self._database.tables, self._settings.force_listen
         if force and shares_sessions(self._database):
-            log.warning("looking for new jobs at intervals: --force-listen is ignored, as the pooler shares the server's sessions")
+            log.warning("polling for new jobs: --force-listen is ignored, as the pooler shares the server's sessions")
             return None
         with outside_the_pool():
             return database_of(engine.dialect).listen(engine, tables, self._settings.queues, wakeup.socket, force)
@@ -84,14 +84,14 @@ class ChangeListener:
         except Exception as error:
             self._lose(error)
 
-    def give_way(self) -> None:
+    def free_connections(self) -> None:
         """
         If claims or jobs could not connect, close the connections that the worker can do without. Polls find jobs too.
         """
         if not self._outages.lacks_connections:
             return
         self._outages.lacks_connections = False
-        self._database.make_room()
+        self._database.free_connections()
         if self._watch is not None and self._watch.connection is not None:
             self.stop_listening()
             self._lose(ConnectionError("its connection is needed for jobs"))
@@ -148,7 +148,7 @@ class ChangeListener:
         """
         Close the connection, and only poll for a while.
         """
-        log.info("pushes cannot wake this worker at present, it looks at intervals: %s", first_line(error))
+        log.info("pushes cannot wake this worker at present, so it polls: %s", first_line(error))
         self._retry_at = self._clock() + RETRY_PAUSE
         self.close()
 

@@ -94,7 +94,7 @@ class Claimer:
 
     def _claim(self, began: float, claim: Claim, load: Load) -> None:
         settings, listener = self._settings, self._listener
-        listener.give_way()
+        listener.free_connections()
         request = self._intake.begin_claim(claim.free, claim.prefetch, best_effort=True, max_jobs=load.jobs_left)
         try:
             with self._outages.asking("claim"):
@@ -112,7 +112,7 @@ class Claimer:
         found = Found(
             len(deliveries),
             took,
-            gated=len([one for one in gated(deliveries) if one.chunk is None]),
+            gated=len([job for job in gated(deliveries) if job.chunk is None]),
             all_may_wait=all(map(attrgetter("may_wait"), deliveries)),
             was_announced=was_announced,
             may_have_more=has_begun_to_listen or self._consumer.finder.lookahead > 0,
@@ -120,7 +120,7 @@ class Claimer:
             is_listening=listener.is_listening,
             poll_max=database_of(self._database.engine.dialect).poll_max,
             jitter=self._environment.random(),
-            round=max(sum(settings.weights.values()), ROUND_OF_KEYS * any(one.fair_key is not None for one in deliveries)),
+            round=max(sum(settings.weights.values()), ROUND_OF_KEYS * any(job.fair_key is not None for job in deliveries)),
         )
         self._policy.observe(self._environment.clock(), claim, found)
 

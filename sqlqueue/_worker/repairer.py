@@ -5,16 +5,15 @@ Recovers missed handovers and folds.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
+from .._consumer.budget import Budget
 from .._consumer.repairs import Repairs
 from .._lifecycle.follow_up import Stall
 
 __all__ = ["REPAIR_EVERY", "Repairer"]
 
 REPAIR_EVERY = 1.0
-MAX_SHARE = 0.1  # of the time, for the search: it reads every order key and limit that is in use
-MAX_PAUSE = 30.0
 
 
 @dataclass(eq=False)
@@ -26,15 +25,18 @@ class Repairer:
     _repairs: Repairs
     _clock: Callable[[], float]
     _wake: Callable[[], object]
-    _sightings: dict[Stall, int] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self._sightings: dict[Stall, int] = {}
+        self._budget = Budget(self._clock)
 
     def run(self) -> float | None:
         """
-        Returns the seconds until the next run, if the search was slow.
+        Returns the seconds until the next run, if the search was slow: it reads every order key and limit that is in use.
         """
         began = self._clock()
         self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in self._repairs.watch()}
-        pause = min((self._clock() - began) / MAX_SHARE, MAX_PAUSE)
+        self._budget.spend("stalls", self._clock() - began)
         if self._repairs.repair([stall for stall, seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]):
             self._wake()
-        return pause if pause > REPAIR_EVERY else None
+        return pause if (pause := self._budget.pause("stalls")) > REPAIR_EVERY else None

@@ -154,7 +154,7 @@ class Settler:
             for held in group
             if (outcome := held.outcome) is not None and (not outcome.committed or held.delivery.has_followers)
         ]
-        results, holders = Results(), gated([one for one, _, _ in settlements])
+        results, holders = Results(), gated([job for job, _, _ in settlements])
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
             if settlements:
@@ -170,7 +170,7 @@ class Settler:
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
         self._batches |= results.batches
         self._reporter.finish(group, results, problem)
-        following = len({one.id for one in holders} | {one.id for one, _, _ in settlements if one.is_chained})
+        following = len({job.id for job in holders} | {job.id for job, _, _ in settlements if job.is_chained})
         has_failures = Status.FAILED in [outcome.status for _, outcome, _ in settlements]
         self._outages.lacks_connections |= True in [outcome.lacked_connection for _, outcome, _ in settlements]
         self._has_freed_jobs |= following > len(results.successors) or results.has_released or (has_failures and results.has_woken)
@@ -181,7 +181,7 @@ class Settler:
         """
         Settle, and take the successors of the gated jobs in the same transaction if those were quick.
         """
-        began = min((one.handovers_began or one.claimed_at for one in holders), default=-math.inf)
+        began = min((job.handovers_began or job.claimed_at for job in holders), default=-math.inf)
         request = self._intake.successor_request(len(holders)) if may_hand_over(self._clock(), began) else None
         results = self._consumer.writer.settle(settlements, worker=self._worker, is_last_try=is_last_try, handover=request)
         for successor in results.successors:

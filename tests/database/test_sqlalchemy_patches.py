@@ -1,5 +1,5 @@
 """
-What the package needs of SQLAlchemy's internals, where no other test shows it at once. See docs/background/architecture.md.
+What the package needs of SQLAlchemy's internals, where no other test shows it at once. See docs/contributing/architecture.md.
 """
 
 import subprocess

@@ -27,9 +27,9 @@ from sqlqueue._arguments.encryption import Keyring
 from sqlqueue._arguments.json_codecs import JSON
 from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
 from sqlqueue._consumer import job_source, lanes, leases, outcome_writer
+from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.finding import fairness, finder, search
-from sqlqueue._consumer.finding.budget import Budget
 from sqlqueue._consumer.finding.fairness import FairLane
 from sqlqueue._consumer.finding.shares import Contender, QueueShares, share_out
 from sqlqueue._consumer.job_source import JobSource

@@ -212,7 +212,7 @@ def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, b
         if reason == "the snapshot ends":
             snapshot.close()
         elif reason == "the key is idle":
-            monkeypatch.setattr(journal, "IDLE", 0)
+            monkeypatch.setattr(journal, "IDLE_SECONDS", 0)
         elif reason == "it is switched off":
             request.getfixturevalue("upgraded")
         else:

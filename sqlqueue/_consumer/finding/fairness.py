@@ -21,11 +21,11 @@ from ..._database import ClaimFilter, by_ready_index, database_of, now
 from ..._database.dialects.claim_filter import key_range
 from ..._database.schema import EARLIEST, Query, Tables, built_once, in_utc
 from ..._jobs.stored_keys import fair_prefix
+from ..budget import FULL_SCAN, REGULAR, Budget
 from ..lanes import Lane
 from ..leases import ClaimedRow
 from ..requests import KeyLoad
 from ..screening import Screening
-from .budget import FULL_SCAN, REGULAR, Budget
 from .known_lanes import LATE_COMMIT
 from .shares import Contender, QueueShares, share_out
 from .steps import Step, Steps

@@ -19,10 +19,10 @@ from ..._database.dialects.claim_filter import SMALL
 from ..._database.queue_database import QueueDatabase
 from ..._unique.freeing import LOCKED_KEY_PAUSE
 from ..admitting import Admitted
+from ..budget import CHEAP_SEARCH, FULL_SCAN, Budget
 from ..lanes import Lane, find_lanes
 from ..requests import MAX_ROWS_PER_STATEMENT, ClaimRequest
 from ..screening import Screening
-from .budget import CHEAP_SEARCH, FULL_SCAN, Budget
 from .fairness import Fairness
 from .known_lanes import MAX_PROBED, KnownLanes
 from .probes import probe_lanes
@@ -112,12 +112,12 @@ class Finder:
         if screening.has_locked_keys and known is not None:
             known.come_back(LOCKED_KEY_PAUSE)
         if plan.request.weights:
-            self._fairness.queues.count(one.queue for one in admitted.deliveries if one.chunk in (None, one.id))
+            self._fairness.queues.count(job.queue for job in admitted.deliveries if job.chunk in (None, job.id))
         for passed, key, mark in () if admitted.surplus else search.passed:
             passed.low_water_marks[key] = mark
-        for one in admitted.surplus:
-            if (fair := self._fairness.contended(Lane(one.delivery.queue, one.delivery.priority))) is not None:
-                fair.rewind(one.row)
+        for job in admitted.surplus:
+            if (fair := self._fairness.contended(Lane(job.delivery.queue, job.delivery.priority))) is not None:
+                fair.rewind(job.row)
         if admitted.surplus and known is not plan.known:
             self.invalidate()  # the search in its transaction took the surplus for leased
 
@@ -212,4 +212,4 @@ def _next_lookahead(admitted: Admitted) -> int:
         return 0
     if admitted.parked_unread > len(admitted.parked):
         return 1  # parking them unread is cheaper
-    return min(2 * sum(len(one.row.payload) <= SMALL for one in admitted.parked), MAX_ROWS_PER_STATEMENT)
+    return min(2 * sum(len(job.row.payload) <= SMALL for job in admitted.parked), MAX_ROWS_PER_STATEMENT)

@@ -15,18 +15,17 @@ from ..._database import after, by_ready_index, now
 from ..._database.expressions import microseconds
 from ..._database.schema import Instant, Query, Tables, built_once, in_utc
 from ..lanes import Lane
+from ..leases import MIN_LEASE
 
 __all__ = ["probe_lanes"]
-
-# Seconds. Beyond lie the dead versions of all rows that were leased within the length of a lease.
-HORIZON = 1.0
 
 
 def probe_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str], starts: Mapping[Lane, datetime]) -> list[Lane] | None:
     """
     `find_lanes` for these lanes, each from a due time on. Returns None if the queues have another lane.
 
-    A lane without a row up to the horizon counts as due there.
+    It reads ahead for the shortest lease, as the dead versions of leased rows lie beyond.
+    A lane without a row until then counts as due then.
     """
     lanes = sorted(starts, key=lambda lane: (lane.queue, lane.priority))
     statement = _probing(tables, tuple(queues), tuple((lane.queue, lane.priority) for lane in lanes))
@@ -44,7 +43,7 @@ def probe_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str]
 
 @built_once
 def _probing(tables: Tables, queues: tuple[str, ...], lanes: tuple[tuple[str, int], ...]) -> Query:
-    jobs, horizon = tables.jobs.c, after(sa.literal(microseconds(HORIZON), sa.BigInteger()))
+    jobs, horizon = tables.jobs.c, after(sa.literal(microseconds(MIN_LEASE), sa.BigInteger()))
 
     def first(column: sa.Column[Any], *conditions: sa.ColumnElement[bool]) -> sa.ScalarSelect[Any]:
         query = sa.select(column).where(*conditions).order_by(jobs.queue, jobs.priority, jobs.available_at)
@@ -61,7 +60,7 @@ def _probing(tables: Tables, queues: tuple[str, ...], lanes: tuple[tuple[str, in
     )
     has_others = sa.or_(*(first(jobs.id, *gap).is_not(None) for gap in gaps))
     # As an `Instant`, PostgreSQL would run each subquery three times, to see whether a datetime can hold the result.
-    return sa.select(now(), horizon, has_others, *(sa.type_coerce(one, sa.DateTime()) for one in firsts))
+    return sa.select(now(), horizon, has_others, *(sa.type_coerce(first, sa.DateTime()) for first in firsts))
 
 
 def _gaps(column: sa.Column[Any], values: Sequence[Any]) -> Iterator[list[sa.ColumnElement[bool]]]:

@@ -16,12 +16,12 @@ import sqlalchemy as sa
 
 from ..._database import ClaimFilter
 from ..._database.dialects.claim_filter import SMALL
+from ..budget import CHEAP_CLAIM, Budget
 from ..chunking import fill_filters
 from ..lanes import Lane
 from ..leases import ClaimedRow
 from ..requests import MAX_ROWS_PER_STATEMENT, ClaimRequest, KeyLoad
 from ..screening import Candidate, Screening
-from .budget import CHEAP_CLAIM, Budget
 from .fairness import Fairness
 from .known_lanes import KnownLanes
 from .shares import share_out
@@ -86,7 +86,7 @@ class Search:
         candidates = self._candidates
         if self._key_turns:
             turn = {id: number for number, id in enumerate(self._key_turns)}
-            candidates = [one for _, _, one in sorted((one.precedence, turn.get(one.id, len(turn)), one) for one in candidates)]
+            candidates = [job for _, _, job in sorted((job.precedence, turn.get(job.id, len(turn)), job) for job in candidates)]
         else:
             candidates = sorted(candidates)
         if not self._request.weights:
@@ -113,19 +113,15 @@ class Search:
         candidates, limit, queues = self._candidates, self._request.limit, {lane.queue for lane in lanes}
         contenders = self._fairness.queues.contenders(self._request.weights)
         while queues and (start := len(candidates)) < self._wanted:
-            taken = Counter(one.delivery.queue for one in candidates)
-            left = [one._replace(load=one.load + taken[one.name]) for one in contenders if one.name in queues]
+            taken = Counter(job.delivery.queue for job in candidates)
+            left = [queue._replace(load=queue.load + taken[queue.name]) for queue in contenders if queue.name in queues]
             turns = share_out((limit if start < limit else self._wanted) - start, left)
-            found: Counter[str] = Counter()
+            self._queue_turns += turns
             for queue, count in Counter(turns).items():
                 before = len(candidates)
                 yield from self._by_precedence(known, [lane for lane in lanes if lane.queue == queue], min(before + count, self._wanted))
-                found[queue] = len(candidates) - before
-                if found[queue] < count:
+                if len(candidates) - before < count:
                     queues.remove(queue)
-            for queue in turns:
-                found[queue] -= 1
-                self._queue_turns += [queue] * (found[queue] >= 0)
 
     def _from_lane(self, known: KnownLanes, lane: Lane, total: int) -> Steps[bool]:
         """

@@ -26,11 +26,11 @@ def share_out(count: int, contenders: Sequence[Contender]) -> list[str]:
     """
 
     def rank(index: int, load: float) -> tuple[bool, float, int, float]:
-        one = contenders[index]
-        excess = load + 1 - one.even_share
-        return (True, excess / one.weight, index, load) if excess > 0 else (False, load, index, load)
+        contender = contenders[index]
+        excess = load + 1 - contender.even_share
+        return (True, excess / contender.weight, index, load) if excess > 0 else (False, load, index, load)
 
-    heap = sorted(rank(index, one.load) for index, one in enumerate(contenders))
+    heap = sorted(rank(index, contender.load) for index, contender in enumerate(contenders))
     chosen = []
     for _ in range(count if heap else 0):
         *_, index, load = heap[0]

@@ -16,6 +16,7 @@ from enum import Enum, auto
 from typing import NamedTuple, TypeAlias
 
 __all__ = [
+    "ERROR_PAUSE",
     "MAX_GATED_PREFETCH",
     "MAX_WAIT",
     "REACHED_MAX_JOBS",
@@ -46,7 +47,6 @@ POLL_GROWTH, NOTIFIED_POLL_GROWTH = 0.025, 0.5  # later intervals, as a part of 
 MAX_NOTIFIED_POLL = 3.0
 NOTIFIED_BACKOFF = 0.5  # while pushes notify, polls back off as if no job had come for so many seconds
 WAKEUP_DELAY_GROWTH, MAX_WAKEUP_DELAY = 0.05, 0.05  # likewise, after a wakeup for nothing
-SEARCH_EVERY = 0.02  # claims of announced jobs pass over other lanes, and over jobs with keys
 BUSY_AFTER = 0.25  # seconds without an empty claim after which pushes need not notify this worker
 ERROR_PAUSE = 0.5
 RECHECK_BUSY, RECHECK_FREE = 0.1, 1.0  # the longest sleep without and with free slots, for changes that send no wakeup
@@ -130,7 +130,7 @@ class Claim:
 class Wait:
     until: float
     wake_at: int = -1
-    """Or until so few jobs are left. Never if it is negative."""
+    """Or until `busy` has dropped to this number. Never if it is negative."""
     for_pushes: bool = False
 
 
@@ -238,7 +238,8 @@ class ClaimPolicy:
     def observe(self, now: float, claim: Claim, found: Found) -> None:
         self._busy_since = min(self._busy_since, now) if found.jobs else math.inf
         self._listening_since = min(self._listening_since, now) if found.is_listening else math.inf
-        self._search_by = min(self._search_by, now + SEARCH_EVERY) if found.was_announced else math.inf
+        # Claims of announced jobs pass over other lanes and over jobs with keys, so they do not put off the next poll.
+        self._search_by = min(self._search_by, now + MIN_POLL) if found.was_announced else math.inf
         self._window = max(self._concurrency, found.jobs) + MIN_SAMPLES  # in a large claim, a few jobs wait long for the GIL
         if found.jobs:
             self._last_found, self._is_gated = now, 2 * found.gated > found.jobs
