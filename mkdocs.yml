@@ -109,4 +109,6 @@ nav:
       - background/guarantees.md
       - background/claiming.md
       - background/benchmarks.md
-      - background/architecture.md
+  - Contributors:
+      - contributing/architecture.md
+      - contributing/claims.md
