@@ -98,7 +98,7 @@ def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: C
     if wanted.after is not None:
         due, id = wanted.after
         # A row that was read as the earliest timestamp may have an earlier one, or none at all.
-        after = None if in_utc(due) == EARLIEST else (database.stored_moment(due) if isinstance(due, datetime) else due, id)
+        after = None if in_utc(due) == EARLIEST else (database.stored_timestamp(due) if isinstance(due, datetime) else due, id)
         wanted = replace(wanted, after=after)
     reach = microseconds(lease.seconds * (1 + database.lease_grace))
     values = {"token": lease.token, "worker": lease.worker, "lease": microseconds(lease.seconds), "reach": reach}

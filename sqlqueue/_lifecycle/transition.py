@@ -97,12 +97,12 @@ class Transition:
         """
         staying: set[int] = set()
         for group in in_groups(endings):
-            keys = self._free_keys([one for one in group if one.has_key])
+            keys = self._free_keys([ending for ending in group if ending.has_key])
             staying |= set() if ignore_locked_keys else keys.locked
-            leaving, links = self._read_links([one for one in group if one.id not in staying])
+            leaving, links = self._read_links([ending for ending in group if ending.id not in staying])
             if not leaving:
                 continue
-            failed = [one for one in leaving if one.status is Status.FAILED]
+            failed = [ending for ending in leaving if ending.status is Status.FAILED]
             copy_to_failed(self.connection, self.tables, failed, keys.until_started)
             if following := failure_jobs(self.connection, self.tables, self.registry, failed):
                 enqueue(self.connection, self.tables, [(job, None) for job in following])
@@ -124,7 +124,7 @@ class Transition:
         deleted: set[int] = set()
         for token, ids in by_token.items():
             deleted.update(database_of(self.connection.dialect).complete(self.connection, self.tables, token, sorted(ids)))
-        entangled = {one.id: one for one in gated(deliveries) + [one for one in deliveries if one.batch is not None]}
+        entangled = {job.id: job for job in gated(deliveries) + [job for job in deliveries if job.batch is not None]}
         self._account_for([Ending.of(delivery, DONE) for id, delivery in entangled.items() if id in deleted], {})
         return deleted
 
@@ -144,30 +144,34 @@ class Transition:
         """
         Returns the endings, as failures where the rest of a chain cannot be read, and the next links by job id.
         """
-        continuing = {one.id for one in endings if one.is_chained and one.status in (Status.DONE, Status.DISCARDED)}
+        continuing = {ending.id for ending in endings if ending.is_chained and ending.status in (Status.DONE, Status.DISCARDED)}
         if not continuing:
             return endings, {}
         links = read_chains(self.connection, self.tables, continuing, self.place)
         damaged = continuing - links.keys()
-        return [one._replace(status=Status.FAILED, failure=DAMAGED_CHAIN) if one.id in damaged else one for one in endings], links
+        return [
+            ending._replace(status=Status.FAILED, failure=DAMAGED_CHAIN) if ending.id in damaged else ending for ending in endings
+        ], links
 
     def _account_for(self, removed: Sequence[Ending], links: Mapping[int, Workflow]) -> None:
         if links:
-            enqueue(self.connection, self.tables, [(links[one.id], one.batch) for one in removed if one.id in links])
+            enqueue(self.connection, self.tables, [(links[ending.id], ending.batch) for ending in removed if ending.id in links])
         # On SQLite a damaged job can have anything in `batch_id`.
-        if members := [(one.batch, one) for one in removed if isinstance(one.batch, int)]:
+        if members := [(ending.batch, ending) for ending in removed if isinstance(ending.batch, int)]:
             # The next link of a chain is still the same member.
-            count_endings(self.connection, self.tables, Counter((batch, one.status) for batch, one in members if one.id not in links))
+            count_endings(
+                self.connection, self.tables, Counter((batch, ending.status) for batch, ending in members if ending.id not in links)
+            )
             self._batches.update(batch for batch, _ in members)
-        for one in removed:
-            if one.delivery is None:
-                self.admission.removed(one)
-        for delivery in gated([one.delivery for one in removed if one.delivery is not None]):
+        for ending in removed:
+            if ending.delivery is None:
+                self.admission.removed(ending)
+        for delivery in gated([ending.delivery for ending in removed if ending.delivery is not None]):
             self.admission.settled(delivery, stays=False)
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
-        return free_keys(self.connection, self.tables, [one.id for one in endings])
+        return free_keys(self.connection, self.tables, [ending.id for ending in endings])
 
     def _delete(self, endings: Sequence[Ending]) -> None:
         statement = database_of(self.connection.dialect).delete_by_key(self.tables.jobs)
-        self.connection.execute(statement, {"ids": sorted(one.id for one in endings)})
+        self.connection.execute(statement, {"ids": sorted(ending.id for ending in endings)})

@@ -289,7 +289,7 @@ def test_a_job_that_cannot_ask_the_database_is_released(queue: Queue, engine: En
     def fail(*arguments: object, **options: object) -> Any:
         raise DBAPIError("", {}, next(iter(conflicts(engine).values()))())
 
-    for module, name in ((concurrency, "acquire_slot"), (rate_limit, "take_permits"), (exceptions, "closed_for")):
+    for module, name in ((concurrency, "Limits"), (rate_limit, "take_permits"), (exceptions, "closed_for")):
         monkeypatch.setattr(module, name, fail)
     for number, middleware in enumerate([WithoutOverlapping(release_after=1), RateLimited(1, per=1), ThrottlesExceptions(1, per=1)]):
         register(queue, lambda context: None, f"job-{number}", middleware=[middleware])
@@ -432,7 +432,7 @@ def test_threads_that_ask_at_once_get_their_permits_together(queue: Queue, monke
     groups: list[int] = []
     begun, go_on = threading.Event(), threading.Event()
 
-    def counted(connection: Any, tables: Any, key: str, count: int, rate: Rate) -> list[Permit]:
+    def counted(connection: Any, tables: Any, key: str, count: int, rate: Rate, watch: object) -> list[Permit]:
         groups.append(count)
         begun.set()
         assert go_on.wait(PATIENCE)
@@ -460,7 +460,7 @@ def test_threads_that_ask_at_once_get_their_permits_together(queue: Queue, monke
 
 
 def test_a_permit_that_comes_too_late_is_not_used(queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rate_limit, "take_permits", lambda connection, tables, key, count, rate: [Permit(True, -1.0)] * count)
+    monkeypatch.setattr(rate_limit, "take_permits", lambda connection, tables, key, count, rate, watch: [Permit(True, -1.0)] * count)
     context = context_with(store_of(queue))
     ran: list[int] = []
     with pytest.raises(Release):

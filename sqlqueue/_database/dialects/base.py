@@ -306,7 +306,7 @@ class Database(ABC):
         """
         return ""
 
-    def stored_moment(self, timestamp: datetime) -> Any:
+    def stored_timestamp(self, timestamp: datetime) -> Any:
         """
         An aware datetime as the driver stores it in a column.
         """

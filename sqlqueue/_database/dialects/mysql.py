@@ -222,7 +222,7 @@ class MySQL(Database):
             f" AND available_at BETWEEN %s AND UTC_TIMESTAMP(6) AND queue = %s AND priority = %s{not_among(skip)}"
             " ORDER BY available_at, id LIMIT %s FOR UPDATE SKIP LOCKED)"
         )
-        values = tuple(value for key, first, count in shares for value in (key, key, self.stored_moment(first), *lane, count))
+        values = tuple(value for key, first, count in shares for value in (key, key, self.stored_timestamp(first), *lane, count))
         return connection.exec_driver_sql(" UNION ALL ".join([branch] * len(shares)), values).all()
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:

@@ -169,7 +169,7 @@ class PostgreSQL(Database):
         """
         return f"/* {time.monotonic() // 5:.0f} */ "
 
-    def stored_moment(self, timestamp: datetime) -> Any:
+    def stored_timestamp(self, timestamp: datetime) -> Any:
         return timestamp
 
     def storable(self, connection: sa.Connection, text: str) -> str:

@@ -185,7 +185,7 @@ class SQLite(Database):
         )
         rows: list[Any] = []
         for group in in_groups(shares, 20):  # few different statements, which stay prepared
-            values = tuple(value for key, first, count in group for value in (key, self.stored_moment(first), *lane, count))
+            values = tuple(value for key, first, count in group for value in (key, self.stored_timestamp(first), *lane, count))
             rows += connection.exec_driver_sql(" UNION ALL ".join([branch] * len(group)), values)
         return rows
 

@@ -124,7 +124,7 @@ class World:
         patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
         patch.setattr(faults, "RESOURCE_BACKOFF", Fixed(BACKOFF))
         patch.setattr("random.random", Random(self.random.random()).random)
-        patch.setattr(snapshots, "BUSY", 1)
+        patch.setattr(snapshots, "BUSY_USES", 1)
         patch.setattr(type(database_of(self.tables.dialect)), "oldest_snapshot", lambda *arguments: self._oldest_snapshot())
         if self.notifications.are_sent:
             kind = type(database_of(self.tables.dialect))
