@@ -44,7 +44,7 @@ class Admission:
         self._locked = locked
         self._watch = watch
         self._gates: dict[str, Gate] = {}
-        """Those that the transaction needs, in the order of `GATES`."""
+        """Those that the transaction has needed so far."""
         self._left: set[Key] = set()
         self._settled: set[tuple[int, str]] = set()
         self._rows_exist = True
@@ -53,8 +53,7 @@ class Admission:
 
     def _gate(self, kind: str) -> Gate:
         if kind not in self._gates:
-            gates = self._gates | {kind: GATES[kind](self._connection, self._tables, self._watch)}
-            self._gates = {kind: gates[kind] for kind in GATES if kind in gates}
+            self._gates[kind] = GATES[kind](self._connection, self._tables, self._watch)
         return self._gates[kind]
 
     def settled(self, delivery: Delivery, *, stays: bool) -> None:
@@ -99,10 +98,10 @@ class Admission:
 
     def park_if_blocked(self, delivery: Delivery) -> bool:
         """
-        Park a claimed job if any gate blocks it.
+        Park a claimed job at the first of its gates that blocks it.
         """
-        for gate in self._gates.values():
-            if gate.blocks(delivery):
+        for kind in dict(keys_of(delivery)):
+            if self._gates[kind].blocks(delivery):
                 if delivery.reclaimed_from is not None:
                     self._abandoned.append(delivery.id)
                 return True

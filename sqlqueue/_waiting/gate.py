@@ -99,7 +99,7 @@ class Gate(ABC):
     @abstractmethod
     def blocks(self, delivery: Delivery) -> bool:
         """
-        Whether a claimed job has to wait. Then it is added to `blocked`.
+        Whether a claimed job with a key of this kind has to wait. Then it is added to `blocked`.
         """
 
     def admit(self, delivery: Delivery) -> None:  # noqa: B027 (a gate may have nothing to write)

@@ -153,9 +153,7 @@ class Turns(Gate):
                 yield state
 
     def blocks(self, delivery: Delivery) -> bool:
-        if delivery.ordered_by is None:
-            return False
-        turn = self._turns[delivery.ordered_by]
+        turn = self._turns[str(delivery.ordered_by)]
         if turn.holder == delivery.id and not turn.is_cancelled:
             turn.needs_wakeup, turn.is_taken = False, True
             return False

@@ -30,7 +30,6 @@ from .steps import Step, Steps
 __all__ = ["Search"]
 
 MAX_STATEMENTS_PER_LANE = 20  # a lane full of jobs that must not run does not keep a claim from the other lanes
-KEY_CHECK = "key check"
 
 
 @dataclass(eq=False)
@@ -57,8 +56,7 @@ class Search:
         """Low-water marks to raise once the transaction is committed."""
         self._candidates = self._screening.candidates
         self._wanted = self._request.limit + self._request.prefetch + self.lookahead
-        self._key_turns: list[int] = []
-        """The ids of the rows that fair keys have got, in the order of their turns."""
+        self._took_turns = False
         self._queue_turns: list[str] = []
 
     def steps(self) -> Steps[None]:
@@ -83,12 +81,7 @@ class Search:
         """
         The candidates in the order in which they should start.
         """
-        candidates = self._candidates
-        if self._key_turns:
-            turn = {id: number for number, id in enumerate(self._key_turns)}
-            candidates = [job for _, _, job in sorted((job.precedence, turn.get(job.id, len(turn)), job) for job in candidates)]
-        else:
-            candidates = sorted(candidates)
+        candidates = sorted(self._candidates, key=attrgetter("precedence") if self._took_turns else None)  # the sort is stable
         if not self._request.weights:
             return candidates
         lines = {queue: deque(line) for queue, line in itertools.groupby(candidates, attrgetter("delivery.queue"))}
@@ -158,15 +151,18 @@ class Search:
             fair.search(self._connection, lane, is_eager=is_eager)
         else:
             # Under an old snapshot the check for keys passes over all finished jobs that had one.
-            checks = is_eager or not self._budget.pause(KEY_CHECK, free=CHEAP_CLAIM)
+            check = "key check", lane.queue, lane.priority
+            checks = is_eager or not self._budget.pause(check, free=CHEAP_CLAIM)
             yield (step := Step(lane, wanted if checks else replace(wanted, asks_for_keys=False), may_meet_keys=True))
-            if checks:
-                self._budget.spend(KEY_CHECK, step.took)
+            if checks and step.rows:  # without a row the server skips it
+                self._budget.spend(check, step.took)
             if not step.is_refused:
                 return step
             fair = self._fairness.of(lane)
+        start, self._took_turns = len(self._candidates), True
         in_turn = yield from fair.take(self._connection, lane, wanted, self._key_load, self._screening)
-        self._key_turns += in_turn
+        position = {id: number for number, id in enumerate(in_turn)}
+        self._candidates[start:] = [job for _, job in sorted((position[job.id], job) for job in self._candidates[start:])]
         step = Step(lane, replace(wanted, limit=wanted.limit - len(in_turn)))
         if step.wanted.limit:
             yield step
