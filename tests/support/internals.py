@@ -96,6 +96,7 @@ from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
 from sqlqueue._unique.taking import UNTIL_STARTED
 from sqlqueue._waiting import journal, snapshots
+from sqlqueue._waiting.gates import GATES
 from sqlqueue._waiting.limits import Limits
 from sqlqueue._worker import Summary, change_listener, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
@@ -132,6 +133,7 @@ from sqlqueue.relay._narrowing import send_narrowing
 __all__ = [
     "DEFAULT_ATTEMPTS",
     "DONE",
+    "GATES",
     "GROUP",
     "INNODB",
     "JSON",

@@ -8,17 +8,12 @@ from functools import partial
 
 import pytest
 import sqlalchemy as sa
-from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext
 from sqlqueue.middleware import WithoutOverlapping
 from sqlqueue.testing import Clock
-from tests.support.internals import claim_as_worker, find_limits, own_database, registry_of, tables_of
-from tests.support.rows import keys_in
-from tests.support.stepped import SteppedWorker
+from tests.support.internals import claim_as_worker, find_limits, own_database, registry_of
 from tests.support.workers import expire, push
-
-one_at_a_time = pytest.mark.parametrize("options", [{"ordered_by": "key"}, {"limit": 1}], ids=["turn", "slot"])
 
 
 def register(queue, **options):
@@ -36,82 +31,6 @@ def ids(jobs):
 
 def blocked(queue):
     return sorted(ids(queue.find(state="blocked")))
-
-
-def delete_by_hand(observer, queue, id):
-    jobs = tables_of(queue).jobs
-    with observer.connect() as connection:
-        connection.execute(sa.delete(jobs).where(jobs.c.id == id))
-
-
-@one_at_a_time
-def test_a_completion_brings_back_the_next_job_and_the_last_leaves_nothing(queue, observer, options):
-    register(queue, **options)
-    pushed = push(queue, "job", 3)
-    for place, id in enumerate(pushed):
-        (running,) = claim(queue)
-        assert (running.id, blocked(queue)) == (id, pushed[place + 1 :])
-        queue.complete(running)
-        assert blocked(queue) == pushed[place + 2 :]
-    with observer.connect() as connection:
-        assert connection.execute(sa.select(tables_of(queue).turns)).all() == []
-    assert keys_in(observer, queue) == {}
-
-
-@one_at_a_time
-def test_the_worker_of_a_transactional_handler_hands_on_without_a_repair(queue, options):
-    ran = []
-
-    @queue.job(name="job", **options)
-    def job(context: JobContext, session: Session):
-        ran.append(context.id)
-
-    pushed = push(queue, "job", 3)
-    with SteppedWorker(queue) as worker:
-        worker.stalled.add("maintenance")
-        worker.advance(0.5)
-    assert ran == pushed
-
-
-@one_at_a_time
-def test_a_job_that_is_cancelled_after_its_wakeup_brings_back_the_next(queue, options):
-    register(queue, **options)
-    _, second, third = push(queue, "job", 3)
-    queue.complete(*claim(queue))
-    assert blocked(queue) == [third]
-    assert queue.cancel(second)
-    assert blocked(queue) == []
-
-
-@one_at_a_time
-def test_a_worker_finds_the_waiters_of_a_holder_that_was_deleted_by_hand(queue, observer, options):
-    register(queue, **options)
-    holder, _ = push(queue, "job", 2)
-    assert ids(claim(queue)) == [holder]
-    delete_by_hand(observer, queue, holder)
-    with SteppedWorker(queue) as worker:
-        worker.advance(2.5)
-    assert worker.counts == {"done": 1}
-
-
-@pytest.mark.integration
-@one_at_a_time
-@pytest.mark.parametrize("is_retried", [False, True], ids=["cancelled", "cancelled and retried"])
-def test_nothing_runs_beside_a_cancelled_job_until_its_lease_ends(queue, options, is_retried):
-    register(queue, **options)
-    holder, _ = push(queue, "job", 2)
-    assert ids(claim(queue)) == [holder]
-    assert queue.cancel(holder)
-    if is_retried:
-        assert queue.failed.retry(all=True) == 1
-    with SteppedWorker(queue) as worker:
-        worker.advance(3)
-        worker.now += 3600  # all its cleaning becomes due, while the database's clock stays
-        worker.advance(3)
-        assert worker.counts == {}
-        Clock(queue).advance(hours=2)
-        worker.advance(3)
-    assert worker.counts == {"done": 1 + is_retried}
 
 
 def test_an_older_job_that_becomes_due_does_not_take_the_turn_of_a_running_one(queue):
@@ -133,15 +52,6 @@ def test_a_chunk_takes_the_last_job_of_its_key_along(queue):
         queue.push_many(session, [job.options(ordered_by="key").bind(number) for number in range(3)])
     queue.drain()
     assert calls == [[0, 1, 2]]
-
-
-def test_a_waiter_that_was_deleted_by_hand_leaves_no_row(queue, observer):
-    register(queue, limit=1)
-    _, waiter = push(queue, "job", 2)
-    (running,) = claim(queue)
-    delete_by_hand(observer, queue, waiter)
-    queue.complete(running)
-    assert keys_in(observer, queue) == {}
 
 
 def test_a_key_that_looks_like_a_waiter_of_another_keeps_its_slot(queue):

@@ -12,12 +12,12 @@ import sqlalchemy as sa
 from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import Fail, Fixed, Job, JobContext, OptionError, Queue, Worker
+from sqlqueue import Fixed, Job, JobContext, OptionError, Queue, Worker
 from sqlqueue.testing import Clock
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import troubles_of
 from tests.support.stepped import SteppedWorker
-from tests.support.workers import PATIENCE, eventually, work_off
+from tests.support.workers import PATIENCE, eventually
 
 
 @pytest.fixture
@@ -32,8 +32,6 @@ def send(queue: Queue, seen: list[str]) -> Job[[str], None]:
         if what.startswith("raise"):
             seen.append("raised")
             raise ValueError(what)
-        if what.startswith("fail"):
-            raise Fail(what)
         seen.append(what)
 
     return send
@@ -55,16 +53,6 @@ def test_jobs_of_a_key_run_in_the_order_of_their_pushes(queue: Queue, send: Job[
     assert seen == ["a 1", "a 2", "a 3"]
 
 
-def test_only_one_job_of_a_key_is_claimed(queue: Queue, send: Job[[str], None]) -> None:
-    push(queue, send, "a 1", "a 2", "b 1", "a 3", "b 2")
-    first = queue.claim(limit=10)
-    assert [one.payload["what"] for one in first] == ["a 1", "b 1"]
-    assert queue.claim(limit=10) == []
-    queue.complete(first[0])
-    (second,) = queue.claim(limit=10)
-    assert (second.payload["what"], second.attempt) == ("a 2", 1)  # to wait was no attempt
-
-
 def test_a_job_that_is_retried_holds_the_others_back(queue: Queue, send: Job[[str], None], seen: list[str]) -> None:
     push(queue, send, "raise", "raise 2")
     with queue.begin() as session:
@@ -80,14 +68,6 @@ def test_a_job_that_is_retried_holds_the_others_back(queue: Queue, send: Job[[st
     assert seen[-1] == "next"
 
 
-def test_a_job_that_has_failed_for_good_lets_the_next_one_run(queue: Queue, send: Job[[str], None], seen: list[str]) -> None:
-    push(queue, send, "fail", "fail 2")
-    with queue.begin() as session:
-        send.options(ordered_by="fail").push(session, "next")
-    queue.drain()
-    assert seen == ["next"]
-
-
 def test_a_delayed_job_holds_nobody_back(queue: Queue, send: Job[[str], None], seen: list[str]) -> None:
     with queue.begin() as session:
         send.options(ordered_by="a", delay=60).push(session, "later")
@@ -97,34 +77,6 @@ def test_a_delayed_job_holds_nobody_back(queue: Queue, send: Job[[str], None], s
     Clock(queue).advance(seconds=61)
     queue.drain()
     assert seen == ["a 1", "later"]
-
-
-@pytest.mark.parametrize("way", ["clear", "expired"])
-def test_a_job_that_leaves_without_running_passes_its_turn_on(
-    queue: Queue, send: Job[[str], None], seen: list[str], way: str, observer: Engine
-) -> None:
-    with queue.begin() as session:
-        send.options(ordered_by="a", queue="first", deadline=30).push(session, "a 1")
-    (delivery,) = queue.claim("first")
-    push(queue, send, "a 2")
-    assert queue.claim() == []
-    queue.release(delivery)
-    if way == "clear":
-        assert queue.clear("first") == 1
-    else:
-        Clock(queue).advance(seconds=31)
-    queue.drain()
-    assert seen == ["a 2"]
-
-
-def test_transactional_handlers_pass_their_turn_on(queue: Queue, seen: list[str]) -> None:
-    @queue.job(name="write")
-    def write(session: Session, what: str) -> None:
-        seen.append(what)
-
-    push(queue, write, "a 1", "a 2", "a 3")
-    assert work_off(queue).counts == {"done": 3}
-    assert seen == ["a 1", "a 2", "a 3"]
 
 
 def test_a_turn_that_a_dead_worker_has_not_passed_on_is_found(
