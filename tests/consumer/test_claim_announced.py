@@ -7,6 +7,8 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
 from typing import Any, Protocol, cast
 
 import pytest
@@ -17,6 +19,7 @@ from sqlqueue import Delivery, Queue
 from tests.support.internals import (
     ClaimRequest,
     consumer_of,
+    find_limits,
     has_v3,
     listen,
     own_database,
@@ -90,6 +93,19 @@ def test_what_is_not_easily_taken_is_left_exactly_as_it_was(queue: Queue, observ
     easy = put(observer, queue)
     assert ids_of(take(queue, watch)) == easy
     assert {id: row for id, row in jobs_in(observer, queue).items() if id not in easy} == before
+
+
+@pytest.mark.parametrize("reason", ["fair keys", "weights", "a limit", "chunks"])
+def test_jobs_that_need_a_whole_claim_are_left_to_it(queue: Queue, observer: Engine, watch: Watch, reason: str) -> None:
+    queue.job(name="job", limit=1 if reason == "a limit" else None)(lambda: None)
+    push(queue, "job", 2, **({"fair_by": "a"} if reason == "fair keys" else {}))
+    options: dict[str, Any] = {"weights": {"weights": {"default": 1}}, "chunks": {"chunk_sizes": {"job": 10}}}.get(reason, {})
+    request = ClaimRequest(("default",), 2, 60.0, "worker", find_limits=partial(find_limits, registry_of(queue)), **options)
+    claim_announced, before = partial(consumer_of(queue).source.claim_announced, watch.connection, LANE), jobs_in(observer, queue)
+    assert claim_announced(request) == []
+    assert jobs_in(observer, queue) == before
+    # Without a backlog, no job has to wait for the turn of another.
+    assert len(claim_announced(replace(request, limit=3))) == (2 if reason in ("fair keys", "weights") else 0)
 
 
 def test_a_damaged_payload_is_left_to_the_next_claim_and_what_came_beside_it_runs(queue: Queue, observer: Engine, watch: Watch) -> None:

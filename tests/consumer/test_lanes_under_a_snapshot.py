@@ -147,14 +147,15 @@ def test_a_slow_network_does_not_put_off_complete_searches(queue, observer):
     clock = ManualClock(queue)
 
     def poll():
-        clock.now += 20
+        clock.now += 1  # less than the longest pause
         return [one.id for one in claim_as_worker(queue, (), 10, 600.0, "worker", best_effort=True)]
 
     with slow_statements(queue, clock, 0.1, "priority"):
         for _ in range(4):
             poll()
-        job = put(observer, queue, due_in=-86400)
-        assert poll() + poll() == job
+        for _ in range(3):
+            job = put(observer, queue, due_in=-86400)
+            assert poll() + poll() == job
 
 
 @pytest.mark.databases("sqlite")
