@@ -145,9 +145,11 @@ def test_probes_that_were_slow_once_are_tried_again(queue, poller):
 def test_a_slow_network_does_not_put_off_complete_searches(queue, observer):
     put(observer, queue, due_in=3600)
     clock = ManualClock(queue)
+    # Less than the longest pause, where a complete search takes as many round trips as a probe.
+    interval = 1 if observer.dialect.name == "postgresql" else 20
 
     def poll():
-        clock.now += 1  # less than the longest pause
+        clock.now += interval
         return [one.id for one in claim_as_worker(queue, (), 10, 600.0, "worker", best_effort=True)]
 
     with slow_statements(queue, clock, 0.1, "priority"):

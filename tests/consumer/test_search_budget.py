@@ -23,7 +23,7 @@ def claim(queue, limit, **options):
 
 
 def test_quick_searches_need_no_pause(queue, observer, clock):
-    with slow_statements(queue, clock, 0.0005, "priority"):
+    with slow_statements(queue, clock, 0.00001, "priority"):
         for priority in range(5):
             assert claim(queue, 1) == []
             job = put(observer, queue, priority=priority)

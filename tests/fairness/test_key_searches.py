@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 
+from sqlqueue.testing import Clock
 from tests.support.clocks import ManualClock, slow_statements
 from tests.support.internals import claim_as_worker, consumer_of, own_database
 from tests.support.rows import listening, statements_of
@@ -26,10 +27,12 @@ def push(queue):
     job = queue.job(name="job")(lambda who, number: None)
 
     def push(backlogs, **options):
-        """The key "-" stands for none."""
-        with queue.begin() as session:
-            for who, count in backlogs.items():
-                keyed = job.options(fair_by=None if who == "-" else who, **options)
+        """The key "-" stands for none. Each key has waited longer than the next."""
+        for position, (who, count) in enumerate(backlogs.items()):
+            if position:
+                Clock(queue).advance(seconds=1)
+            keyed = job.options(fair_by=None if who == "-" else who, **options)
+            with queue.begin() as session:
                 queue.push_many(session, [keyed.bind(who, number) for number in range(count)])
 
     return push

@@ -138,7 +138,10 @@ class ForwardedLine(Line):
         super().assert_nothing_is_left()
 
 
-@pytest.mark.parametrize("variant", VARIANTS)
+# `WithoutOverlapping` sends the statements of `limit`, so only the nightly run needs it on every database.
+@pytest.mark.parametrize(
+    "variant", [pytest.param(name, marks=pytest.mark.any_database) if name == "WithoutOverlapping" else name for name in VARIANTS]
+)
 class Contract:
     def test_blocked_jobs_are_parked_without_using_an_attempt_and_come_back_one_by_one(self, queue, observer, line):
         pushed = line.push(3)
