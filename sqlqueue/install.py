@@ -73,7 +73,7 @@ def apply_steps(engine: sa.Engine, tables: Tables) -> tuple[int, bool, list[Defe
     """
     Returns what `migrate` returns, whether the tables are new, and what it has repaired.
     """
-    prefix, schema = _names(tables)[0], schema_of(engine, tables.jobs)
+    prefix, schema = tables.prefix, schema_of(engine, tables.jobs)
     with exclusive_transaction(engine, prefix, schema) as connection:
         op = operations.Operations(MigrationContext.configure(connection, opts={"target_metadata": tables.metadata}))
         before, is_new = migrations.recorded_version(connection, prefix, schema) or 0, table_version(connection, tables) is None
@@ -141,14 +141,14 @@ def _tables(given: Queue | Tables) -> Tables:
     tables, source = parts_of(given).database.tables, parts_of(given).database.source
     if not isinstance(source, sa.Engine) or (schema := schema_of(source, tables.jobs)) == tables.jobs.schema:
         return tables
-    return build_tables(sa.MetaData(naming_convention=tables.metadata.naming_convention), prefix=_names(tables)[0], schema=schema)
+    return build_tables(sa.MetaData(naming_convention=tables.metadata.naming_convention), prefix=tables.prefix, schema=schema)
 
 
 def _names(tables: Tables) -> tuple[str, str | None]:
     """
     Return the prefix and the schema that the queue was given.
     """
-    return tables.jobs.name.removesuffix("jobs"), tables.jobs.schema
+    return tables.prefix, tables.jobs.schema
 
 
 # --- with Alembic

@@ -93,7 +93,7 @@ def _begin(connection: sa.Connection, tables: Tables, source: str) -> None:
 
 def _finish(connection: sa.Connection, tables: Tables, controls: Sequence[sa.RowMapping], last_ids: Mapping[sa.Table, int]) -> None:
     _insert(connection, tables.controls, controls)
-    names = tables.jobs.name.removesuffix("jobs"), connection.schema_for_object(tables.jobs)
+    names = tables.prefix, connection.schema_for_object(tables.jobs)
     restore_rows(connection, *names)
     drop_journal(connection.execute, *names)
     for table, id in last_ids.items():

@@ -8,7 +8,7 @@ MariaDB: under a `mariadb+pymysql://` URL SQLAlchemy does not look at the varian
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import lru_cache, partial, wraps
@@ -173,6 +173,7 @@ class Tables:
     """
 
     metadata: sa.MetaData
+    prefix: str
     jobs: sa.Table
     failed: sa.Table
     keys: sa.Table
@@ -260,64 +261,31 @@ def build_tables(metadata: sa.MetaData | None, *, prefix: str = "sqlqueue_", sch
             raise OptionError("schema must not be empty: leave it out for the database's default")
     if metadata is None:
         metadata = sa.MetaData()
-    ready, ordered, fair = f"{prefix}jobs_ready", f"{prefix}jobs_ordered", f"{prefix}jobs_fair"
-    jobs = _table(
-        metadata,
-        f"{prefix}jobs",
-        schema,
-        _job_columns(),
-        [(ready, READY_COLUMNS), (ordered, ("ordered_by", "id")), (fair, ("fair_key", "available_at", "id"))],
-        sqlite_autoincrement=True,
-    )
-    controls = _table(metadata, f"{prefix}controls", schema, _control_columns(), [])
-    complete_create_all(jobs, controls)
-    return Tables(
+    table = partial(_table, metadata, prefix, schema)
+    tables = Tables(
         metadata=metadata,
-        jobs=jobs,
-        failed=_table(
-            metadata,
-            f"{prefix}failed_jobs",
-            schema,
-            _failed_columns(),
-            [
-                (f"{prefix}failed_jobs_failed_at", ("failed_at",)),
-                (f"{prefix}failed_jobs_queue", ("queue", "failed_at")),
-                (f"{prefix}failed_jobs_batch", ("batch_id",)),
-            ],
+        prefix=prefix,
+        jobs=table("jobs", _job_columns(), ready=READY_COLUMNS, ordered=["ordered_by", "id"], fair=["fair_key", "available_at", "id"]),
+        controls=table("controls", _control_columns()),
+        failed=table("failed_jobs", _failed_columns(), failed_at=["failed_at"], queue=["queue", "failed_at"], batch=["batch_id"]),
+        keys=table("keys", _key_columns(), expires_at=["expires_at"]),
+        workers=table("workers", _worker_columns()),
+        turns=table("turns", _turn_columns()),
+        batches=table("batches", _batch_columns(), batch=["batch_id"]),
+        batch_changes=table("batch_changes", _batch_change_columns(), batch=["batch_id"]),
+        schedules=table("schedules", _schedule_columns()),
+        history=table("history", _history_columns(), ended_at=["ended_at"]),
+        finished=table(
+            "finished_jobs", _finished_columns(), finished_at=["finished_at", "id"], expires_at=["expires_at"], batch=["batch_id", "id"]
         ),
-        keys=_table(metadata, f"{prefix}keys", schema, _key_columns(), [(f"{prefix}keys_expires_at", ("expires_at",))]),
-        workers=_table(metadata, f"{prefix}workers", schema, _worker_columns(), []),
-        controls=controls,
-        turns=_table(metadata, f"{prefix}turns", schema, _turn_columns(), []),
-        batches=_table(metadata, f"{prefix}batches", schema, _batch_columns(), [(f"{prefix}batches_batch", ("batch_id",))]),
-        batch_changes=_table(
-            metadata, f"{prefix}batch_changes", schema, _batch_change_columns(), [(f"{prefix}batch_changes_batch", ("batch_id",))]
-        ),
-        schedules=_table(metadata, f"{prefix}schedules", schema, _schedule_columns(), []),
-        history=_table(metadata, f"{prefix}history", schema, _history_columns(), [(f"{prefix}history_ended_at", ("ended_at",))]),
-        finished=_table(
-            metadata,
-            f"{prefix}finished_jobs",
-            schema,
-            _finished_columns(),
-            [
-                (f"{prefix}finished_jobs_finished_at", ("finished_at", "id")),
-                (f"{prefix}finished_jobs_expires_at", ("expires_at",)),
-                (f"{prefix}finished_jobs_batch", ("batch_id", "id")),
-            ],
-        ),
-        job_stats=_table(metadata, f"{prefix}job_stats", schema, _job_stats_columns(), [(f"{prefix}job_stats_ended_at", ("ended_at",))]),
-        stored_schedules=_table(
-            metadata,
-            f"{prefix}stored_schedules",
-            schema,
-            _stored_schedule_columns(),
-            [(f"{prefix}stored_schedules_due", ("available_at",))],
-        ),
-        ready_index=ready,
-        ordered_index=ordered,
-        fair_index=fair,
+        job_stats=table("job_stats", _job_stats_columns(), ended_at=["ended_at"]),
+        stored_schedules=table("stored_schedules", _stored_schedule_columns(), due=["available_at"]),
+        ready_index=f"{prefix}jobs_ready",
+        ordered_index=f"{prefix}jobs_ordered",
+        fair_index=f"{prefix}jobs_fair",
     )
+    complete_create_all(tables.jobs, tables.controls)
+    return tables
 
 
 # Ready jobs of one lane (queue, priority) are one range of this index, in the order in which they are due.
@@ -330,21 +298,22 @@ def _check_name(option: str, value: str, length: int) -> None:
 
 
 def _table(
-    metadata: sa.MetaData,
-    name: str,
-    schema: str | None,
-    columns: list[sa.Column[Any]],
-    indexes: list[tuple[str, tuple[str, ...]]],
-    **options: Any,
+    metadata: sa.MetaData, prefix: str, schema: str | None, name: str, columns: list[sa.Column[Any]], /, **indexes: Sequence[str]
 ) -> sa.Table:
-    known = metadata.tables.get(name if schema is None else f"{schema}.{name}")
+    """
+    Args:
+        indexes: the columns of each index, by what follows the table's name in its own.
+    """
+    known = metadata.tables.get(prefix + name if schema is None else f"{schema}.{prefix}{name}")
     if known is not None:  # a second queue over the same metadata shares the tables
         return known
+    options: dict[str, Any] = {"sqlite_autoincrement": True} if name == "jobs" else {}  # failed and finished jobs keep their ids
     # Error messages hold any character, whatever the database's own default is.
     for database in INNODB:
         options |= {f"{database}_engine": "InnoDB", f"{database}_charset": "utf8mb4", f"{database}_collate": "utf8mb4_bin"}
-    table = sa.Table(name, metadata, *columns, schema=schema, **options)
-    for index_name, index_columns in indexes:
+    table = sa.Table(prefix + name, metadata, *columns, schema=schema, **options)
+    for suffix, index_columns in indexes.items():
+        index_name = f"{table.name}_{suffix}"
         # PostgreSQL and SQLite can leave rows out of an index. So jobs without a batch or a key have no entry there.
         rare = table.c[index_columns[0]] if table.c[index_columns[0]].nullable else None
         partial: dict[str, Any] = {} if rare is None else dict.fromkeys(("postgresql_where", "sqlite_where"), rare.is_not(None))
@@ -379,9 +348,13 @@ def _fair_key() -> sa.Column[Any]:
     return sa.Column("fair_key", _ascii(FAIR_KEY_LENGTH).with_variant(sa.String(FAIR_KEY_LENGTH, collation="C"), "postgresql"))
 
 
-def _described_job() -> list[sa.Column[Any]]:
+def _counts(*names: str) -> list[sa.Column[Any]]:
+    return [sa.Column(name, sa.Integer(), nullable=False) for name in names]
+
+
+def _common_columns() -> list[sa.Column[Any]]:
     """
-    The columns that describe a job. Both tables of jobs have them.
+    The columns that follow the id in all three tables of jobs.
     """
     return [
         sa.Column("queue", _ascii(QUEUE_LENGTH), nullable=False),
@@ -391,6 +364,15 @@ def _described_job() -> list[sa.Column[Any]]:
         sa.Column("ordered_by", _ascii(NAME_LENGTH)),
         sa.Column("attempts", sa.Integer(), nullable=False),
         sa.Column("max_attempts", sa.Integer(), nullable=False),
+    ]
+
+
+def _described_job() -> list[sa.Column[Any]]:
+    """
+    The columns that queued and failed jobs share, so that a job can move between the two tables.
+    """
+    return [
+        *_common_columns(),
         sa.Column("unique_key", _ascii(NAME_LENGTH)),
         sa.Column("due_at", _instant(), nullable=False),
         sa.Column("deadline", _instant()),
@@ -435,13 +417,7 @@ def _failed_columns() -> list[sa.Column[Any]]:
 def _finished_columns() -> list[sa.Column[Any]]:
     return [
         sa.Column("id", _id(), primary_key=True, autoincrement=False),
-        sa.Column("queue", _ascii(QUEUE_LENGTH), nullable=False),
-        sa.Column("name", _ascii(NAME_LENGTH), nullable=False),
-        sa.Column("payload", _text(), nullable=False),
-        sa.Column("priority", sa.Integer(), nullable=False),
-        sa.Column("ordered_by", _ascii(NAME_LENGTH)),
-        sa.Column("attempts", sa.Integer(), nullable=False),
-        sa.Column("max_attempts", sa.Integer(), nullable=False),
+        *_common_columns(),
         sa.Column("headers", _text()),
         sa.Column("batch_id", sa.BigInteger()),
         sa.Column("state", _ascii(16), nullable=False),
@@ -465,9 +441,7 @@ def _job_stats_columns() -> list[sa.Column[Any]]:
         sa.Column("ended_at", _instant(), nullable=False),
         sa.Column("queue", _ascii(QUEUE_LENGTH), nullable=False),
         sa.Column("name", _ascii(NAME_LENGTH), nullable=False),
-        sa.Column("done", sa.Integer(), nullable=False),
-        sa.Column("failed", sa.Integer(), nullable=False),
-        sa.Column("retried", sa.Integer(), nullable=False),
+        *_counts("done", "failed", "retried"),
         sa.Column("run_times", _text(), nullable=False),
         sa.Column("wait_times", _text(), nullable=False),
     ]
@@ -551,9 +525,7 @@ def _history_columns() -> list[sa.Column[Any]]:
         sa.Column("id", _id(), primary_key=True, autoincrement=True),
         sa.Column("ended_at", _instant(), nullable=False),
         sa.Column("queue", _ascii(QUEUE_LENGTH), nullable=False),
-        sa.Column("done", sa.Integer(), nullable=False),
-        sa.Column("failed", sa.Integer(), nullable=False),
-        sa.Column("retried", sa.Integer(), nullable=False),
+        *_counts("done", "failed", "retried"),
     ]
 
 
@@ -561,10 +533,7 @@ def _batch_columns() -> list[sa.Column[Any]]:
     return [
         sa.Column("id", _id(), primary_key=True, autoincrement=True),
         sa.Column("name", sa.String(NAME_LENGTH), nullable=False),
-        sa.Column("total", sa.Integer(), nullable=False),
-        sa.Column("pending", sa.Integer(), nullable=False),
-        sa.Column("failed", sa.Integer(), nullable=False),
-        sa.Column("skipped", sa.Integer(), nullable=False),
+        *_counts("total", "pending", "failed", "skipped"),
         sa.Column("stop_on_failure", sa.Boolean(), nullable=False),
         sa.Column("on_success", _text()),
         sa.Column("on_failure", _text()),
@@ -583,8 +552,5 @@ def _batch_change_columns() -> list[sa.Column[Any]]:
     return [
         sa.Column("id", _id(), primary_key=True, autoincrement=True),
         sa.Column("batch_id", sa.BigInteger(), nullable=False),
-        sa.Column("total", sa.Integer(), nullable=False),
-        sa.Column("pending", sa.Integer(), nullable=False),
-        sa.Column("failed", sa.Integer(), nullable=False),
-        sa.Column("skipped", sa.Integer(), nullable=False),
+        *_counts("total", "pending", "failed", "skipped"),
     ]

@@ -33,13 +33,12 @@ def repair_tables(op: Any, tables: Tables, schema: str | None, version: int, def
     """
     if not defects:
         return
-    prefix = tables.jobs.name.removesuffix("jobs")
-    op = operations_for(op, prefix, schema, start=version, end=VERSION)
+    op = operations_for(op, tables.prefix, schema, start=version, end=VERSION)
     columns = [defect.table.c[defect.name] for defect in defects if defect.kind == "column"]
     for column in (column for column in columns if not column.nullable):
         raise UnusableDatabase(f"the column {column.table.name}.{column.name} is missing, and needs values: restore it from a backup")
     if any(defect.kind == "table" for defect in defects):
-        v2.upgrade(op, prefix, schema)
+        v2.upgrade(op, tables.prefix, schema)
         columns += (tables.finished.c[name] for name in JOB_COLUMNS_SINCE_V3 if version >= 3)
 
     def add_columns() -> None:

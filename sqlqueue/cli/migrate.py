@@ -87,18 +87,17 @@ def run_migration(*, sql: bool, dialect: str | None) -> None:
         return
     queue = open_queue(may_create=True)
     engine, tables = parts_of(queue).database.engine, parts_of(queue).database.tables
-    prefix = tables.jobs.name.removesuffix("jobs")
     if sql:
         with engine.connect() as connection:
             found = table_version(connection, tables)
             defects = find_defects(connection, tables, found)
-            triggers = render_triggers(connection, prefix, connection.schema_for_object(tables.jobs))
+            triggers = render_triggers(connection, tables.prefix, connection.schema_for_object(tables.jobs))
         click.echo(
             render_script(queue, engine.dialect.name, after=found or 0, unversioned=found == 0, defects=defects) + triggers, nl=False
         )
         return
     with engine.connect() as connection:
-        lacks_triggers = unprotected_tables(connection, prefix, connection.schema_for_object(tables.jobs))
+        lacks_triggers = unprotected_tables(connection, tables.prefix, connection.schema_for_object(tables.jobs))
     before, is_new, repaired = apply_steps(engine, tables)
     for defect in repaired:
         click.echo(f"repaired: {defect}")

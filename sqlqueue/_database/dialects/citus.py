@@ -39,7 +39,7 @@ def find_unsafe_commits(connection: sa.Connection, tables: Tables) -> tuple[str,
     """
     Jobs run, but are not atomic with writes to a data node.
     """
-    layout = find_layout(connection, tables.jobs.name.removesuffix("jobs"), connection.schema_for_object(tables.jobs))
+    layout = find_layout(connection, tables.prefix, connection.schema_for_object(tables.jobs))
     if layout is None or not layout.has_data_nodes:
         return None
     if not layout.is_coordinator:
@@ -59,8 +59,7 @@ def find_missing_identity(connection: sa.Connection, tables: Tables) -> tuple[st
     """
     Also without data nodes, as the triggers fire all the same.
     """
-    prefix = tables.jobs.name.removesuffix("jobs")
-    layout = find_layout(connection, prefix, connection.schema_for_object(tables.jobs))
+    layout = find_layout(connection, tables.prefix, connection.schema_for_object(tables.jobs))
     if layout is None or not (layout.is_protected and layout.lacks_identity):
         return None
-    return f"{prefix}{NAME} has no replica identity: in a publication, such as one for all tables, it makes every push fail", MIGRATE
+    return f"{tables.prefix}{NAME} has no replica identity: in a publication, such as one for all tables, it makes every push fail", MIGRATE
