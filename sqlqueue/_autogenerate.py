@@ -46,13 +46,12 @@ def leave_tables(context: AutogenContext, upgrade: UpgradeOps) -> Any:
     Remove the changes that Alembic has found in the queue's tables. Tables that it has created itself are left to it.
     """
     from alembic.util import PriorityDispatchResult
-    from sqlalchemy import MetaData
 
     from ._database.schema import build_tables
     from .migrations import _citus, find_version
 
     assert context.connection is not None
-    names = [*(table.name for table in build_tables(MetaData(), prefix="").all), _citus.NAME]
+    names = [*(table.name for table in build_tables(None, prefix="").all), _citus.NAME]
     left = set()
     for op in list(upgrade.ops):
         table, schema = getattr(op, "table_name", ""), getattr(op, "schema", None)

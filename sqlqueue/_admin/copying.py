@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from .._database import database_of
 from .._database.controls import RESTART, list_controls, set_control
-from .._database.id_counters import highest, highest_references, last_id, raise_last_id
+from .._database.id_counters import highest, highest_references, last_id
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import existing_columns, has_v3, require_v2, require_v3
@@ -97,7 +97,7 @@ def _finish(connection: sa.Connection, tables: Tables, controls: Sequence[sa.Row
     restore_rows(connection, *names)
     drop_journal(connection.execute, *names)
     for table, id in last_ids.items():
-        raise_last_id(connection, table, id)
+        database_of(connection.dialect).raise_id_counter(connection, table, id, last_id(connection, table))
     highest = max(last_ids[tables.batches], _last_ids(connection, tables)[tables.batches])
     if highest > last_id(connection, tables.batches):  # SQLite has no counter for batches
         set_control(connection, tables, LAST_BATCH_ID, str(highest))

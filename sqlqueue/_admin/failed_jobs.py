@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import Any, TypedDict, Unpack
 
 from .._database import in_groups
 from .._database.connections.reporting import reporting
@@ -22,9 +22,6 @@ from ..errors import OptionError
 from . import failed_queries as driver
 from .failed_queries import FailedGroup, FailedJob
 from .search import MAX_ID, JobFilter
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 __all__ = ["FailedFilters", "FailedJobs"]
 

@@ -73,9 +73,6 @@ class FailedGroup:
     last_failed_at: datetime
 
 
-_SUMMARY = tuple(FailedJob.__dataclass_fields__)
-
-
 def list_failed(connection: sa.Connection, tables: Tables, where: Conditions, *, limit: int) -> list[FailedJob]:
     """
     The newest first.
@@ -132,7 +129,7 @@ def cancelled_among(connection: sa.Connection, tables: Tables, ids: Sequence[int
 
 @built_once
 def _reading(tables: Tables) -> Query:
-    return sa.select(*(tables.failed.c[name] for name in _SUMMARY))
+    return sa.select(*(tables.failed.c[name] for name in FailedJob.__dataclass_fields__))
 
 
 def _failed_job(row: sa.Row[Any]) -> FailedJob:

@@ -8,7 +8,7 @@ import asyncio
 import builtins
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import Any, TypedDict, Unpack
 
 from ..errors import OptionError
 from .records import JobRecord
@@ -16,9 +16,6 @@ from .reports import Reports
 from .search import JobFilter
 from .search_terms import argument_terms
 from .states import FINISHED, check_state
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 __all__ = ["FinishedFilters", "FinishedJobs"]
 

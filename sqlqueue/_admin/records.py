@@ -29,6 +29,7 @@ from .states import FINISHED, is_kept, state_of
 
 __all__ = ["JobRecord", "job_tables", "read_job", "record_of", "select_records", "start_of", "visible_arguments"]
 
+SHOWN_AS_STORED = ("id", "state", "priority", "attempts", "max_attempts", "created_at", "due_at", "expires_at", "deadline")
 WAIT_MARKS = ("limit:", "overlap:", "wait:")
 """While a job waits, `reserved_by` may say what for instead of naming a worker."""
 
@@ -129,13 +130,7 @@ def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
     """
     Describe a row of `select_records`. Damaged rows are described as far as they can be read.
     """
-    same: dict[str, Any] = {
-        name: row.get(name)
-        for name in (
-            *("id", "state", "priority", "attempts", "max_attempts", "created_at", "due_at", "expires_at", "deadline"),
-            *("ordered_by", "reason"),
-        )
-    }
+    same: dict[str, Any] = {name: row.get(name) for name in SHOWN_AS_STORED}
     errors, available_at = read_errors(row.get("errors")), row.get("available_at")
     final_error = ": ".join(str(part) for part in (row.get("error_class"), row.get("error_message")) if part)
     last_error = None if row.get("last_error") == RETRIED else row.get("last_error")
@@ -150,11 +145,13 @@ def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
         started_at=start_of(row),
         finished_at=row.get("finished_at") or row.get("failed_at"),
         fair_by=fair_key_in(row.get("fair_key")),
+        ordered_by=row.get("ordered_by"),
         batch=row["batch_id"],
         worker=worker,
         progress=_progress(row.get("progress")),
         errors=errors,
         last_error=final_error or last_error or (errors[-1].error if errors else None),
+        reason=row.get("reason"),
         headers=_headers(row["headers"]),
         followed_by=_following(row.get("chain")),
     )

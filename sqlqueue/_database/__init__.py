@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from .connections.connecting import SLOW_CONNECT
 from .connections.engines import consumer_engine, producer_engine
-from .dialects.base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, ListenerLost, in_groups, schema_of, table_name, text
+from .dialects.base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, in_groups, schema_of, table_name
 from .dialects.claim_filter import ClaimFilter
 from .dialects.failover import failover_during, follow_failovers
 from .dialects.mysql import by_fair_index, by_ordered_index, by_primary_key, by_ready_index, joined_by_id
@@ -31,7 +31,6 @@ __all__ = [
     "Database",
     "ErrorKind",
     "Listener",
-    "ListenerLost",
     "after",
     "before",
     "by_fair_index",
@@ -64,7 +63,6 @@ __all__ = [
     "rows_as_json",
     "schema_of",
     "table_name",
-    "text",
     "wake_row_of",
     "wake_sleepers",
     "wake_workers",

@@ -13,7 +13,7 @@ from .dialects.urls import database_of
 from .schema import Tables
 from .versions import has_v2
 
-__all__ = ["find_low_counters", "highest", "highest_references", "last_id", "raise_last_id"]
+__all__ = ["find_low_counters", "highest", "highest_references", "last_id"]
 
 
 def last_id(connection: sa.Connection, table: sa.Table) -> int:
@@ -54,10 +54,3 @@ def highest(connection: sa.Connection, column: sa.Column[Any]) -> int:
     # For max(), PostgreSQL may read a whole index.
     value = connection.scalar(sa.select(column).where(column.is_not(None)).order_by(column.desc()).limit(1))
     return value if isinstance(value, int) else 0  # on SQLite a damaged row can hold anything
-
-
-def raise_last_id(connection: sa.Connection, table: sa.Table, id: int) -> None:
-    """
-    Let new rows have higher ids than this one and than all that the table has had.
-    """
-    database_of(connection.dialect).raise_id_counter(connection, table, id, last_id(connection, table))

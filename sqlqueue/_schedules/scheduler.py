@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 import sqlalchemy as sa
 
-from .._database import ErrorKind, database_of, first_line, kind_of
+from .._database import MAX_IDS_PER_STATEMENT, ErrorKind, database_of, first_line, kind_of
 from .._database.queue_database import QueueDatabase
 from .._producer.pusher import Pusher
 from .._telemetry.logs import LOG_AGAIN_AFTER, log
@@ -22,7 +22,7 @@ from .declared import DeclaredSchedules
 from .declared_rows import LIVE, announce, declare, find_conflicts, fire_declared, lock_row, read_clock, set_seen, write_notes
 from .firing import RETRY_AFTER, log_error, log_skips, log_wait
 from .planning import Skip, is_waiting, plan
-from .stored_rows import GROUP_SIZE, clock_and_first_due, due_names, fire_due, record_error, record_wait
+from .stored_rows import clock_and_first_due, due_names, fire_due, record_error, record_wait
 from .values import Schedule
 
 __all__ = ["Scheduler"]
@@ -91,7 +91,7 @@ class Scheduler:
         self._clock_offset, present = clock.timestamp() - self._clock(), moment or clock
         self._started = self._started or present
         if first_due is not None and first_due <= present:
-            while self._fire_stored(present) == GROUP_SIZE and not (stop and stop.is_set()):
+            while self._fire_stored(present) == MAX_IDS_PER_STATEMENT and not (stop and stop.is_set()):
                 pass
 
     def run_stored_once(self) -> None:
@@ -99,7 +99,7 @@ class Scheduler:
         In place of `run`, for `drain()`: push each stored schedule that is due once, however late it is.
         """
         present, first_due = self._database.read(lambda connection: clock_and_first_due(connection, self._tables))
-        while first_due is not None and first_due <= present and self._fire_stored(present) == GROUP_SIZE:
+        while first_due is not None and first_due <= present and self._fire_stored(present) == MAX_IDS_PER_STATEMENT:
             pass
 
     def withdraw(self, moment: datetime | None = None) -> None:

@@ -16,7 +16,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, first_line, now
+from .._database import MAX_IDS_PER_STATEMENT, database_of, first_line, now
 from .._database.schema import FAR, Query, Tables, built_once
 from .._database.versions import has_v2
 from .._jobs.job import BoundJob
@@ -32,7 +32,6 @@ from .rules import in_words, read_rule
 from .values import Schedule, ScheduleInfo, describe_work
 
 __all__ = [
-    "GROUP_SIZE",
     "clock_and_first_due",
     "due_names",
     "encode",
@@ -48,7 +47,6 @@ __all__ = [
     "store",
 ]
 
-GROUP_SIZE = 500
 RETRY_AFTER_LOCK = timedelta(seconds=0.5)  # at the workers' next poll
 MAX_BYTES = 256 * 1024
 TRACE_HEADERS = ("traceparent", "tracestate", "sentry-trace")
@@ -185,7 +183,7 @@ def scheduled_jobs(connection: sa.Connection, tables: Tables) -> dict[str, str]:
     The names of the jobs that stored schedules push, each with one of these schedules.
     """
     columns, found = tables.stored_schedules.c, dict[str, str]()
-    query = sa.select(columns.name, columns.payload).order_by(columns.name).execution_options(yield_per=GROUP_SIZE)
+    query = sa.select(columns.name, columns.payload).order_by(columns.name).execution_options(yield_per=MAX_IDS_PER_STATEMENT)
     for name, payload in connection.execute(query) if has_v2(connection, tables) else ():
         with suppress(ArgumentError):  # a damaged schedule reports itself when it is due
             for job in jobs_in(unpack(payload)):
@@ -214,7 +212,7 @@ def due_names(connection: sa.Connection, tables: Tables, moment: datetime) -> Se
     """
     columns = tables.stored_schedules.c
     query = sa.select(columns.name).where(columns.available_at <= moment)
-    return connection.scalars(query.order_by(columns.available_at).limit(GROUP_SIZE)).all()
+    return connection.scalars(query.order_by(columns.available_at).limit(MAX_IDS_PER_STATEMENT)).all()
 
 
 def fire_due(
@@ -238,7 +236,7 @@ def fire_due(
     pushing = columns["name", "payload", "unique_options", "overlap", "last_job_id", "last_is_batch"]
     timing = columns["rule", "next_at", "paused", "catch_up", "available_at", "error"]
     query = sa.select(*pushing, *timing).where(columns.available_at <= moment)
-    query = database.lock_by_key(query, table) if only else database.lock(query.order_by(columns.available_at).limit(GROUP_SIZE))
+    query = database.lock_by_key(query, table) if only else database.lock(query.order_by(columns.available_at).limit(MAX_IDS_PER_STATEMENT))
     firings, errors = [], {}
     for row in connection.execute(query, {"ids": list(only)} if only else {}).all():
         name, payload, unique, overlap, last_id, is_batch, rule, due, paused, catch_up, *_ = row

@@ -11,7 +11,7 @@ import re
 import sys
 import tomllib
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from types import ModuleType
@@ -37,6 +37,7 @@ __all__ = [
     "WrongUsage",
     "configure",
     "find_queue",
+    "load_jobs",
     "main",
     "open_queue",
     "open_whole_queue",
@@ -251,6 +252,14 @@ def find_queue(*, needs_app: bool = False) -> Queue:
     if names := dict.fromkeys(context.obj["shard"]):
         return narrowed(queue, names) if len(names) > 1 else queue.shard(*names)
     return queue
+
+
+def load_jobs(queue: Queue, modules: Iterable[str] = ()) -> None:
+    """
+    Import the queue's modules and these, and check their jobs.
+    """
+    with user_code("imports"):
+        parts_of(queue).registry.load(modules)
 
 
 def setting(name: str) -> tuple[str, str] | None:

@@ -30,7 +30,7 @@ from .._schedules.stored_rows import scheduled_jobs
 from .._worker.startup import check_engines
 from .._worker.worker import Worker, check_jobs
 from ..errors import SqlQueueError
-from .app import main, open_queue, setting, takes_database, user_code
+from .app import load_jobs, main, open_queue, setting, takes_database
 from .output import add_to_total, plural, printable
 
 __all__ = ["doctor"]
@@ -139,8 +139,7 @@ def _examine_connections(queue: Queue) -> Iterator[Finding]:
     limits = parts_of(queue).database.read(lambda connection: database_of(connection.dialect).connection_limits(connection))
     if not workers or not limits:
         return
-    with user_code("imports"):
-        registry.load()
+    load_jobs(queue)
     need = 0
     for worker in workers:
         is_transactional = setting("app") is None or any(job.signature.session_type for job in registry.jobs(worker.queues))
@@ -174,8 +173,7 @@ def _examine_jobs(queue: Queue, at: datetime) -> Iterator[Finding]:
     if left:
         what = f"{plural(len(left), 'job')} of dead workers wait for another one"
         yield what, "start a worker that takes their queues: sqlqueue jobs list --state abandoned"
-    with user_code("imports"):
-        parts_of(queue).registry.load()
+    load_jobs(queue)
     if setting("app") is not None:
         names = {job.name for job in queue.find(limit=COUNTED_TO)}
         for name in sorted(name for name in names if not parts_of(queue).registry.knows(name)):
@@ -213,11 +211,9 @@ def _examine_schemas(queue: Queue) -> Iterator[Finding]:
 
 def _examine_start(queue: Queue) -> Iterator[Finding]:
     """
-    Make the checks of the application with which a worker starts.
+    Make the checks of the application with which a worker starts. Its jobs are loaded by now.
     """
     parts = parts_of(queue)
-    with user_code("imports"):
-        parts.registry.load()
     if threads_are_greenlets():
         yield Note(*GEVENT_LIMITS)
     try:

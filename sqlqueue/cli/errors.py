@@ -26,8 +26,6 @@ class Failure(click.ClickException):
     One line that says why the command has failed. The program exits 1.
     """
 
-    exit_code = 1
-
     def __init__(self, message: str) -> None:
         super().__init__(printable(PASSWORD.sub(r"\1:***@", " ".join(message.split()))))
 

@@ -19,7 +19,7 @@ from .._jobs.failure import Reason
 from ..errors import ArgumentError
 from ._types import QUEUE, TIMESTAMP, choice
 from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, with_options
-from .job_options import JOB_ID, LIMIT, arguments_of, change_each, takes_arguments, takes_json
+from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
 from .output import (
     add_to_total,
     cut,
@@ -121,6 +121,7 @@ def show(id: int, with_arguments: bool) -> None:
     job = open_queue().failed.get(id)
     if job is None:
         raise Failure(f"there is no failed job {id}")
+    arguments = open_queue(needs_app=True).arguments(id) if with_arguments else None
     rows = {
         "id": job.id,
         "name": job.name,
@@ -135,7 +136,7 @@ def show(id: int, with_arguments: bool) -> None:
         "deadline": format_time(job.deadline),
         "unique key": job.unique_key,
         "headers": job.headers,
-        "arguments": json.dumps(arguments_of(id), ensure_ascii=False) if with_arguments else _describe_arguments(job.payload),
+        "arguments": json.dumps(arguments, ensure_ascii=False) if with_arguments else _describe_arguments(job.payload),
         "error": job.error_class,
     }
     message = (job.error_message or "").rstrip()

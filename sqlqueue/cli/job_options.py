@@ -8,12 +8,11 @@ from collections.abc import Callable, Sequence
 
 import click
 
-from .._arguments.json_codecs import JSON
 from ..errors import LockTimeout
-from .app import Decorator, Failure, open_queue
+from .app import Decorator, Failure
 from .output import plural
 
-__all__ = ["JOB_ID", "LIMIT", "arguments_of", "change_each", "takes_arguments", "takes_json"]
+__all__ = ["JOB_ID", "LIMIT", "change_each", "takes_arguments", "takes_json"]
 
 
 JOB_ID = click.IntRange(1, 2**63 - 1)
@@ -40,7 +39,3 @@ def change_each(ids: Sequence[int], change: Callable[[int], int], done: str, pro
         click.echo(f"{plural(count, 'job')} {done}")
     if missing or locked:
         raise Failure("; ".join([*([f"{problem} {', '.join(map(str, missing))}"] if missing else []), *locked]))
-
-
-def arguments_of(id: int) -> dict[str, JSON] | None:
-    return open_queue(needs_app=True).arguments(id)

@@ -24,7 +24,7 @@ from .._arguments.serialization import from_json
 from .._queue import Queue, parts_of
 from ..errors import ArgumentError, UnknownJob
 from ._types import DURATION, QUEUE, TIMESTAMP, choice
-from .app import Failure, WrongUsage, main, open_queue, takes_database, user_code
+from .app import Failure, WrongUsage, load_jobs, main, open_queue, takes_database, user_code
 from .controls import clear, pause, restart, resume
 from .failed import failed
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
@@ -55,8 +55,7 @@ def push(name: str, arguments: str, **options: Any) -> None:
     except ArgumentError:
         raise WrongUsage(f"""the arguments must be a JSON object, as in '{{"order_id": 7}}'{_syntax_error(arguments)}""") from None
     queue = open_queue(shards="one")
-    with user_code("imports"):
-        parts_of(queue).registry.load()
+    load_jobs(queue)
     try:
         parts_of(queue).registry.find(name).signature.decode(payload)
     except UnknownJob:

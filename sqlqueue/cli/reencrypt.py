@@ -10,7 +10,7 @@ from itertools import islice
 
 from .._admin import reencryption
 from .._queue import parts_of
-from .app import Failure, WrongUsage, main, open_queue, takes_app, user_code
+from .app import Failure, WrongUsage, load_jobs, main, open_queue, takes_app
 from .job_options import takes_json
 from .output import add_to_total, plural, print_json, print_lines
 from .shards import on_all_shards
@@ -30,9 +30,8 @@ def reencrypt(as_json: bool) -> None:
 
     Workers may go on running. Give all processes the new first key before. Exits 1 if a value cannot be decrypted.
     """
-    parts = parts_of(open_queue(needs_app=True))
-    with user_code("imports"):
-        parts.registry.load()
+    load_jobs(queue := open_queue(needs_app=True))
+    parts = parts_of(queue)
     if not parts.registry.keyring:
         raise WrongUsage("the Queue of your application has no encryption_keys")
     report = reencryption.reencrypt(parts.database, parts.registry)

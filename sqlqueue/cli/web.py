@@ -9,8 +9,8 @@ from contextlib import suppress
 
 import click
 
-from .._queue import Queue, parts_of
-from .app import Failure, WrongUsage, main, open_whole_queue, takes_database, user_code
+from .._queue import Queue
+from .app import Failure, WrongUsage, load_jobs, main, open_whole_queue, takes_database
 
 __all__ = ["demo", "web"]
 
@@ -34,8 +34,7 @@ def web(host: str, port: int, read_only: bool) -> None:
         why = "others could change the queue at this address"
         raise WrongUsage(f"{why}: add --read-only, or use dashboard(queue, authorize=…) in your application")
     queue = open_whole_queue()
-    with user_code("imports"):
-        parts_of(queue).registry.load()
+    load_jobs(queue)
     _serve(queue, host, port, read_only=read_only)
 
 

@@ -31,7 +31,7 @@ from .._worker.group.reporter import Reporter
 from .._worker.worker import settings_of
 from ..events import Event
 from ._types import DURATION, MEBIBYTES, Parsed, choice
-from .app import Failure, Program, WrongUsage, main, open_whole_queue, split_list, takes_app, tell, user_code
+from .app import Failure, Program, WrongUsage, load_jobs, main, open_whole_queue, split_list, takes_app, tell
 from .logs import log_to_stderr, use_json
 
 __all__ = ["work"]
@@ -193,8 +193,7 @@ class _Application:
 
                 survive_cleaning()
         queue = open_whole_queue(needs_app=True, may_create=True)  # the application may create it later
-        with user_code("imports"):
-            parts_of(queue).registry.load(self.imports)
+        load_jobs(queue, self.imports)
         return queue
 
     def worker(self, queue: Queue, options: dict[str, Any]) -> Worker:

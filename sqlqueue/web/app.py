@@ -7,7 +7,7 @@ from __future__ import annotations
 import inspect
 import re
 import secrets
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from hmac import compare_digest
 from pathlib import Path
@@ -76,9 +76,9 @@ def dashboard(queue: Queue, *, authorize: Authorize | None = None, read_only: bo
     if authorize is None and not read_only:
         raise OptionError("dashboard(queue) needs authorize=…, a function that says who may use it, or read_only=True")
     site = _Site(queue, authorize, read_only)
-    routes: list[Route | Mount] = [Route(path, site.show(page)) for path, page in pages.PAGES.items()]
-    routes += [Route(path, site.change(partial(_change_one, change)), methods=["POST"]) for path, change in changes.CHANGES.items()]
-    routes += [Route(path, site.change(_change_many), methods=["POST"]) for path in ("/jobs/change", "/failed/change")]
+    routes: list[Route | Mount] = [Route(path, partial(site.show, page)) for path, page in pages.PAGES.items()]
+    routes += [Route(path, partial(site.change, partial(_change_one, one)), methods=["POST"]) for path, one in changes.CHANGES.items()]
+    routes += [Route(path, partial(site.change, _change_many), methods=["POST"]) for path in ("/jobs/change", "/failed/change")]
     routes.append(Mount("/static", StaticFiles(directory=HERE / "static")))
     return Starlette(routes=[*routes, Mount("/shards/{shard}", routes=routes)], middleware=[Middleware(_limit_paths)])
 
@@ -93,17 +93,13 @@ class _Site:
         self._templates.globals |= {"version": __version__, "bulk_actions": ACTIONS}
         self._cache = Cache()
 
-    def show(self, page: Page) -> Callable[[Request], Awaitable[Response]]:
+    async def show(self, page: Page, request: Request) -> Response:
         """
         Answer a request for a page.
         """
-
-        async def answer(request: Request) -> Response:
-            if await self._user(request) is None:
-                return PlainTextResponse("you may not see this page", 403, HEADERS)
-            return await run_in_threadpool(self._show, page, request)
-
-        return answer
+        if await self._user(request) is None:
+            return PlainTextResponse("you may not see this page", 403, HEADERS)
+        return await run_in_threadpool(self._show, page, request)
 
     def _view(self, request: Request, parameters: Mapping[str, str]) -> View:
         if (shard := request.path_params.get("shard")) not in (None, *self._queue.shards):
@@ -151,25 +147,21 @@ class _Site:
             response.delete_cookie(NOTE, path=f"{root}/")
         return response
 
-    def change(self, change: Callable[[View, Form, str], Rendering | str]) -> Callable[[Request], Awaitable[Response]]:
+    async def change(self, change: Callable[[View, Form, str], Rendering | str], request: Request) -> Response:
         """
         Answer a form: change something and go back to the page with a note, or show the next step.
         """
-
-        async def answer(request: Request) -> Response:
-            if (user := await self._user(request)) is None or self._read_only:
-                return PlainTextResponse("you may not change this queue", 403, HEADERS)
-            body = bytearray()
-            async for part in request.stream():
-                body += part
-                if len(body) > LARGEST_FORM:
-                    return PlainTextResponse("this form is too large", 413, HEADERS)
-            form = parse_qs(body.decode("utf-8", "replace"))
-            if (refusal := _refusal(request, form.get("token", [""])[0])) is not None:
-                return PlainTextResponse(refusal, 403, HEADERS)
-            return await run_in_threadpool(self._change, change, request, form, user)
-
-        return answer
+        if (user := await self._user(request)) is None or self._read_only:
+            return PlainTextResponse("you may not change this queue", 403, HEADERS)
+        body = bytearray()
+        async for part in request.stream():
+            body += part
+            if len(body) > LARGEST_FORM:
+                return PlainTextResponse("this form is too large", 413, HEADERS)
+        form = parse_qs(body.decode("utf-8", "replace"))
+        if (refusal := _refusal(request, form.get("token", [""])[0])) is not None:
+            return PlainTextResponse(refusal, 403, HEADERS)
+        return await run_in_threadpool(self._change, change, request, form, user)
 
     def _change(self, change: Callable[[View, Form, str], Rendering | str], request: Request, form: Form, user: str) -> Response:
         fields = {name: values[0] for name, values in form.items()}
@@ -200,7 +192,7 @@ class _Site:
 
 
 def _change_one(change: changes.Change, view: View, form: Form, user: str) -> str:
-    return "there is no such id" if view.path.get("id", 0) > MAX_ID else change(view.queue, view.path, form)
+    return "there is no such id" if view.path.get("id", 0) > MAX_ID else change(view.queue, view.path)
 
 
 def _change_many(view: View, form: Form, user: str) -> Rendering | str:

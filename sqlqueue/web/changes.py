@@ -12,33 +12,33 @@ from .schedules import SCHEDULE_CHANGES
 
 __all__ = ["CHANGES", "Change"]
 
-Change: TypeAlias = Callable[[Queue, Mapping[str, Any], Mapping[str, list[str]]], str]
-"""Gets the queue, the parameters of the path, and the fields of the form."""
+Change: TypeAlias = Callable[[Queue, Mapping[str, Any]], str]
+"""Gets the queue and the parameters of the path."""
 
 
-def _cancel_job(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
+def _cancel_job(queue: Queue, path: Mapping[str, Any]) -> str:
     return f"job {path['id']} is cancelled" if queue.cancel(path["id"]) else f"job {path['id']} has ended already"
 
 
-def _delete_job(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
+def _delete_job(queue: Queue, path: Mapping[str, Any]) -> str:
     queue.cancel(path["id"])
     return f"job {path['id']} is deleted" if queue.failed.forget(id=path["id"]) else f"job {path['id']} has ended already"
 
 
-def _run_job(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
+def _run_job(queue: Queue, path: Mapping[str, Any]) -> str:
     return f"job {path['id']} is due now" if queue.run_now(path["id"]) else f"job {path['id']} is not delayed or retrying"
 
 
-def _cancel_batch(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
+def _cancel_batch(queue: Queue, path: Mapping[str, Any]) -> str:
     return f"batch {path['id']} is cancelled" if queue.batches.cancel(path["id"]) else f"batch {path['id']} has ended already"
 
 
-def _pause_queue(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
+def _pause_queue(queue: Queue, path: Mapping[str, Any]) -> str:
     queue.pause(path["name"])
     return f"the queue {path['name']} is paused"
 
 
-def _resume_queue(queue: Queue, path: Mapping[str, Any], form: Mapping[str, list[str]]) -> str:
+def _resume_queue(queue: Queue, path: Mapping[str, Any]) -> str:
     queue.resume(path["name"])
     return f"the queue {path['name']} goes on"
 

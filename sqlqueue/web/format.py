@@ -8,7 +8,7 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
-from typing import Any
+from functools import partial
 
 from markupsafe import Markup
 
@@ -21,10 +21,6 @@ __all__ = ["FILTERS", "describe_error", "plural"]
 
 def _moment(value: datetime | None) -> str:
     return "–" if value is None else value.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S")
-
-
-def _count(value: int) -> str:
-    return f"{value:,}"
 
 
 def plural(count: int, noun: str) -> str:
@@ -43,10 +39,6 @@ def describe_error(error: Exception) -> str:
     return str(error) if isinstance(error, SqlQueueError) else "the database does not answer, or refuses to"
 
 
-def _as_json(value: Any) -> str:
-    return json.dumps(value, indent=2, ensure_ascii=False)
-
-
 def _dotted(name: str) -> Markup:
     """
     Write a long name so that it may wrap after its dots and underscores.
@@ -59,8 +51,8 @@ FILTERS: Mapping[str, Callable[..., object]] = {
     "relative": format_relative,
     "run_seconds": run_seconds,
     "moment": _moment,
-    "count": _count,
-    "as_json": _as_json,
+    "count": "{:,}".format,
+    "as_json": partial(json.dumps, indent=2, ensure_ascii=False),
     "dotted": _dotted,
     "plural": plural,
     "arguments": format_arguments,

@@ -18,7 +18,6 @@ from .._admin.states import FINISHED, QUEUED, QUEUED_FILTERS
 from .._database.schema import Tables
 from .._jobs.failure import Reason
 from .._jobs.parsing import parse_timestamp
-from ..errors import OptionError
 from .view import FILTER_FIELDS, PAGE_SIZE, NotFound, Rendering, View
 
 __all__ = ["failed_page", "job_counts", "job_page", "jobs_page", "list_jobs"]
@@ -60,8 +59,7 @@ def list_jobs(view: View, wanted: JobFilter) -> dict[str, Any]:
     tables = view.parts.database.tables
     names = {tables.jobs: "queued jobs", tables.failed: "failed jobs", tables.finished: "finished jobs"}
     wanted = replace(wanted, before_id=view.integer("before_id") or wanted.before_id)
-    if (sort := view.parameters.get("sort", "newest").lower()) not in ("newest", "duration"):
-        raise OptionError("sort must be one of newest, duration")
+    sort = view.choice("sort", ("newest", "duration"), "newest")
     rows: list[sa.RowMapping] = []
     if sort == "duration":
         rows = view.attempt("the longest runs", partial(view.search().longest_rows, wanted, PAGE_SIZE)) or []

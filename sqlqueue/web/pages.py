@@ -22,7 +22,6 @@ from .._admin.workers import WorkerInfo
 from .._database import database_of
 from .._database.schema import Tables
 from .._finished.statistics import done_by_queue, period_of, read_history, read_job_stats
-from ..errors import OptionError
 from .chart import RANGES, Range, build_chart
 from .format import describe_error
 from .job_pages import failed_page, job_counts, job_page, jobs_page, list_jobs
@@ -122,15 +121,11 @@ def shards_page(view: View) -> Rendering:
 
 
 def _range(view: View) -> Range:
-    if (span := RANGES.get(view.parameters.get("range", "1h").lower())) is None:
-        raise OptionError(f"range must be one of {', '.join(RANGES)}")
-    return span
+    return RANGES[view.choice("range", RANGES, "1h")]
 
 
 def _performance(view: View) -> Rendering:
-    span, key = _range(view), view.parameters.get("sort", SORT_KEYS[0]).lower()
-    if key not in SORT_KEYS:
-        raise OptionError(f"sort must be one of {', '.join(SORT_KEYS)}")
+    span, key = _range(view), view.choice("sort", SORT_KEYS, SORT_KEYS[0])
     since = period_of(view.parts.database.now() - span.length)
     found = view.attempt("the statistics", lambda: view.read(partial(read_job_stats, since=since)), cached=True) or []
     rows = sorted(found, key=lambda stats: stats.name if key == "name" else -(getattr(stats, key) or 0))

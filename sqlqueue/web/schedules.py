@@ -28,19 +28,19 @@ def schedules_page(view: View) -> Rendering:
     }
 
 
-def _pause(queue: Queue, path: Mapping[str, Any], form: object) -> str:
+def _pause(queue: Queue, path: Mapping[str, Any]) -> str:
     return _outcome(path["name"], "is paused", found=queue.schedules.pause(path["name"]))
 
 
-def _resume(queue: Queue, path: Mapping[str, Any], form: object) -> str:
+def _resume(queue: Queue, path: Mapping[str, Any]) -> str:
     return _outcome(path["name"], "goes on", found=queue.schedules.resume(path["name"]))
 
 
-def _forget(queue: Queue, path: Mapping[str, Any], form: object) -> str:
+def _forget(queue: Queue, path: Mapping[str, Any]) -> str:
     return _outcome(path["name"], "is deleted", found=queue.schedules.forget(path["name"]))
 
 
-def _run(queue: Queue, path: Mapping[str, Any], form: object) -> str:
+def _run(queue: Queue, path: Mapping[str, Any]) -> str:
     if (pushed := queue.schedules.run(path["name"])).created:
         return f"{path['name']} is pushed as job {pushed.id}"
     return "nothing is pushed: its last run is unfinished or its key is taken"

@@ -4,7 +4,7 @@ What a page is given: the request's parameters, and queries with a time limit an
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, TypeAlias, TypeVar
 
 import sqlalchemy as sa
@@ -87,6 +87,11 @@ class View:
 
     def integer(self, name: str) -> int | None:
         return parse_integer(self.parameters[name], name) if name in self.parameters else None
+
+    def choice(self, name: str, allowed: Collection[str], default: str) -> str:
+        if (value := self.parameters.get(name, default).lower()) not in allowed:
+            raise OptionError(f"{name} must be one of {', '.join(allowed)}")
+        return value
 
     def filter(self, **fixed: Any) -> JobFilter:
         """

@@ -4,8 +4,8 @@ SQLAlchemy's function that awaits from synchronous code, under whichever name it
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
-from typing import Protocol, TypeVar
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from sqlalchemy.util import concurrency
 
@@ -14,8 +14,5 @@ __all__ = ["await_only"]
 T = TypeVar("T")
 
 
-class _Await(Protocol):
-    def __call__(self, awaitable: Awaitable[T], /) -> T: ...
-
-
-await_only: _Await = getattr(concurrency, "await_", None) or concurrency.await_only  # the old name is deprecated from 2.2 on
+# The old name is deprecated from SQLAlchemy 2.2 on.
+await_only: Callable[[Awaitable[T]], T] = getattr(concurrency, "await_", None) or concurrency.await_only

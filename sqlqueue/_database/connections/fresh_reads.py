@@ -31,10 +31,7 @@ def read_fresh(connection: sa.Connection, read: Callable[[sa.Connection], T]) ->
     Call a function with a second connection. Returns None if that fails.
     """
     schemas = connection.get_execution_options().get("schema_translate_map")
-    with (
-        suppress(*DATABASE_ERRORS, sa.exc.TimeoutError, connection.dialect.loaded_dbapi.Error),
-        _second_connection(connection.engine) as other,
-    ):
+    with suppress(*DATABASE_ERRORS, connection.dialect.loaded_dbapi.Error), _second_connection(connection.engine) as other:
         other.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")  # at SERIALIZABLE it could wait for the caller
         return read(other.execution_options(schema_translate_map=schemas))
     return None

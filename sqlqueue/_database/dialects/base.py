@@ -415,7 +415,7 @@ class Database(ABC):
     @abstractmethod
     def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
         """
-        Lease due jobs. Returns their rows as they were before, with the columns `CLAIMED`, `now`, `created`, `place` and `fair_key`.
+        Lease due jobs. Returns their rows as they were before, with the columns `LEASED`.
 
         Args:
             lease: the parameters `token`, `worker`, `lease` (microseconds) and `reach`, after which others may claim the job.

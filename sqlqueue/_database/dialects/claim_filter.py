@@ -11,7 +11,7 @@ from typing import Any
 from ..._jobs.stored_keys import fair_prefix
 from ..schema import FAR
 
-__all__ = ["ABANDONED", "CLAIMED", "SMALL", "ClaimFilter", "key_range"]
+__all__ = ["ABANDONED", "CLAIMED", "LEASED", "SMALL", "ClaimFilter", "key_range"]
 
 
 ABANDONED = "abandoned"
@@ -27,6 +27,9 @@ What a claim reads of a row. `chained` is whether other links of a chain follow,
 clock follows as `now`, and then `created`: the time of the push, or NULL if it equals `due`, as it does for most jobs. Last come
 the row's new `place`, which only PostgreSQL has, and its `fair_key`.
 """
+
+LEASED = (*CLAIMED, "now", "created", "place", "fair_key")
+"""All columns of a leased row."""
 
 
 def key_range(queue: str, priority: int) -> tuple[str, str]:

@@ -58,9 +58,7 @@ class MySQL(Database):
     may_lack_named_locks = True
     grant_advice = "grant it PROCESS and CONNECTION_ADMIN (on MariaDB: CONNECTION ADMIN)"
     tls_example = "ssl_ca=/path/to/ca.pem"
-
-    def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
-        return query_for_pymysql(driver, query)
+    translated_query = staticmethod(query_for_pymysql)
 
     def translated(self, driver: str, given: Mapping[str, Any]) -> AbstractContextManager[dict[str, Any]]:
         return nullcontext(for_pymysql(driver, given))
@@ -120,7 +118,14 @@ class MySQL(Database):
                 connection.exec_driver_sql(f"SET SESSION innodb_lock_wait_timeout = {theirs}")
 
     def version_problem(self, dialect: sa.Dialect) -> str | None:
-        return _json_table_problem(dialect)
+        """
+        Say so if the server is too old. MariaDB has JSON_TABLE since 10.6. Before 8.0.21 MySQL's turns a JSON null into the text `null`.
+        """
+        title, oldest = ("MariaDB", (10, 6)) if getattr(dialect, "is_mariadb", False) else ("MySQL", (8, 0, 21))
+        version = (dialect.server_version_info or oldest)[:3]
+        if version >= oldest:
+            return None
+        return f"sqlqueue needs {title} {'.'.join(map(str, oldest))} or newer, and this is {'.'.join(map(str, version))}"
 
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
@@ -522,20 +527,9 @@ def _(element: before, compiler: Any, **options: Any) -> str:
 
 @compiles(JsonRows, *INNODB)
 def _(element: JsonRows, compiler: Any, **options: Any) -> str:
-    if (problem := _json_table_problem(compiler.dialect)) is not None:
+    if (problem := MySQL().version_problem(compiler.dialect)) is not None:
         raise UnusableDatabase(problem)
     rows, columns = element.parts(compiler, options)
     # Without ERROR ON ERROR what does not fit the column would be NULL.
     cells = ", ".join(f"{name} {kind} PATH '$[{index}]' ERROR ON ERROR" for index, name, kind in columns)
     return f"JSON_TABLE({rows}, '$[*]' COLUMNS ({cells}))"
-
-
-def _json_table_problem(dialect: sa.Dialect) -> str | None:
-    """
-    Say so if the server is too old. MariaDB has JSON_TABLE since 10.6. Before 8.0.21 MySQL's turns a JSON null into the text `null`.
-    """
-    title, oldest = ("MariaDB", (10, 6)) if getattr(dialect, "is_mariadb", False) else ("MySQL", (8, 0, 21))
-    version = (dialect.server_version_info or oldest)[:3]
-    if version >= oldest:
-        return None
-    return f"sqlqueue needs {title} {'.'.join(map(str, oldest))} or newer, and this is {'.'.join(map(str, version))}"

@@ -6,13 +6,14 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from datetime import datetime, timedelta
 from functools import lru_cache
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 import sqlalchemy as sa
 from sqlalchemy import event
@@ -42,13 +43,10 @@ from .base import (
     table_name,
     text,
 )
-from .claim_filter import CLAIMED, ClaimFilter
+from .claim_filter import CLAIMED, LEASED, ClaimFilter
 from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener
-
-if TYPE_CHECKING:
-    import socket
 
 __all__ = ["AT_PLACE", "PLACE", "PostgreSQL", "insert_with_key", "prepare_nothing_behind_a_pooler"]
 
@@ -90,12 +88,8 @@ class PostgreSQL(Database):
     pooler_advice = "in PgBouncer set tcp_keepidle = 10, tcp_keepintvl = 5, tcp_keepcnt = 4 and tcp_user_timeout = 30000"
     grant_advice = "grant it pg_read_all_stats and pg_signal_backend, and access to pg_stat_activity and pg_locks"
     tls_example = "sslmode=verify-full&sslrootcert=/path/to/ca.pem"
-
-    def translated_query(self, driver: str, query: Mapping[str, Any]) -> Mapping[str, Any]:
-        return query_for_libpq(driver, query)
-
-    def translated(self, driver: str, given: Mapping[str, Any]) -> AbstractContextManager[dict[str, Any]]:
-        return for_libpq(driver, given)
+    translated_query = staticmethod(query_for_libpq)
+    translated = staticmethod(for_libpq)
 
     def connect(self, connect: Connect, args: Sequence[Any], arguments: dict[str, Any]) -> Any:
         conninfo = args[0] if args else arguments.get("conninfo", "")
@@ -429,7 +423,7 @@ def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, lim
         RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now,
             CASE WHEN job.created_at <> due.{due_column} THEN {_readable("job.created_at")} END AS created,
             CAST(job.ctid AS text) AS place, {fair_key} AS fair_key"""
-    return text(statement, *CLAIMED, "now", "created", "place", "fair_key")
+    return text(statement, *LEASED)
 
 
 def _id_array(ids: Iterable[int]) -> str:

@@ -35,7 +35,7 @@ from .base import (
     table_name,
     text,
 )
-from .claim_filter import CLAIMED, ClaimFilter
+from .claim_filter import LEASED, ClaimFilter
 
 __all__ = ["READS", "TEST_SAVEPOINTS", "SQLite"]
 
@@ -131,23 +131,14 @@ class SQLite(Database):
         conditions = [wanted.is_due(NOW), *wanted.conditions("length")]
         if wanted.after is not None:
             conditions.append("(available_at, id) >= (:after, :after_id)")
-        rows = connection.execute(
-            text(
-                f"""
+        statement = f"""
                 SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, last_error,
                     batch_id, ordered_by, chain IS NOT NULL AS chained,
                     CAST({wanted.due_column} AS TEXT) AS due, reserved_until, reserved_by, reserved_token, {NOW} AS now,
                     CAST(NULLIF(created_at, {wanted.due_column}) AS TEXT) AS created, NULL AS place,
                     {wanted.fair_key("CAST(fair_key AS TEXT)", jobs)} AS fair_key
-                FROM {jobs} WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit""",
-                *CLAIMED,
-                "now",
-                "created",
-                "place",
-                "fair_key",
-            ),
-            wanted.values,
-        ).all()
+                FROM {jobs} WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit"""
+        rows = connection.execute(text(statement, *LEASED), wanted.values).all()
         if not rows:
             return rows
         found = ", ".join(str(row.id) for row in rows)
