@@ -98,7 +98,7 @@ from sqlqueue._unique.taking import UNTIL_STARTED
 from sqlqueue._waiting import journal, snapshots
 from sqlqueue._waiting.gates import GATES
 from sqlqueue._waiting.limits import Limits
-from sqlqueue._worker import Summary, change_listener, maintenance, outages, steering, wakeups
+from sqlqueue._worker import Summary, change_listener, in_flight, maintenance, outages, steering, wakeups
 from sqlqueue._worker import lease_renewer as renewing
 from sqlqueue._worker.claimer import Claimer
 from sqlqueue._worker.ended_jobs import EndedJobs
@@ -242,6 +242,7 @@ __all__ = [
     "has_v2",
     "has_v3",
     "held",
+    "in_flight",
     "is_failover",
     "job_source",
     "journal",
