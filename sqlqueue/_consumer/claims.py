@@ -61,7 +61,7 @@ class Claim:
         Take the jobs in these lanes for which a settlement has made room. That saves them being unparked and claimed.
         """
         admission = self._transition.admission
-        ids = admission.successors()[: self._request.prefetch]
+        ids = admission.successors()[: self._request.limit + self._request.prefetch]
         for lane in lanes if ids else ():
             rows, lease = self._lease(ClaimFilter(lane.queue, lane.priority, len(ids), ids=ids, prefetch=True))
             admission.leased([row.id for row in rows])
