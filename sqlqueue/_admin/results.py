@@ -140,7 +140,7 @@ class Results:
         With its former names: a deploy may rename a job while its batch runs.
         """
         registry = self._registry
-        return (name, registry.find(name).name, *(registry.code(name).aliases or ())) if registry.knows(name) else (name,)
+        return (name, registry.find(name).name, *(registry.handler_options(name).aliases or ())) if registry.knows(name) else (name,)
 
     def _read(self, operation: Callable[[sa.Connection], T]) -> T:
         """

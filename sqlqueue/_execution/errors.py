@@ -43,7 +43,7 @@ def judge_error(
     if issubclass(kind, NotStarted):
         return retry_for_free(registry, jobs, Fault.QUEUE, one_line(str(error)))[0]
 
-    options = registry.code(delivery.name)
+    options = registry.handler_options(delivery.name)
     if issubclass(kind, Fail):
         reason, is_final, fault = Reason.FAILED_BY_JOB, True, None
     # Drivers raise errors of their own in place of a JobTimeout, because it is a TimeoutError.

@@ -43,7 +43,7 @@ def find_limits(registry: Registry, deliveries: Sequence[Delivery], clock: Calla
 def _limiting_layers(registry: Registry, name: str, queue: str) -> list[ConcurrencyLimit]:
     if name in registry.chunk_sizes:
         return []
-    options = registry.code(name)
+    options = registry.handler_options(name)
     layers = (*registry.middleware, *registry.queue_middleware.get(queue, ()), *(options.middleware or ()))
     # A key function may read what a header reader sets, and a subclass may do anything.
     own = [] if options.limit is None or registry.header_readers else [ConcurrencyLimit(options.limit, options.limit_key)]

@@ -155,7 +155,7 @@ class _Call:
         self._registry = app.registry
         self._run = run
         self._held, delivery = run.held, run.held.delivery
-        self._options = app.registry.code(delivery.name)
+        self._options = app.registry.handler_options(delivery.name)
         self._timeout = delivery.timeout or self._options.timeout
         self._timeouts = timeouts
         self._caught = caught

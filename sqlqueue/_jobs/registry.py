@@ -287,7 +287,7 @@ class Registry:
             given = given.with_defaults(job.decorated)
         return given.with_defaults(self._defaults)
 
-    def code(self, name: str) -> HandlerOptions:
+    def handler_options(self, name: str) -> HandlerOptions:
         """
         The handler's options for jobs of this name, whether the job is registered or not. The route wins over the decorator.
         """
@@ -306,13 +306,13 @@ class Registry:
         """
         The backoff policy for jobs of this name.
         """
-        return self.code(name).backoff or self._backoff
+        return self.handler_options(name).backoff or self._backoff
 
     def retention(self, name: str) -> float:
         """
         For how many seconds finished jobs of this name are kept.
         """
-        keep = self.code(name).keep
+        keep = self.handler_options(name).keep
         return self._keep if keep is None else keep
 
     def shows_context(self, name: str, queue: str) -> bool:
@@ -331,7 +331,7 @@ class Registry:
         if version is not self._handler_options:
             version = self._handler_options  # before the names: a job that is added meanwhile is found next time
             names = {*self._jobs, *self._routes, *self._renamed}
-            found = frozenset(name for name in names if self.code(name).on_worker_lost == "fail")
+            found = frozenset(name for name in names if self.handler_options(name).on_worker_lost == "fail")
             self._never_rerun = version, found
         return found
 
@@ -368,7 +368,7 @@ class Registry:
         """
         Whether any handler or middleware is async.
         """
-        groups = (self.middleware, *self.queue_middleware.values(), *(self.code(name).middleware or () for name in self._jobs))
+        groups = (self.middleware, *self.queue_middleware.values(), *(self.handler_options(name).middleware or () for name in self._jobs))
         return bool(self.async_jobs()) or any(is_async_layer(layer) for layers in groups for layer in layers)
 
     # --- imports ----------------------------------------------------------------------------------------------------------

@@ -30,7 +30,9 @@ def failure_jobs(connection: sa.Connection, tables: Tables, registry: Registry, 
     targets = {
         job.id: target
         for job in failed
-        if job.failure is not None and job.failure.reason not in NOT_ITS_FAILURE and (target := registry.code(job.name).on_failure)
+        if job.failure is not None
+        and job.failure.reason not in NOT_ITS_FAILURE
+        and (target := registry.handler_options(job.name).on_failure)
     }
     if not targets:
         return []

@@ -105,7 +105,7 @@ def check_named_shards(registry: Registry, declared: DeclaredSchedules, shards: 
         if named.difference(shards):
             raise OptionError(f"shard: schedule {name} names a shard that the queue does not have")
     for job in registry.jobs() if shards else ():
-        if (target := registry.code(job.name).on_failure) is not None:
+        if (target := registry.handler_options(job.name).on_failure) is not None:
             own, its = (registry.push_options(declared.name, NO_PUSH_OPTIONS).shard for declared in (job, target))
             if its not in (None, own):
                 raise OptionError(

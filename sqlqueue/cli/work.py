@@ -169,7 +169,7 @@ def work(
         sys.exit(_supervise(app, queue, options, processes or 1, reload=reload, metrics_port=metrics_port))
     worker = app.worker(queue, options)
     registry = parts_of(worker.queue).registry
-    isolates = worker.isolated or any(registry.code(name).isolated for names in registry.queues().values() for name in names)
+    isolates = worker.isolated or any(registry.handler_options(name).isolated for names in registry.queues().values() for name in names)
     with app.logging(), _serving_metrics(worker.queue, metrics_port, has_children=isolates):
         exit_code = worker.run()
     _exit_if_cut_short(exit_code)

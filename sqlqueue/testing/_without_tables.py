@@ -89,7 +89,7 @@ class WithoutTables:
             [run] = worker.work([delivery := _delivery(id, job)])
         self._record(replace(run, shard=worker.host.shard))
         self._free(key, id)
-        if run.status == Status.FAILED and (target := parts_of(self._queue).registry.code(job.name).on_failure) is not None:
+        if run.status == Status.FAILED and (target := parts_of(self._queue).registry.handler_options(job.name).on_failure) is not None:
             self._waiting[following := next(IDS)] = target.bind_failure(id, job.payload, delivery.headers)
             self._run(following)
 

@@ -114,10 +114,10 @@ def test_pushes_go_by_the_new_name(queue: Queue, observer: Engine) -> None:
 def test_a_route_of_the_job_holds_for_its_old_name_and_one_of_the_old_name_for_those_rows(plain: Queue) -> None:
     plain.job(name="new", aliases=["old"], backoff=Fixed(1), timeout=5)(nothing)
     plain.route("new", backoff=Fixed(2))
-    assert registry_of(plain).code("old").backoff == Fixed(2)
+    assert registry_of(plain).handler_options("old").backoff == Fixed(2)
     plain.route("old", timeout=6)
-    assert (registry_of(plain).code("old").backoff, registry_of(plain).code("old").timeout) == (Fixed(2), 6)
-    assert registry_of(plain).code("new").timeout == 5
+    assert (registry_of(plain).handler_options("old").backoff, registry_of(plain).handler_options("old").timeout) == (Fixed(2), 6)
+    assert registry_of(plain).handler_options("new").timeout == 5
 
 
 def test_a_route_may_name_them(plain: Queue) -> None:

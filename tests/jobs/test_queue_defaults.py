@@ -73,7 +73,7 @@ def test_the_timeout_of_the_code_is_not_stored(queue, engine):
 def test_chunks_have_the_queues_timeout_and_relays_none_and_neither_takes_a_pushs():
     queue = Queue(timeout=5)
     chunked, relay = queue.chunked(name="book")(lambda items: None), queue.relay("events", RedisStreams("redis://localhost"))
-    assert [registry_of(queue).code(name).timeout for name in ("book", "events")] == [5, None]
+    assert [registry_of(queue).handler_options(name).timeout for name in ("book", "events")] == [5, None]
     for job in (chunked, relay):
         with pytest.raises(OptionError, match="share one call"):
             job.options(timeout=1)

@@ -267,7 +267,7 @@ def test_a_route_that_names_a_key_for_no_limit_is_refused_as_soon_as_that_is_kno
     with pytest.raises(OptionError, match=r"^limit_key: later has no limit"):
         queue.job(name="later")(lambda: None)
     queue.job(name="later", limit=1)(lambda: None)
-    assert (registry_of(queue).code("later").limit_key, registry_of(queue).code("freed").limit) == ("a", 1)
+    assert (registry_of(queue).handler_options("later").limit_key, registry_of(queue).handler_options("freed").limit) == ("a", 1)
 
 
 @pytest.mark.parametrize("key", ["", 1, None, Key(""), str, "\ud800"])

@@ -67,7 +67,7 @@ class ChildPool:
         self._is_closed = False
 
     def is_isolated(self, name: str) -> bool:
-        chosen = self._registry.code(name).isolated
+        chosen = self._registry.handler_options(name).isolated
         return self._isolates_all and name not in self._registry.chunk_sizes if chosen is None else chosen
 
     def is_needed(self) -> bool:

@@ -101,7 +101,7 @@ class IsolatedRun:
             log.warning("job %d (%s) is done; then its process %s", *held.label, describe_exit(code), job=held.delivery)
             return Outcome(Status.DONE, committed=True)
         held.has_lock = lambda: False
-        options = registry.code(held.delivery.name)
+        options = registry.handler_options(held.delivery.name)
         error: Exception
         if timed_out:
             error = JobTimeout("the handler ran longer than its timeout, and its process was killed")
