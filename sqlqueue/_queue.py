@@ -87,7 +87,7 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 
     from ._jobs.session_types import AnyAsyncSession
-    from .testing import Drained, InlineRuns, Pushes
+    from .testing import Death, Drained, InlineRuns, Pushes
 
 __all__ = ["Queue", "QueueParts", "narrowed", "parts_of"]
 
@@ -120,6 +120,8 @@ class QueueParts:
     """The whole queue, if this is a shard."""
     shards: Mapping[str, Queue] = field(default_factory=dict)
     """Empty for a shard, as for a queue without any."""
+    deaths: list[Death] = field(default_factory=list)
+    """Those of the open `worker_dies` blocks. A queue and its shards share the list."""
 
 
 class Queue(QueueNames):

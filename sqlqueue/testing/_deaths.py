@@ -41,9 +41,6 @@ class WorkerDied(BaseException):
     """
 
 
-_deaths: list[Death] = []
-
-
 @contextmanager
 def worker_dies(queue: Queue, *, at: Stage = "before_settle", job: Job[..., object] | str | None = None) -> Iterator[Death]:
     """
@@ -72,11 +69,11 @@ def worker_dies(queue: Queue, *, at: Stage = "before_settle", job: Job[..., obje
     if at not in get_args(Stage):
         raise OptionError(f"at must be {' or '.join(map(repr, get_args(Stage)))}, got {at!r}")
     death = Death(queue, at, job.name if isinstance(job, Job) else job)
-    _deaths.append(death)
+    parts_of(queue).deaths.append(death)
     try:
         yield death
     finally:
-        _deaths.remove(death)
+        parts_of(queue).deaths.remove(death)
     if not death.died:
         raise AssertionError("no worker died: queue.drain() was not called in the block, or no such job was due")
 
@@ -85,7 +82,7 @@ def dies_now(queue: Queue, at: Stage, delivery: Delivery) -> bool:
     """
     Whether the worker of this delivery dies now. A worker dies once.
     """
-    for death in _deaths:
+    for death in parts_of(queue).deaths:
         if death.applies_to(queue, at, delivery.name):
             death.died = True
             return True
