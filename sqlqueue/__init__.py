@@ -8,6 +8,24 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from ._version import __version__
+from .errors import (
+    ArgumentError,
+    JobHasFailed,
+    JobNotFinished,
+    JobNotFound,
+    JobTimeout,
+    LockTimeout,
+    NoResult,
+    NotConfigured,
+    NotTransactional,
+    OptionError,
+    RegistrationError,
+    ResultNotKept,
+    SqlQueueError,
+    StaleDelivery,
+    UnknownJob,
+    UnusableDatabase,
+)
 
 if TYPE_CHECKING:
     from ._admin.batch_queries import BatchInfo
@@ -31,24 +49,6 @@ if TYPE_CHECKING:
     from ._runs.held_job import Progress
     from ._schedules.values import ScheduleInfo
     from ._worker import Worker
-    from .errors import (
-        ArgumentError,
-        JobHasFailed,
-        JobNotFinished,
-        JobNotFound,
-        JobTimeout,
-        LockTimeout,
-        NoResult,
-        NotConfigured,
-        NotTransactional,
-        OptionError,
-        RegistrationError,
-        ResultNotKept,
-        SqlQueueError,
-        StaleDelivery,
-        UnknownJob,
-        UnusableDatabase,
-    )
 
 __all__ = [
     "ArgumentError",
@@ -104,8 +104,8 @@ __all__ = [
     "supplies",
 ]
 
-# The module of each name, which is imported when the name is first used. So the program can set its signal handlers before it loads
-# SQLAlchemy. As the first process of a container it would ignore a SIGTERM until then.
+# The module of each name except the errors. It is imported when the name is first used, so the program can set its signal handlers before
+# it loads SQLAlchemy. As the first process of a container it would ignore a SIGTERM until then.
 _HOMES = {
     "._admin.batch_queries": ("BatchInfo",),
     "._admin.failed_queries": ("FailedGroup", "FailedJob"),
@@ -128,24 +128,6 @@ _HOMES = {
     "._queue": ("Queue",),
     "._schedules.values": ("ScheduleInfo",),
     "._worker": ("Worker",),
-    ".errors": (
-        "ArgumentError",
-        "JobHasFailed",
-        "JobNotFinished",
-        "JobNotFound",
-        "JobTimeout",
-        "LockTimeout",
-        "NoResult",
-        "NotConfigured",
-        "NotTransactional",
-        "OptionError",
-        "RegistrationError",
-        "ResultNotKept",
-        "SqlQueueError",
-        "StaleDelivery",
-        "UnknownJob",
-        "UnusableDatabase",
-    ),
 }
 _MODULES = {name: module for module, names in _HOMES.items() for name in names}
 

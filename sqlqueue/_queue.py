@@ -10,7 +10,6 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, asyn
 from copy import copy
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta, tzinfo
-from importlib import import_module
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
 
 import sqlalchemy as sa
@@ -1111,6 +1110,8 @@ class Queue(QueueNames):
 
     # --- testing ----------------------------------------------------------------------------------------------------------
 
+    # The kit is imported at the call, because it imports the queue, and programs that do not test should not load it.
+
     def fake(self) -> AbstractContextManager[Pushes]:
         """
         Record the pushes of all threads inside the block, and write nothing.
@@ -1126,8 +1127,9 @@ class Queue(QueueNames):
             pushed.assert_pushed_once(send_receipt, lambda a: a.order_id == 1 and a.queue == "mail")
             ```
         """
-        found: AbstractContextManager[Pushes] = _kit().fake(self)
-        return found
+        from .testing import fake
+
+        return fake(self)
 
     def inline(self, *, raise_errors: bool = True) -> AbstractContextManager[InlineRuns]:
         """
@@ -1146,8 +1148,9 @@ class Queue(QueueNames):
             assert [run.status for run in ran] == ["done"]
             ```
         """
-        found: AbstractContextManager[InlineRuns] = _kit().inline(self, raise_errors=raise_errors)
-        return found
+        from .testing import inline
+
+        return inline(self, raise_errors=raise_errors)
 
     def drain(
         self,
@@ -1183,8 +1186,9 @@ class Queue(QueueNames):
             assert drained.counts == {"done": 2, "retrying": 1}
             ```
         """
-        found: Drained = _kit().drain(self, on, queues=queues, limit=limit, lease=lease, stopping=stopping)
-        return found
+        from .testing import drain
+
+        return drain(self, on, queues=queues, limit=limit, lease=lease, stopping=stopping)
 
     async def drain_async(
         self,
@@ -1201,8 +1205,9 @@ class Queue(QueueNames):
 
         Async handlers run on the caller's event loop, and plain ones in its thread.
         """
-        found: Drained = await _kit().drain_async(self, on, queues=queues, limit=limit, lease=lease, stopping=stopping)
-        return found
+        from .testing import drain_async
+
+        return await drain_async(self, on, queues=queues, limit=limit, lease=lease, stopping=stopping)
 
 
 def parts_of(queue: Queue) -> QueueParts:
@@ -1225,8 +1230,3 @@ def _name_of(function: Callable[..., Any], given: str | None) -> str:
     if isinstance(function, Job):
         raise OptionError(f"{function.name} is a job already")
     return check_job_name(default_name(function) if given is None else given)
-
-
-def _kit() -> Any:
-    # By its name, because the testing kit imports the queue, and programs that do not test should not load it.
-    return import_module("sqlqueue.testing")

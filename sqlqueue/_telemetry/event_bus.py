@@ -17,18 +17,7 @@ from .._jobs.failure import MAX_CHAIN_LENGTH, Failure, one_line
 from .._jobs.outcomes import Outcome, Status
 from .._runs.held_job import Progress
 from ..errors import RegistrationError
-from ..events import (
-    Event,
-    JobAttempted,
-    JobDiscarded,
-    JobFailed,
-    JobProcessed,
-    JobProgressed,
-    JobReleased,
-    JobRetrying,
-    JobSettlementLost,
-    JobTimedOut,
-)
+from ..events import Event
 from .logs import log
 
 __all__ = ["Listeners", "ShardListeners", "complain", "plain_function"]
@@ -95,15 +84,15 @@ class Listeners:
 
     def emit_progress(self, delivery: Delivery, worker: str, said: Progress | None) -> None:
         if said is not None:
-            self.emit(JobProgressed, delivery, worker=worker, done=said.done, total=said.total, note=said.note)
+            self.emit(events.JobProgressed, delivery, worker=worker, done=said.done, total=said.total, note=said.note)
 
     def emit_attempted(self, delivery: Delivery, worker: str, outcome: Outcome, seconds: float) -> None:
         """
         Emit that a handler has run, and before that whether for too long.
         """
         if outcome.timed_out:
-            self.emit(JobTimedOut, delivery, worker=worker, seconds=seconds)
-        self.emit(JobAttempted, delivery, worker=worker, seconds=seconds, status=str(outcome.status))
+            self.emit(events.JobTimedOut, delivery, worker=worker, seconds=seconds)
+        self.emit(events.JobAttempted, delivery, worker=worker, seconds=seconds, status=str(outcome.status))
 
     def emit_outcome(self, delivery: Delivery, worker: str, outcome: Outcome, *, lost: bool = False) -> None:
         """
@@ -113,19 +102,19 @@ class Listeners:
             lost: the outcome could not be written, because the job is not this delivery's any more.
         """
         if lost:
-            self.emit(JobSettlementLost, delivery, worker=worker, status=str(outcome.status))
+            self.emit(events.JobSettlementLost, delivery, worker=worker, status=str(outcome.status))
             return
         match outcome.status:
             case Status.DONE:
-                self.emit(JobProcessed, delivery, worker=worker)
+                self.emit(events.JobProcessed, delivery, worker=worker)
             case Status.DISCARDED:
-                self.emit(JobDiscarded, delivery, worker=worker)
+                self.emit(events.JobDiscarded, delivery, worker=worker)
             case Status.RETRYING if outcome.failure is not None:
-                self.emit(JobRetrying, delivery, worker=worker, delay=outcome.delay, failure=outcome.failure)
+                self.emit(events.JobRetrying, delivery, worker=worker, delay=outcome.delay, failure=outcome.failure)
             case Status.RELEASED | Status.RETRYING:
-                self.emit(JobReleased, delivery, worker=worker, delay=outcome.delay)
+                self.emit(events.JobReleased, delivery, worker=worker, delay=outcome.delay)
             case Status.FAILED if outcome.failure is not None:
-                self.emit(JobFailed, delivery, worker=worker, reason=outcome.failure.reason, failure=outcome.failure)
+                self.emit(events.JobFailed, delivery, worker=worker, reason=outcome.failure.reason, failure=outcome.failure)
 
 
 class ShardListeners(Listeners):
@@ -156,12 +145,12 @@ def plain_function(function: F, what: str) -> F:
     return function
 
 
-def complain(what: str, function: object, error: BaseException, *, with_message: bool = True) -> None:
+def complain(what: str, function: object, error: BaseException) -> None:
     """
     Log what a function of the application has raised that must not disturb anything.
     """
     _leave_out_context(error)
-    failure = Failure.from_exception(error, with_message=with_message)
+    failure = Failure.from_exception(error)
     log.error("%s, %s, has raised, which changes nothing: %s", what, name_of(function), one_line(failure.last_error))
     log.debug("%s", failure.traceback)
 
