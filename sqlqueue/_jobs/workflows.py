@@ -74,22 +74,18 @@ class _Workflow(Pushable):
             NotTransactional: this connection would not commit it together with your work.
         """
         pusher = self._target()
-        return NOTHING if pusher is None else _pushed(pusher, session, self)
+        return NOTHING if pusher is None else pusher.push_workflow(session, self)
 
     async def push_async(self, session: AnyAsyncSession, /) -> Pushed:
         """
         `push` for an AsyncSession or AsyncConnection.
         """
         pusher = self._target()
-        return NOTHING if pusher is None else await pusher.run_sync(session, "push", lambda sync: _pushed(pusher, sync, self))
+        return NOTHING if pusher is None else await pusher.run_sync(session, "push", self.push)
 
     def _target(self) -> PushTarget | None:
         first = next(jobs_in(cast("Workflow", self)), None)
         return None if first is None else first.pusher
-
-
-def _pushed(pusher: PushTarget, session: AnySession, workflow: Any) -> Pushed:
-    return pusher.push_workflow(session, workflow) or NOTHING
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,6 @@ from __future__ import annotations
 import inspect
 import os
 import sys
-import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
@@ -210,8 +209,7 @@ class LocalWakeups:
     """
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self.subscribers: tuple[tuple[frozenset[str], Action], ...] = ()
+        self.subscribers: list[tuple[frozenset[str], Action]] = []
 
     @contextmanager
     def subscribe(self, queues: Iterable[str], wake: Action) -> Iterator[None]:
@@ -226,18 +224,16 @@ class LocalWakeups:
                 wake()
 
         subscriber = frozenset(queues), wake_here
-        with self._lock:
-            self.subscribers = (*self.subscribers, subscriber)
+        self.subscribers.append(subscriber)
         try:
             yield
         finally:
-            with self._lock:
-                self.subscribers = tuple(other for other in self.subscribers if other is not subscriber)
+            self.subscribers.remove(subscriber)
 
     def add_to(self, opened: OpenTransaction, queues: Iterable[str]) -> None:
         """
         Wake the workers of these queues after the commit.
         """
-        for watched, wake in self.subscribers:
+        for watched, wake in self.subscribers[:]:  # a copy, as a worker may stop meanwhile
             if not watched or not watched.isdisjoint(queues):
                 opened.wakeups[wake] = None

@@ -59,12 +59,7 @@ class Enqueuer:
         self._database = database
         self._is_faked = is_faked
 
-    @property
-    def current_session(self) -> CurrentSession | None:
-        return self._current_session
-
-    @current_session.setter
-    def current_session(self, source: CurrentSession | None) -> None:
+    def set_current_session(self, source: CurrentSession | None) -> None:
         self._current_session = source
         # A scoped_session hands a closed session to the next request on purpose.
         is_scoped = isinstance(source, scoped_session) or is_async_instance(source, "async_scoped_session")

@@ -4,7 +4,6 @@ Pushing: from a job with its arguments and options to a row in the caller's tran
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
@@ -28,7 +27,7 @@ from .._database.shards import find_shard
 from .._database.versions import require_v3
 from .._jobs.backoff import seconds
 from .._jobs.headers import Headers
-from .._jobs.job import BoundJob, Pushed
+from .._jobs.job import NOTHING, BoundJob, Pushed
 from .._jobs.options import NO_PUSH_OPTIONS, PushOptions, check_integer, check_job_name
 from .._jobs.registry import Registry
 from .._jobs.session_types import AnySession
@@ -103,13 +102,12 @@ class Pusher:
         self._tables = database.tables
         self._listeners = listeners
         self._max_payload = max_payload
-        self._lock = threading.Lock()
-        self._interceptors: tuple[Interceptor, ...] = ()
+        self._interceptors: list[Interceptor] = []
 
     def add_shard(self, name: str, listeners: Listeners) -> Pusher:
         pusher = copy(self)
         pusher.shard, pusher.local_wakeups = name, LocalWakeups()
-        pusher._shards, pusher._listeners, pusher._interceptors = {}, listeners, ()  # noqa: SLF001  # a Pusher
+        pusher._shards, pusher._listeners, pusher._interceptors = {}, listeners, []  # noqa: SLF001  # a Pusher
         self._shards = {**self._shards, name: pusher}
         return pusher
 
@@ -138,13 +136,11 @@ class Pusher:
         """
         Give every push of all threads to `interceptor` inside the block. Of nested blocks the innermost counts.
         """
-        with self._lock:
-            self._interceptors = (*self._interceptors, interceptor)
+        self._interceptors.append(interceptor)
         try:
             yield
         finally:
-            with self._lock:  # by identity: in other threads blocks may end in another order than they began
-                self._interceptors = tuple(other for other in self._interceptors if other is not interceptor)
+            self._interceptors.remove(interceptor)  # not the last one: in other threads blocks may end in another order than they began
 
     @property
     def _takes_any_session(self) -> bool:
@@ -301,14 +297,14 @@ class Pusher:
             self._after_writing(opened, jobs, written.created)
         return written
 
-    def push_workflow(self, session: AnySession, workflow: Workflow, /) -> Pushed | None:
+    def push_workflow(self, session: AnySession, workflow: Workflow, /) -> Pushed:
         """
         `push_workflows` for one chain or batch.
         """
         if self._shards and (pusher := self.routed(session, "push", shards_in(workflow))) is not self:
             return pusher.push_workflow(session, workflow)
         pushed = self.push_workflows(session, [workflow]).pushed
-        return pushed and self._placed(pushed)
+        return NOTHING if pushed is None else self._placed(pushed)
 
     def _placed(self, pushed: Pushed) -> Pushed:
         return replace(pushed, shard=self.shard)
