@@ -43,9 +43,11 @@ def insert_job(
     return int(result.inserted_primary_key[0])
 
 
-def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJob], wakes: bool, memberships: Sequence[Membership]) -> int:
+def insert_jobs(
+    connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJob], wakes: bool, memberships: Sequence[Membership]
+) -> None:
     """
-    Write jobs without keys in as few statements as their size allows. Returns how many were written.
+    Write jobs without keys in as few statements as their size allows.
 
     Args:
         memberships: the chain and the batch of each job.
@@ -53,7 +55,7 @@ def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJ
     The clock is read once and bound: a function in VALUES would make some drivers send a statement for every row.
     """
     if not jobs:
-        return 0
+        return
     queues = {"queues": sorted({str(job.options.queue) for job in jobs}), "channel": channel_of(connection, tables)} if wakes else {}
     pushed_at = connection.execute(_clock(tables, wakes), queues).scalar_one()
     # One dict for all jobs that share their name and options. By identity: to compare them takes longer than to write a row.
@@ -63,9 +65,9 @@ def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJ
         for kind, job in shared.items():
             columns[kind]["fair_key"] = _fair_key(job)
     for begin, end in _chunks(jobs, memberships):
-        chunk = jobs[begin:end]
-        if len(memberships[begin].chain or "") > MAX_BYTES:  # alone in its portion, and JSON would escape it once more
-            insert_job(connection, tables, chunk[0], wakes, membership=memberships[begin])
+        chunk, members = jobs[begin:end], memberships[begin:end]
+        if len(members[0].chain or "") > MAX_BYTES:  # alone in its portion, and JSON would escape it once more
+            insert_job(connection, tables, chunk[0], wakes, membership=members[0])
             continue
         rows = [columns[job.name, id(job.options)] for job in chunk]
         different = {id(row): row for row in rows}.values()
@@ -73,13 +75,12 @@ def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJ
         alike = {name: value for name, value in rows[0].items() if name not in varying}
         lists = {name: [row[name] for row in rows] for name in varying}
         lists["payload"] = [job.payload for job in chunk]
-        for name, values in _membership_columns(memberships[begin:end]):
+        for name, values in (("chain", [member.chain for member in members]), ("batch_id", [member.batch for member in members])):
             if len(set(values)) == 1:
                 alike[name] = values[0]
             else:
                 lists[name] = values
         insert_rows(connection, tables, alike, lists)
-    return len(jobs)
 
 
 def _chunks(jobs: Sequence[BoundJob], memberships: Sequence[Membership]) -> Iterator[tuple[int, int]]:
@@ -167,10 +168,6 @@ def _columns(job: BoundJob, pushed_at: datetime) -> dict[str, Any]:
         "created_at": pushed_at,
         "ordered_by": stored_order(options.ordered_by),
     }
-
-
-def _membership_columns(memberships: Sequence[Membership]) -> list[tuple[str, list[Any]]]:
-    return [("chain", [membership.chain for membership in memberships]), ("batch_id", [membership.batch for membership in memberships])]
 
 
 def new_row(tables: Tables, kind: RowKind) -> dict[str, sa.ColumnElement[Any]]:

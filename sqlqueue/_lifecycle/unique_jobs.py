@@ -22,7 +22,6 @@ from .._unique.taking import (
     find_owner,
     own_keys,
     policy_columns,
-    policy_values,
     reserve_keys,
     taken_among,
     taken_by_now,
@@ -51,7 +50,7 @@ def insert_unique_job(
     if database_of(connection.dialect).writes_with_key:
         kind, values = row_values(connection, tables, job, key, membership)
         statement = _insert_keyed(tables, kind, wakes, policy.kept_for is not None)
-        values |= policy_values(policy) | {"channel": channel_of(connection, tables)}
+        values |= policy.values() | {"channel": channel_of(connection, tables)}
         id = connection.execute(statement, values).scalar_one_or_none()
         if id is not None:  # else the key is taken, perhaps by a job that is gone
             return Pushed(id, created=True)

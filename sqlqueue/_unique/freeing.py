@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence, Set
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
@@ -50,18 +50,16 @@ def free_keys(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> 
     """
     if not ids:
         return FreedKeys()
-    names = {row.id: row.unique_key for row in connection.execute(_key_names(tables, database_of(connection.dialect)), {"ids": ids})}
+    database = database_of(connection.dialect)
+    names = {row.id: row.unique_key for row in connection.execute(_key_names(tables, database), {"ids": ids})}
     if not names:
         return FreedKeys()
-    held = connection.execute(_locking_keys(tables, database_of(connection.dialect)), {"ids": sorted(set(names.values()))}).all()
-    free = {row.key for row in held}
-    missing = sorted(set(names.values()) - free)
+    held = connection.execute(_locking_keys(tables, database), {"ids": sorted(set(names.values()))}).all()
+    missing = sorted(set(names.values()) - {row.key for row in held})
     # A missing key is gone, or locked elsewhere. A read without locks finds out which.
-    locked = (
-        set(connection.execute(_keys_present(tables, database_of(connection.dialect)), {"ids": missing}).scalars()) if missing else set()
-    )
+    locked = set(connection.scalars(_keys_present(tables, database), {"ids": missing})) if missing else set()
     ours = [row for row in held if names.get(row.job_id) == row.key]
-    _end_keys(connection, tables, [row.key for row in ours if not row.kept], [row.key for row in ours if row.kept])
+    _end_keys(connection, tables, ours)
     return FreedKeys({id for id, name in names.items() if name in locked}, {row.job_id for row in ours if row.owner == UNTIL_STARTED})
 
 
@@ -100,21 +98,20 @@ def free_keys_at_start(
         Their ids, and the ids of jobs whose key a push has locked that is a duplicate. They must not start before that push is committed,
         or they would not see what was written with it.
     """
+    database = database_of(connection.dialect)
     found: set[int] = set()
     blocked: set[int] = set()
     for group in in_groups(sorted(jobs)):
         ids = {id for id, _ in group}
-        marked = connection.execute(
-            _keys_until_started(tables, database_of(connection.dialect)), {"ids": sorted({key for _, key in group})}
-        )
+        marked = connection.execute(_keys_until_started(tables, database), {"ids": sorted({key for _, key in group})})
         holders = {row.key: row.job_id for row in marked if row.job_id in ids}
         if not holders:
             continue
-        locked = connection.execute(_locking_keys(tables, database_of(connection.dialect)), {"ids": sorted(holders)}).all()
+        locked = connection.execute(_locking_keys(tables, database), {"ids": sorted(holders)}).all()
         ours = [row for row in locked if row.job_id in ids]
         if starting and ours:
-            _end_keys(connection, tables, [row.key for row in ours if not row.kept], [row.key for row in ours if row.kept])
-            connection.execute(_forget_key(tables, database_of(connection.dialect)), {"ids": sorted(row.job_id for row in ours)})
+            _end_keys(connection, tables, ours)
+            connection.execute(_forget_key(tables, database), {"ids": sorted(row.job_id for row in ours)})
         found.update(row.job_id for row in ours)
         blocked |= set(holders.values()) - {row.job_id for row in locked}
     return found, blocked
@@ -140,15 +137,18 @@ def delete_expired(connection: sa.Connection, tables: Tables, keys: Sequence[str
     """
     ending = list(connection.execute(_locking_expired(tables, database_of(connection.dialect)), {"ids": sorted(keys)}).scalars())
     if ending:
-        connection.execute(_delete_keys(tables, database_of(connection.dialect)), {"ids": sorted(ending)})
+        connection.execute(database_of(connection.dialect).delete_by_key(tables.keys), {"ids": sorted(ending)})
     return len(ending)
 
 
-def _end_keys(connection: sa.Connection, tables: Tables, ending: list[str], kept: list[str]) -> None:
-    if ending:
-        connection.execute(_delete_keys(tables, database_of(connection.dialect)), {"ids": sorted(ending)})
-    if kept:
-        connection.execute(_mark_let_go(tables, database_of(connection.dialect)), {"ids": sorted(kept)})
+def _end_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[Any]]) -> None:
+    """
+    Delete locked keys, or only mark those that `unique_for` keeps.
+    """
+    if deleted := sorted([row.key for row in rows if not row.kept]):
+        connection.execute(database_of(connection.dialect).delete_by_key(tables.keys), {"ids": deleted})
+    if marked := sorted([row.key for row in rows if row.kept]):
+        connection.execute(_mark_let_go(tables, database_of(connection.dialect)), {"ids": marked})
 
 
 @built_once
@@ -179,11 +179,6 @@ def _keys_present(tables: Tables, database: Database) -> Query:
 def _keys_until_started(tables: Tables, database: Database) -> Query:
     keys = tables.keys.c
     return sa.select(keys.key, keys.job_id).where(database.among(keys.key), keys.owner == UNTIL_STARTED)
-
-
-@built_once
-def _delete_keys(tables: Tables, database: Database) -> sa.Executable:
-    return database.delete_by_key(tables.keys)
 
 
 @built_once

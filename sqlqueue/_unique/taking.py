@@ -30,7 +30,6 @@ __all__ = [
     "kept",
     "own_keys",
     "policy_columns",
-    "policy_values",
     "reserve_keys",
     "take_back_key",
     "take_once",
@@ -70,6 +69,12 @@ class KeyPolicy:
         """
         return UNTIL_STARTED if self.until_started else None
 
+    def values(self) -> dict[str, Any]:
+        """
+        The parameters of `policy_columns`.
+        """
+        return {"owner": self.mark} | ({} if self.kept_for is None else {"kept_for": self.kept_for})
+
 
 @dataclass(frozen=True, slots=True)
 class KeyOwner:
@@ -92,24 +97,6 @@ class KeyOwner:
         return self.present or self.kept
 
 
-def _try_key(connection: sa.Connection, tables: Tables, key: str, *, replacing: bool = False) -> KeyOwner | None:
-    """
-    Take a key if it is free, and return its owner. Returns None if the key has changed meanwhile: then call it again.
-
-    Args:
-        replacing: lock the row of the key until the transaction ends, so that no settlement and no other push changes it.
-    """
-    database = database_of(connection.dialect)
-    insert = database.insert_or_lock if replacing else database.insert_if_absent
-    if insert(connection, tables.keys, {"key": key}):
-        return KeyOwner(key)
-    owner = _read_key(connection, tables, key, replacing)
-    if owner is None or owner.alive or (replacing and owner.job_id is None):
-        return owner
-    taken = connection.execute(_take_over(tables), {"taken": key, "old": owner.job_id or 0}).rowcount
-    return KeyOwner(key) if taken else None
-
-
 def reserve_keys(
     connection: sa.Connection, tables: Tables, keys: Collection[str], replacing: Container[str] = (), *, one_by_one: bool = False
 ) -> set[str]:
@@ -130,11 +117,22 @@ def reserve_keys(
 
 def find_owner(connection: sa.Connection, tables: Tables, key: str, *, replacing: bool) -> KeyOwner:
     """
-    Take a key if it is free, and return its owner. See `_try_key`.
+    Take a key if it is free, and return its owner.
+
+    Args:
+        replacing: lock the row of the key until the transaction ends, so that no settlement and no other push changes it.
     """
+    database = database_of(connection.dialect)
+    insert = database.insert_or_lock if replacing else database.insert_if_absent
     for _ in range(KEY_ROUNDS):
-        if (owner := _try_key(connection, tables, key, replacing=replacing)) is not None:
+        if insert(connection, tables.keys, {"key": key}):
+            return KeyOwner(key)
+        if (owner := _read_key(connection, tables, key, replacing)) is None:
+            continue  # the key has changed between the statements
+        if owner.alive or (replacing and owner.job_id is None):
             return owner
+        if connection.execute(_take_over(tables), {"taken": key, "old": owner.job_id or 0}).rowcount:
+            return KeyOwner(key)
     raise LockTimeout(f"the unique key had another owner each of {KEY_ROUNDS} times; nothing was written, push again")
 
 
@@ -156,7 +154,7 @@ def own_keys(connection: sa.Connection, tables: Tables, owners: Sequence[tuple[s
     """
     for keeps, group in groupby(owners, lambda owner: owner[2].kept_for is not None):
         statement = _own_key(tables, keeps, database_of(connection.dialect).plan_comment())
-        connection.execute(statement, [{"taken": key, "id": id, **policy_values(policy)} for key, id, policy in group])
+        connection.execute(statement, [{"taken": key, "id": id, **policy.values()} for key, id, policy in group])
 
 
 def transfer_key(connection: sa.Connection, tables: Tables, owner: KeyOwner, job_id: int, policy: KeyPolicy) -> None:
@@ -173,13 +171,6 @@ def policy_columns(tables: Tables, keeps: bool) -> dict[str, sa.ColumnElement[An
     """
     ends = after(sa.bindparam("kept_for")) if keeps else sa.null()
     return {"owner": sa.bindparam("owner", type_=tables.keys.c.owner.type), "expires_at": ends}
-
-
-def policy_values(policy: KeyPolicy) -> dict[str, Any]:
-    """
-    The parameters of `policy_columns`.
-    """
-    return {"owner": policy.mark} | ({} if policy.kept_for is None else {"kept_for": policy.kept_for})
 
 
 def taken_among(connection: sa.Connection, tables: Tables, keys: Collection[str]) -> set[str]:
@@ -205,13 +196,12 @@ def take_once(connection: sa.Connection, tables: Tables, key: str, kept_for: int
     """
     Take a key that no job holds, for a time or for ever. Returns False if it is taken already.
     """
+    database = database_of(connection.dialect)
     ends = None if kept_for is None else after(kept_for)
     for _ in range(KEY_ROUNDS):
-        if database_of(connection.dialect).insert_if_absent(connection, tables.keys, {"key": key, "expires_at": ends}):
+        if database.insert_if_absent(connection, tables.keys, {"key": key, "expires_at": ends}):
             return True
-        expired = connection.execute(
-            _look_whether_expired(tables, database_of(connection.dialect).has_old_snapshots), {"taken": key}
-        ).scalar()
+        expired = connection.execute(_look_whether_expired(tables, database.has_old_snapshots), {"taken": key}).scalar()
         if expired is None:
             continue  # it was swept between the two statements
         if not expired:
