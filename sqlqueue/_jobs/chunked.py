@@ -66,26 +66,18 @@ class ChunkedJob(JobFunction[..., Any, ...]):
     """
     Args:
         size: the most items in one call.
-        uses_middleware: False if not even the queue's middleware runs around it.
     """
 
     _signature_type = ChunkSignature
     signature: ChunkSignature
+    uses_middleware: bool = True
+    """False if not even the queue's middleware runs around it."""
 
     def __init__(
-        self,
-        pusher: PushTarget,
-        function: Callable[..., Any],
-        name: str,
-        row: PushOptions,
-        code: HandlerOptions,
-        *,
-        size: int,
-        uses_middleware: bool = True,
+        self, pusher: PushTarget, function: Callable[..., Any], name: str, row: PushOptions, code: HandlerOptions, *, size: int
     ) -> None:
         super().__init__(pusher, function, name, row, code)
         self.size: int = check_integer(size, "size", most=MAX_SIZE)
-        self.uses_middleware = uses_middleware
 
     def options(self, **options: Unpack[PushOptionValues]) -> Self:
         if options.get("timeout") is not None:

@@ -22,7 +22,7 @@ from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from ..errors import OptionError
 from ._rates import closed_for, forget_exceptions, note_exception
-from .keys import MAX_COUNT, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
+from .keys import MAX_COUNT, AnyKey, SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["FailOn", "SkipIf", "ThrottlesExceptions"]
 
@@ -68,7 +68,7 @@ class ThrottlesExceptions(SharedState):
         with released_in_trouble("its exceptions cannot be counted", context):
             closed = store.read(lambda connection, tables: closed_for(connection, tables, key))
         if closed:
-            note_wait(context, "circuit breaker")
+            job.held.note(wait_reason="circuit breaker")
             raise Release(closed + jittered(min(closed, 1.0) / 8, 1))
         try:
             yield

@@ -24,7 +24,7 @@ from .._runs.handler_run import HandlerRun, Store
 from .._telemetry.logs import log
 from .._unique.freeing import LOCKED_KEY_PAUSE, start
 
-__all__ = ["MAX_COUNT", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "note_wait", "released_in_trouble"]
+__all__ = ["MAX_COUNT", "AnyKey", "SharedState", "free_key_at_start", "jittered", "key_of", "released_in_trouble"]
 
 AnyKey: TypeAlias = "str | Key | Callable[[JobContext], str | int]"
 MAX_COUNT = 1_000_000
@@ -69,14 +69,6 @@ def key_of(kind: str, key: AnyKey | None, context: JobContext, *, of_job: bool =
         raise TypeError(f"the function for the key of {kind} returned a {type(found).__name__}; it has to return a string or a number")
     text = str(found).encode("utf-8", "replace").decode()
     return shared_key(kind, context.name if of_job else "", text, spare=spare)
-
-
-def note_wait(context: JobContext, reason: str) -> None:
-    """
-    Tell operators why a job that is about to be released waits.
-    """
-    if (run := run_of(context)) is not None:
-        run.held.note(wait_reason=reason)
 
 
 def jittered(delay: float, part: float = 0.25) -> float:

@@ -21,7 +21,7 @@ from .._runs.handler_run import HandlerRun, Store
 from .._waiting.snapshots import SnapshotWatch
 from ..errors import OptionError
 from ._rates import Permit, Rate, take_permits
-from .keys import MAX_COUNT, AnyKey, SharedState, jittered, key_of, note_wait, released_in_trouble
+from .keys import MAX_COUNT, AnyKey, SharedState, jittered, key_of, released_in_trouble
 
 __all__ = ["RateLimited"]
 
@@ -72,22 +72,22 @@ class RateLimited(SharedState):
 
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[float]:
-        yield self._seconds_to_permit(context, store, job.host.watch, key_of("rate", self._key, context))
-
-    def _seconds_to_permit(self, context: JobContext, store: Store, watch: SnapshotWatch | None, key: str) -> float:
         """
+        Yields the seconds until the job may start.
+
         Raises:
             Release: its turn is not soon.
         """
+        key = key_of("rate", self._key, context)
         with released_in_trouble("its permit cannot be asked for", context):
-            permit, answered = self._ask(store, watch, key)
+            permit, answered = self._ask(store, job.host.watch, key)
         if not permit.granted:
-            note_wait(context, "rate limit")
+            job.held.note(wait_reason="rate limit")
             raise Release(max(permit.wait, 0.0) + jittered(MAX_PERMIT_WAIT.total_seconds() / 8, 1))
         left = answered + permit.wait - time.monotonic()
         if left < -PERMIT_SECONDS:
             raise Release(jittered(MAX_PERMIT_WAIT.total_seconds()))
-        return max(left, 0.0)
+        yield max(left, 0.0)
 
     def _ask(self, store: Store, watch: SnapshotWatch | None, key: str) -> tuple[Permit, float]:
         """

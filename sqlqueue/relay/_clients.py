@@ -15,7 +15,7 @@ from .._jobs.backoff import seconds
 from ..errors import OptionError
 from ._destination import Message, Receipts
 
-__all__ = ["TOPIC_WAIT", "check_timeout", "check_topic_wait", "import_client", "one_per_key", "split_url", "unanswered"]
+__all__ = ["TOPIC_WAIT", "check_timeout", "import_client", "one_per_key", "split_url", "unanswered"]
 
 TOPIC_WAIT = 60
 
@@ -29,10 +29,6 @@ def import_client(module: str, extra: str) -> Any:
 
 def check_timeout(timeout: object) -> float:
     return seconds(timeout, "timeout", minimum=0.1)
-
-
-def check_topic_wait(topic_wait: object) -> float:
-    return seconds(topic_wait, "topic_wait")
 
 
 def split_url(url: object, *schemes: str) -> SplitResult:

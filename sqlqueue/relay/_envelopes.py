@@ -16,18 +16,7 @@ from typing import Any, Final
 from .._arguments.annotations import UnsupportedAnnotation, is_event_class, is_row
 from .._arguments.class_codecs import BUILTIN_CODECS
 from .._arguments.codec_choice import codec_for
-from .._arguments.json_codecs import (
-    ANY_CODEC,
-    MAX_LEVELS,
-    STR_CODEC,
-    Codec,
-    Misfit,
-    WrongType,
-    any_json,
-    dict_codec,
-    sequence_codec,
-    type_name,
-)
+from .._arguments.json_codecs import ANY_CODEC, MAX_LEVELS, STR_CODEC, Codec, Misfit, WrongType, any_json, dict_codec, list_codec, type_name
 from .._arguments.serialization import to_json
 from .._database.schema import in_utc
 from .._jobs.chunked import ITEM
@@ -146,4 +135,4 @@ def _scalar_codec(kind: type) -> Codec | None:
 
 
 _BODY = dataclasses.replace(ANY_CODEC, encode=_encode)
-_DICT, _LIST = dict_codec("dict", STR_CODEC, _BODY), sequence_codec(list, _BODY)
+_DICT, _LIST = dict_codec("dict", STR_CODEC, _BODY), list_codec("list", _BODY)

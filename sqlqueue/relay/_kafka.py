@@ -14,7 +14,7 @@ from typing import Any
 
 from .._jobs.options import check_text
 from ..errors import OptionError
-from ._clients import TOPIC_WAIT, check_timeout, import_client
+from ._clients import TOPIC_WAIT, check_timeout, import_client, unanswered
 from ._destination import Message, Publisher, Receipts
 from ._kafka_settings import producer_settings
 from ._narrowing import send_narrowing
@@ -116,16 +116,14 @@ class _Publisher:
             if topic not in missing:
                 missing.add(topic)
                 reason = f"Kafka does not take messages for the topic: {self._describe(error)}"
-                for message in messages:
-                    if message.topic == topic and message not in receipts:
-                        self._topics.missing(message, reason, receipts)
+                for message in unanswered(messages, topic, receipts):
+                    self._topics.missing(message, reason, receipts)
 
         try:
             for topic in {message.topic for message in messages} - self._proven():
                 if not TOPIC.fullmatch(topic):
-                    for message in messages:
-                        if message.topic == topic:
-                            receipts.refuse(message, "a Kafka topic has 1 to 249 of the characters A-Z a-z 0-9 . _ -")
+                    for message in unanswered(messages, topic, receipts):
+                        receipts.refuse(message, "a Kafka topic has 1 to 249 of the characters A-Z a-z 0-9 . _ -")
                 elif (error := self._look_up(topic)) is not None and error.name() in MISSING_TOPIC:
                     on_missing(topic, error)
             send_narrowing(messages, receipts, lambda part: self._attempt(part, receipts, on_missing))

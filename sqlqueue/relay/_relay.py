@@ -39,6 +39,8 @@ class Relay(ChunkedJob):
     Each message is a job, so `options(delay=…, unique=…)`, `push_many`, schedules, chains and batches work as usual.
     """
 
+    uses_middleware = False
+
     def __init__(self, pusher: PushTarget, sender: Sender, name: str, row: PushOptions, code: HandlerOptions, *, size: int) -> None:
         def publish(context: JobContext, envelopes: list[Envelope]) -> ItemOutcomes:
             if (run := run_of(context)) is None:
@@ -47,7 +49,7 @@ class Relay(ChunkedJob):
                 job.note(wait_reason="broker outage")  # recorded only if it is released
             return sender.send({envelope.to_message(job.delivery): job for envelope, job in zip(envelopes, run.members, strict=True)})
 
-        super().__init__(pusher, publish, name, row, code, size=size, uses_middleware=False)
+        super().__init__(pusher, publish, name, row, code, size=size)
         self._sender = sender
 
     def __repr__(self) -> str:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterable
 from datetime import timedelta
 
-from ._clients import check_topic_wait
+from .._jobs.backoff import seconds
 from ._destination import Message, Receipts
 
 __all__ = ["Topics"]
@@ -23,7 +23,7 @@ class Topics:
     """
 
     def __init__(self, wait: float | timedelta) -> None:
-        self.wait = check_topic_wait(wait)
+        self.wait = seconds(wait, "topic_wait")
         self._accepted: set[str] = set()
         self._missing: dict[str, tuple[float, float]] = {}
         """When the broker said so first and last."""
