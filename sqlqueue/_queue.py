@@ -762,12 +762,12 @@ class Queue(QueueNames):
         """
         check_event(event)
 
-        def register(function: Callable[..., Any]) -> Job[..., Any]:
+        def register(function: Callable[..., Any]) -> Any:
             job: Job[..., Any] = self.job(name=name, **options)(function)
             self._registry.subscribe(event, job)
             return job
 
-        return SubscriberDecorator(register)
+        return register
 
     @session_first
     def publish(self, session: AnySession, event: object, /, *, required: bool = False) -> int:

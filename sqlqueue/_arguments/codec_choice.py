@@ -50,14 +50,23 @@ def codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
     if not is_class:
         return _read_form(annotation, lambda part: codec_for(part, known))
     if annotation not in known:
-        known[annotation] = Codec(
-            annotation.__name__,
-            lambda value, levels: known[annotation].encode(value, levels),  # noqa: PLW0108  # which is not known yet
-            lambda value, levels: known[annotation].decode(value, levels),  # noqa: PLW0108
-            frozenset((dict,)),
-        )
+        known[annotation] = _reference(annotation.__name__, annotation, known, frozenset((dict,)), restores=True)
         known[annotation] = _read_class(annotation, lambda part: codec_for(part, known))
     return known[annotation]
+
+
+def _reference(name: str, annotation: Any, known: dict[Any, Codec], reads: frozenset[type], *, restores: bool) -> Codec:
+    """
+    Stands for a class or alias inside itself. Its own codec is not in `known` yet, so that is looked up at each use.
+    """
+
+    def encode(value: Any, levels: int) -> Any:
+        return known[annotation].encode(value, levels)
+
+    def decode(value: JSON, levels: int) -> Any:
+        return known[annotation].decode(value, levels)
+
+    return Codec(name, encode, decode, reads, restores)
 
 
 def _read_alias(annotation: Any, known: dict[Any, Codec]) -> Codec:
@@ -67,14 +76,8 @@ def _read_alias(annotation: Any, known: dict[Any, Codec]) -> Codec:
     if annotation in known:
         return known[annotation]
 
-    def encode(item: Any, levels: int) -> Any:
-        return codec.encode(item, levels)
-
-    def decode(item: JSON, levels: int) -> Any:
-        return codec.decode(item, levels)
-
     # A union inside a recursive alias needs the JSON types of the alias itself. Start with none, and repeat until they stop growing.
-    reference = Codec(alias.__name__, encode, decode, frozenset(), restores=False)
+    reference = _reference(alias.__name__, annotation, known, frozenset(), restores=False)
     while True:
         codec = codec_for(value, known | {annotation: reference})
         grown = dataclasses.replace(reference, reads=reference.reads | codec.reads, restores=reference.restores or codec.restores)

@@ -59,7 +59,7 @@ class Serializer:
     Turns the values of one parameter, or one kind of event, into JSON and back.
     """
 
-    __slots__ = ("_codec", "_place", "annotation", "is_sensitive")
+    __slots__ = ("_codec", "_place", "annotation", "is_sensitive", "restores")
 
     def __init__(self, place: str, annotation: Any) -> None:
         """
@@ -78,13 +78,8 @@ class Serializer:
                 raise UnsupportedAnnotation(f"a {part.__name__} is a row of a table: pass its id, and load it in the handler")
             self.is_sensitive |= part is Sensitive or type(part) is Sensitive
         self._codec = codec_for(annotation, {})
-
-    @property
-    def restores(self) -> bool:
-        """
-        Whether `decode` returns anything else than the JSON itself.
-        """
-        return self._codec.restores
+        self.restores: bool = self._codec.restores
+        """Whether `decode` returns anything else than the JSON itself."""
 
     def encode(self, value: Any) -> Any:
         """

@@ -17,18 +17,13 @@ MIN_BUCKET_SECONDS = 0.0001
 LAST_BUCKET = 400
 
 
-class Histogram:
+class Histogram(Counter[int]):
     """
     How many durations have fallen into each bucket.
     """
 
-    __slots__ = ("counts",)
-
-    def __init__(self) -> None:
-        self.counts: Counter[int] = Counter()
-
     def add(self, seconds: float, weight: int = 1) -> None:
-        self.counts[round(math.log2(seconds / MIN_BUCKET_SECONDS) * BUCKETS_PER_DOUBLING) if seconds > MIN_BUCKET_SECONDS else 0] += weight
+        self[round(math.log2(seconds / MIN_BUCKET_SECONDS) * BUCKETS_PER_DOUBLING) if seconds > MIN_BUCKET_SECONDS else 0] += weight
 
     def add_stored(self, text: str) -> None:
         """
@@ -36,18 +31,18 @@ class Histogram:
         """
         with suppress(ValueError, TypeError, OverflowError):
             for bucket, count in json.loads(text):
-                self.counts[min(int(bucket), LAST_BUCKET)] += int(count)
+                self[min(int(bucket), LAST_BUCKET)] += int(count)
 
     def to_text(self) -> str:
-        return json.dumps(sorted(self.counts.items()), separators=(",", ":"))
+        return json.dumps(sorted(self.items()), separators=(",", ":"))
 
     def percentile(self, percent: int) -> float | None:
         """
         In seconds. None if nothing was measured.
         """
-        left = self.counts.total() * percent / 100
-        for bucket in sorted(self.counts):
-            left -= self.counts[bucket]
+        left = self.total() * percent / 100
+        for bucket in sorted(self):
+            left -= self[bucket]
             if left <= 0:
                 return MIN_BUCKET_SECONDS * math.exp2(bucket / BUCKETS_PER_DOUBLING)
         return None

@@ -59,8 +59,8 @@ class Tally:
     def merge(self, other: Tally) -> None:
         for status, count in other.counts.items():
             self.counts[status] += count
-        self.run_times.counts.update(other.run_times.counts)
-        self.wait_times.counts.update(other.wait_times.counts)
+        self.run_times.update(other.run_times)
+        self.wait_times.update(other.wait_times)
 
     def merge_row(self, row: sa.RowMapping) -> None:
         for status, column in COLUMNS.items():

@@ -78,10 +78,6 @@ def _parse_delay(text: str) -> float:
     return date.replace(tzinfo=date.tzinfo or UTC).timestamp() - time.time()
 
 
-def _set(policy: object, name: str, value: object) -> None:
-    object.__setattr__(policy, name, value)
-
-
 @dataclass(frozen=True, slots=True, init=False)
 class Fixed:
     """
@@ -91,7 +87,7 @@ class Fixed:
     seconds: float
 
     def __init__(self, seconds: float | timedelta) -> None:
-        _set(self, "seconds", _seconds(seconds, "seconds"))
+        object.__setattr__(self, "seconds", _seconds(seconds, "seconds"))
 
     def __call__(self, attempt: int, random: Callable[[], float] = random.random) -> float:
         """
@@ -111,11 +107,11 @@ class Exponential:
     jitter: float
 
     def __init__(self, base: float | timedelta = 5, cap: float | timedelta = 900, jitter: float = 0.25) -> None:
-        _set(self, "base", _seconds(base, "base"))
-        _set(self, "cap", _seconds(cap, "cap"))
+        object.__setattr__(self, "base", _seconds(base, "base"))
+        object.__setattr__(self, "cap", _seconds(cap, "cap"))
         if isinstance(jitter, bool) or not isinstance(jitter, int | float) or not 0 <= jitter <= 1:
             raise OptionError("jitter must be a number between 0 and 1")
-        _set(self, "jitter", float(jitter))
+        object.__setattr__(self, "jitter", float(jitter))
 
     def __call__(self, attempt: int, random: Callable[[], float] = random.random) -> float:
         """
@@ -138,7 +134,7 @@ class Steps:
     def __init__(self, steps: Sequence[float | timedelta]) -> None:
         if isinstance(steps, str | bytes) or not isinstance(steps, Sequence) or not steps:
             raise OptionError("steps must be a list of at least one duration")
-        _set(self, "steps", tuple(_seconds(step, f"steps[{index}]") for index, step in enumerate(steps)))
+        object.__setattr__(self, "steps", tuple(_seconds(step, f"steps[{index}]") for index, step in enumerate(steps)))
 
     def __call__(self, attempt: int, random: Callable[[], float] = random.random) -> float:
         """

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import date, datetime, timedelta
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, final, overload
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, final, overload
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -124,13 +124,10 @@ class ChunkedDecorator(Protocol):
     def __call__(self, function: Callable[[JobContext, S, list[E]], R], /) -> JobFunction[[E], R, [S, list[E]]]: ...
 
 
-class SubscriberDecorator(Generic[E]):
+class SubscriberDecorator(Protocol[E]):
     """
     `@queue.subscribe(…)`: takes a leading context and session off. The first argument that is left is the event.
     """
-
-    def __init__(self, register: Callable[[Callable[..., Any]], Any]) -> None:
-        self._register = register
 
     @overload
     def __call__(
@@ -142,5 +139,3 @@ class SubscriberDecorator(Generic[E]):
     def __call__(self, function: Callable[Concatenate[JobContext, E, P], R], /) -> JobFunction[Concatenate[E, P], R, Concatenate[E, P]]: ...
     @overload
     def __call__(self, function: Callable[Concatenate[E, P], R], /) -> JobFunction[Concatenate[E, P], R, Concatenate[E, P]]: ...
-    def __call__(self, function: Callable[..., Any], /) -> Any:
-        return self._register(function)

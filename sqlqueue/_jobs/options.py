@@ -137,10 +137,6 @@ def check_id(id: object) -> int:
     return id
 
 
-def _integer(least: int, most: int) -> Callable[[object, str], int]:
-    return partial(check_integer, least=least, most=most)
-
-
 def _choice(*choices: str) -> Callable[[object, str], str]:
     def check(value: object, name: str) -> str:
         if not isinstance(value, str) or value not in choices:
@@ -249,7 +245,7 @@ def _takes(function: Callable[..., Any], arguments: int) -> bool:
     return True
 
 
-def check_key(name: str, value: object) -> str | Key | Callable[[JobContext], str | int]:
+def check_key(value: object, name: str) -> str | Key | Callable[[JobContext], str | int]:
     """
     Raises:
         OptionError: neither a string, nor `Key(…)`, nor a callable.
@@ -275,14 +271,14 @@ class PushOptions:
     """
 
     queue: str | None = _option(check_queue_name)
-    priority: int | None = _option(_integer(-100, 100))
+    priority: int | None = _option(partial(check_integer, least=-100, most=100))
     delay: float | None = _option(seconds)
     available_at: datetime | None = _option(_check_instant)
     unique: str | Key | bool | None = _option(_check_unique)
     unique_until: Literal["finished", "started"] | None = _option(_choice("finished", "started"))
     unique_for: float | None = _option(seconds)
     on_conflict: Literal["keep", "replace"] | None = _option(_choice("keep", "replace"))
-    max_attempts: int | None = _option(_integer(1, MAX_ATTEMPTS))
+    max_attempts: int | None = _option(partial(check_integer, most=MAX_ATTEMPTS))
     deadline: datetime | float | None = _option(_check_deadline)
     headers: Mapping[str, str] | None = _option(_check_headers)
     ordered_by: str | None = _option(lambda value, name: check_text(value, name, "a non-empty string"))
@@ -356,8 +352,8 @@ class HandlerOptions:
     aliases: tuple[str, ...] | None = _option(_check_aliases)
     middleware: tuple[Layer, ...] | None = _option(check_middleware)
     keep: float | None = _option(seconds)
-    limit: int | None = _option(_integer(1, MAX_LIMIT))
-    limit_key: str | Key | Callable[[JobContext], str | int] | None = _option(lambda value, name: check_key(name, value))
+    limit: int | None = _option(partial(check_integer, most=MAX_LIMIT))
+    limit_key: str | Key | Callable[[JobContext], str | int] | None = _option(check_key)
 
     def with_defaults(self, defaults: HandlerOptions) -> HandlerOptions:
         """

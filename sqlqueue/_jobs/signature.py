@@ -82,6 +82,8 @@ class Signature:
     takes_context: bool
     session_type: Any
     """The class of the session or Connection that comes before the arguments. None if there is none."""
+    required: frozenset[str]
+    """The arguments that have no default."""
 
     def __init__(self, function: Callable[..., Any], *, context_type: type) -> None:
         self._function = function
@@ -101,13 +103,6 @@ class Signature:
 
     def __repr__(self) -> str:
         return f"<Signature of {self._name}>"
-
-    @property
-    def required(self) -> frozenset[str]:
-        """
-        The arguments that have no default.
-        """
-        return self._required
 
     @property
     def sensitive(self) -> frozenset[str]:
@@ -145,7 +140,7 @@ class Signature:
             RegistrationError: there is none, or there are others that have no default.
         """
         self.resolve()
-        if not self._positional or not self._required <= {self._positional[0]}:
+        if not self._positional or not self.required <= {self._positional[0]}:
             raise RegistrationError(f"{self._name}: it has to take one argument, the event; others need a default")
         parameter = next(parameter for parameter in self._read_parameters() if parameter.name == self._positional[0])
         return parameter.name, unwrap(self._evaluate(parameter))
@@ -213,7 +208,7 @@ class Signature:
         """
         self.resolve()
         source.resolve()
-        if missing := self._required - source._required:
+        if missing := self.required - source.required:
             raise RegistrationError(f"{self._name}: parameter {min(missing)!r} needs a default, as a job of {source._name} may lack it")
         for name in sorted(source._defaults.keys() & self._defaults.keys()):  # a default is not stored
             if source._defaults[name] is not self._defaults[name] and source._defaults[name] != self._defaults[name]:
@@ -279,8 +274,8 @@ class Signature:
                 if (serializer := self._serializer_of(name)) is None:
                     raise ArgumentError(f"{self._name}() has no parameter {shown_name(name)}")
                 serializers[name] = serializer
-        if not self._required <= given.keys():
-            missing = next(name for name in self._serializers if name in self._required and name not in given)
+        if not self.required <= given.keys():
+            missing = next(name for name in self._serializers if name in self.required and name not in given)
             raise ArgumentError(f"{self._name}() misses the argument {shown_name(missing)}")
         return serializers
 
@@ -356,7 +351,7 @@ class Signature:
         self._serializers = {REST if name in self._variadic.values() else name: serializer for name, serializer in serializers.items()}
         self._positional = tuple(parameter.name for parameter in named if parameter.kind in BY_POSITION)
         self._needs_positions = any(parameter.kind in (Parameter.POSITIONAL_ONLY, *VARIADIC) for parameter in arguments)
-        self._required = frozenset(parameter.name for parameter in named if parameter.default is Parameter.empty)
+        self.required = frozenset(parameter.name for parameter in named if parameter.default is Parameter.empty)
         self._defaults = {parameter.name: parameter.default for parameter in named if parameter.default is not Parameter.empty}
 
     def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:

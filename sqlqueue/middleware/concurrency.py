@@ -88,7 +88,7 @@ class WithoutOverlapping(ConcurrencyLimit):
         expire_after: float | timedelta | None = None,
         release_after: float | timedelta | None = None,
     ) -> None:
-        super().__init__(1, None if key is None else check_key("key", key))
+        super().__init__(1, None if key is None else check_key(key, "key"))
         if expire_after is not None:
             self.expire_after: float = seconds(expire_after, "expire_after", minimum=MIN_DURATION)
         if release_after is not None:

@@ -59,7 +59,7 @@ class ThrottlesExceptions(SharedState):
         self._limit = check_integer(limit, "limit", most=MAX_COUNT)
         self._per = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
         self._pause = self._per if pause is None else seconds(pause, "pause", minimum=MIN_DURATION, maximum=MAX_DELAY)
-        self._key: AnyKey | None = None if key is None else check_key("key", key)
+        self._key: AnyKey | None = None if key is None else check_key(key, "key")
         self._on = _check_exceptions("on", on if isinstance(on, tuple) else (on,))
 
     @contextmanager

@@ -64,7 +64,7 @@ class RateLimited(SharedState):
         if burst * interval.total_seconds() > MAX_DURATION:
             raise OptionError("burst must be smaller: at this rate it would take more than 100 years to reach it")
         self._rate = Rate(interval, burst, MAX_PERMIT_WAIT)
-        self._key: AnyKey | None = None if key is None else check_key("key", key)
+        self._key: AnyKey | None = None if key is None else check_key(key, "key")
         self._turns: WeakKeyDictionary[Store, threading.Lock] = WeakKeyDictionary()
         """One for each database, so that a shard that does not answer holds up no other."""
         self._waiting: list[_Ticket] = []
