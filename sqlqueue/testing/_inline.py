@@ -101,7 +101,8 @@ class _Inline:
 
     def __init__(self, queue: Queue, runs: list[JobRun], errors: list[BaseException]) -> None:
         self._queue = queue
-        self._tables = parts_of(queue).database.tables
+        self._pusher, self._database = parts_of(queue).pusher, parts_of(queue).database
+        self._tables = self._database.tables
         self._runs = runs
         self._errors = errors
         self._commits = Commits(self._run)
@@ -120,14 +121,14 @@ class _Inline:
         self._drain_on = cache(lambda outer: partial(self._drain, outer))
 
     def recipient(self, session: object, /) -> Recipient | None:
-        connection = parts_of(self._queue).pusher.connection(session, "push")
+        connection = self._pusher.connection(session, "push")
         if not self._uses_tables(session, connection):
             return self._without_tables
         self._commits.add(session, connection, committed=self._drain_on(self._outer_connection(session, connection)))
         return None
 
     def once(self, session: object, key: str, expire_after: float | None, shard: str | None, /) -> bool:
-        connection = parts_of(self._queue).pusher.connection(session, "once")
+        connection = self._pusher.connection(session, "once")
         if self._uses_tables(session, connection) and taken_among(connection, self._tables, [stored_once_key(key)]):
             return False
         if self._once_keys.get(key, -math.inf) > time.monotonic():
@@ -145,9 +146,7 @@ class _Inline:
         """
         own = self._commits.session_of(session, connection)
         with suppress(NotTransactional, sa.exc.UnboundExecutionError):  # a session with several binds has lent one connection
-            if own is not None and (
-                own.bind is connection or jobs_bind(own, self._tables, parts_of(self._queue).database.shard) is connection
-            ):
+            if own is not None and (own.bind is connection or jobs_bind(own, self._tables, self._database.shard) is connection):
                 self._outer_connections.add(connection)
         return connection if connection in self._outer_connections else None
 
@@ -155,9 +154,7 @@ class _Inline:
         """
         Whether jobs are written on this connection: it has the tables, and a drain would find them.
         """
-        if self._outer_connection(session, connection) is None and not is_same_database(
-            parts_of(self._queue).database.source, connection.engine
-        ):
+        if self._outer_connection(session, connection) is None and not is_same_database(self._database.source, connection.engine):
             return False
         if connection.engine not in self._has_tables:
             jobs = self._tables.jobs
@@ -200,7 +197,7 @@ class _Inline:
         jobs = self._tables.jobs
         on: Target = outer
         if outer is not None and not (self._session is not None and outer.in_transaction()):  # it has really committed
-            on = None if is_same_database(parts_of(self._queue).database.source, outer.engine) else outer.engine
+            on = None if is_same_database(self._database.source, outer.engine) else outer.engine
         with database_on(self._queue, on, "inline") as database:
             is_new = jobs.c.reserved_until.is_(None) & (jobs.c.attempts == 0) & jobs.c.id.not_in(self._left_alone)
             end_delays = sa.update(jobs).where(is_new, jobs.c.available_at > now()).values(available_at=now())
