@@ -160,9 +160,8 @@ def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str], unt
         converted = {}
         for name, item in values.items():
             try:
-                converted[name if name in fields else STR_CODEC.encode(name, levels)] = getattr(fields.get(name, untyped), way)(
-                    item, levels - 1
-                )
+                entry = getattr(fields.get(name, untyped), way)(item, levels - 1)
+                converted[name if name in fields else STR_CODEC.encode(name, levels)] = entry
             except Misfit as misfit:
                 misfit.place = f".{name if name in fields else {len(converted)}}{misfit.place}"  # an unknown key may be secret
                 raise

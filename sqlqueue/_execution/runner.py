@@ -199,9 +199,8 @@ class _Call:
         context.name = job.name  # the row may have an old name, by which middleware would count and lock apart from the others
         make_current(context)
         run.on_loop = partial(await_on, loop)
-        call = self._caller(
-            signature, in_session, signature.bind(job.function, arguments, *((context,) if signature.takes_context else ()))
-        )
+        handler = signature.bind(job.function, arguments, *((context,) if signature.takes_context else ()))
+        call = self._caller(signature, in_session, handler)
 
         def within(layers: tuple[Layer, ...], call: CallNext) -> CallNext:
             own = [adapted(layer, is_async=signature.is_async, loop=loop) for layer in layers]

@@ -60,8 +60,10 @@ class Findings(NamedTuple):
         Ignores what we have not written.
         """
         with suppress(ValueError, AttributeError, RecursionError):
-            known: dict[str, Any] = {name: value for name, value in json.loads(text).items() if name in cls._fields}
-            return cls(**{name: value for name, value in known.items() if type(value) is int and 0 <= value < 10**15})
+            numbers: dict[str, Any] = {
+                name: value for name, value in json.loads(text).items() if type(value) is int and 0 <= value < 10**15
+            }
+            return cls(**{name: value for name, value in numbers.items() if name in cls._fields})
         return NO_FINDINGS
 
 

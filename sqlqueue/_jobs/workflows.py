@@ -81,7 +81,7 @@ class _Workflow(Pushable):
         `push` for an AsyncSession or AsyncConnection.
         """
         pusher = self._target()
-        return NOTHING if pusher is None else await pusher.run_sync(session, "push", self.push)
+        return NOTHING if pusher is None else await pusher.run_sync(session, "push", lambda sync: pusher.push_workflow(sync, self))
 
     def _target(self) -> PushTarget | None:
         first = next(jobs_in(cast("Workflow", self)), None)

@@ -58,9 +58,8 @@ def cancel_job(transition: Transition, id: int) -> bool:
             return False
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its row")
     is_leased = row.reserved_until is not None
-    if transition.remove(
-        [ending_of(row, row.priority, Failure(Reason.CANCELLED, None, CANCELLED), row.reserved_by if is_leased else None)]
-    ):
+    ending = ending_of(row, row.priority, Failure(Reason.CANCELLED, None, CANCELLED), row.reserved_by if is_leased else None)
+    if transition.remove([ending]):
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its unique key")
     if is_leased:
         set_control(connection, tables, f"{CANCEL}{id}", row.reserved_token)

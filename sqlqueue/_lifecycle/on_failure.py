@@ -27,13 +27,8 @@ def failure_jobs(connection: sa.Connection, tables: Tables, registry: Registry, 
     """
     Call it while the rows of the failed jobs are still there.
     """
-    targets = {
-        job.id: target
-        for job in failed
-        if job.failure is not None
-        and job.failure.reason not in NOT_ITS_FAILURE
-        and (target := registry.handler_options(job.name).on_failure)
-    }
+    at_fault = [job for job in failed if job.failure is not None and job.failure.reason not in NOT_ITS_FAILURE]
+    targets = {job.id: target for job in at_fault if (target := registry.handler_options(job.name).on_failure)}
     if not targets:
         return []
     jobs, bound = tables.jobs.c, []

@@ -71,9 +71,8 @@ def forget_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int])
     rows = connection.execute(database.lock_by_key(sa.select(failed.id, failed.batch_id), tables.failed), {"ids": ids}).all()
     if rows:
         connection.execute(database.delete_by_key(tables.failed), {"ids": [row.id for row in rows]})
-        erase_success(
-            connection, tables, with_ancestors(connection, tables, {row.batch_id for row in rows if isinstance(row.batch_id, int)})
-        )
+        batches = {row.batch_id for row in rows if isinstance(row.batch_id, int)}
+        erase_success(connection, tables, with_ancestors(connection, tables, batches))
     return len(rows)
 
 

@@ -94,9 +94,8 @@ def delete_finished(connection: sa.Connection, tables: Tables, ids: Sequence[int
     if finished := connection.scalars(query, {"ids": ids}).all():
         connection.execute(database.delete_by_key(tables.batches), {"ids": finished})
         if database.reuses_ids:
-            set_control(
-                connection, tables, LAST_BATCH_ID, str(max(*finished, int(list_controls(connection, tables).get(LAST_BATCH_ID) or 0)))
-            )
+            last_id = int(list_controls(connection, tables).get(LAST_BATCH_ID) or 0)
+            set_control(connection, tables, LAST_BATCH_ID, str(max(*finished, last_id)))
     return len(finished)
 
 

@@ -39,7 +39,7 @@ class Relay(ChunkedJob):
     Each message is a job, so `options(delay=…, unique=…)`, `push_many`, schedules, chains and batches work as usual.
     """
 
-    uses_middleware = False
+    uses_middleware: bool = False
 
     def __init__(self, pusher: PushTarget, sender: Sender, name: str, row: PushOptions, code: HandlerOptions, *, size: int) -> None:
         def publish(context: JobContext, envelopes: list[Envelope]) -> ItemOutcomes:

@@ -87,9 +87,8 @@ class KitHost(WorkerHost):
             await_only(_in_task(work(ended=outcomes.append, lifespan=self._lifespan, in_thread=greenlet_spawn)))
         else:
             calls = BlockingCalls(0)
-            self._loop.start(
-                partial(work, ended=outcomes.append, lifespan=self._loop.lifespan, in_thread=calls.run), lambda _: calls.close()
-            )
+            run = partial(work, ended=outcomes.append, lifespan=self._loop.lifespan, in_thread=calls.run)
+            self._loop.start(run, lambda _: calls.close())
             calls.serve()
         return outcomes[0] if outcomes else RETURNED
 

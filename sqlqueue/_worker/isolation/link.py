@@ -41,7 +41,8 @@ class WorkerLink(Host):
         self._lock = threading.RLock()
         self._held: HeldJob | None = None
         self._reported: RunState | None = None
-        self._timeout_at = math.inf
+        self.timeout_at = math.inf
+        """When the timeout of the running handler ends. The worker learns of it with the next `report_state`."""
         self._next_progress = self._progress_interval = 0.0
         self._is_busy = threading.Event()
         threading.Thread(target=self._sync, name="sqlqueue-sync", daemon=True).start()
@@ -56,7 +57,7 @@ class WorkerLink(Host):
             while_idle()
         held = HeldJob(Delivery(*run.delivery), run.confirmed)
         self.is_stopping, self._progress_interval = False, 0.0 if run.wants_all_progress else SYNC_SECONDS
-        self._timeout_at, self._next_progress = math.inf, 0.0
+        self.timeout_at, self._next_progress = math.inf, 0.0
         self._reported, self._held = RunState.of(held, math.inf), held
         if not self._is_busy.is_set():
             self._is_busy.set()
@@ -67,7 +68,7 @@ class WorkerLink(Host):
             os._exit(0)
         with self._lock:
             if self._reported is not None:  # the end of the timeout is not worth a message now
-                self._timeout_at = self._reported.timeout_at
+                self.timeout_at = self._reported.timeout_at
             self.report_state()
             self._held = None
             self._channel.send(message)
@@ -83,13 +84,6 @@ class WorkerLink(Host):
                 self._channel.send(message)
             return self._held is not None
 
-    def set_timeout(self, at: float) -> None:
-        self._timeout_at = at
-        self.report_state()
-
-    def clear_timeout(self) -> None:
-        self._timeout_at = math.inf  # the next sync comes before the kill would
-
     def report_progress(self, held: HeldJob, /) -> None:
         if (now := time.monotonic()) >= self._next_progress:  # otherwise the next sync sends it
             self._next_progress = now + self._progress_interval
@@ -101,7 +95,7 @@ class WorkerLink(Host):
         with self._lock:
             if (held := self._held) is None:
                 return
-            if (state := RunState.of(held, self._timeout_at)) != self._reported:
+            if (state := RunState.of(held, self.timeout_at)) != self._reported:
                 self._channel.send(state)
                 self._reported = state
             if (progress := held.progress) is not held.written_progress:
@@ -145,10 +139,11 @@ class ReportedTimeouts(Timeouts):
         self._link = link
 
     def add(self, watch: Watch) -> None:
-        self._link.set_timeout(watch.due)
+        self._link.timeout_at = watch.due
+        self._link.report_state()
         super().add(watch)
 
     def discard(self, watch: Watch) -> None:
         super().discard(watch)
         if not watch.fired:
-            self._link.clear_timeout()
+            self._link.timeout_at = math.inf  # the next sync comes before the kill would

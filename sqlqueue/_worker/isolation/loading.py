@@ -9,6 +9,7 @@ import pickle
 import runpy
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from multiprocessing import spawn
@@ -77,11 +78,9 @@ class QueueLoader:
 
 
 def check_factory(factory: Callable[[], Queue] | None) -> Callable[[], Queue] | None:
-    try:
+    with suppress(pickle.PicklingError, AttributeError, TypeError):
         if factory is None or (callable(factory) and pickle.dumps(factory)):
             return factory
-    except (pickle.PicklingError, AttributeError, TypeError):
-        pass
     raise OptionError("queue_factory must be a function at the top level of a module, so that a child process can import it")
 
 
