@@ -429,7 +429,7 @@ class Queue(QueueNames):
                 - `backoff`: a policy, or a function that takes the number of the failed attempt and returns seconds.
                 - `retry_on`: an exception class or a tuple of them. The handler's other exceptions fail the job at once. `Retry`,
                   timeouts, arguments that do not fit and lost workers are retried as usual.
-                - `on_failure`: a job that is pushed with the same arguments and headers when this one fails for good, in the same
+                - `on_failure`: a job that is pushed with the same arguments and headers when this one fails permanently, in the same
                   transaction. Not for cancelled and damaged jobs.
                 - `timeout`: how long the handler may run, in seconds or as a timedelta. Then an async handler is cancelled, and
                   JobTimeout is raised in the thread of a plain one.
@@ -443,7 +443,7 @@ class Queue(QueueNames):
                   `sqlqueue.middleware`.
                 - `limit`: how many of these jobs may run at once on all workers together, 1 to 1000. Others wait in the database,
                   which uses no attempt.
-                - `limit_key`: count them for each key separately. The key is a text, `Key(…)` that jobs share, or a function of the
+                - `limit_key`: count them for each key separately. The key is a string, `Key(…)` that jobs share, or a function of the
                   context that returns one of these or an integer.
 
         Raises:
@@ -698,7 +698,7 @@ class Queue(QueueNames):
             expire_after: seconds or a timedelta after which the key is free again. Without it, never.
 
         Raises:
-            OptionError: the key is not a text, or the duration is not valid.
+            OptionError: the key is not a string, or the duration is not valid.
             NotTransactional: this connection would not commit the answer together with your work.
 
         Example:

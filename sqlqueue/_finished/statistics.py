@@ -196,4 +196,4 @@ def read_job_stats(connection: sa.Connection, tables: Tables, since: datetime, q
         )
         for name, tally in by_name.items()
     ]
-    return sorted(found, key=lambda one: (-(one.run_p95 or 0), one.name))
+    return sorted(found, key=lambda stats: (-(stats.run_p95 or 0), stats.name))

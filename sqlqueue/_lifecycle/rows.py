@@ -43,11 +43,9 @@ def insert_job(
     return int(result.inserted_primary_key[0])
 
 
-def insert_jobs(
-    connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJob], wakes: bool, memberships: Sequence[Membership]
-) -> None:
+def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJob], wakes: bool, memberships: Sequence[Membership]) -> int:
     """
-    Write jobs without keys in as few statements as their size allows.
+    Write jobs without keys in as few statements as their size allows. Returns how many were written.
 
     Args:
         memberships: the chain and the batch of each job.
@@ -55,7 +53,7 @@ def insert_jobs(
     The clock is read once and bound: a function in VALUES would make some drivers send a statement for every row.
     """
     if not jobs:
-        return
+        return 0
     queues = {"queues": sorted({str(job.options.queue) for job in jobs}), "channel": channel_of(connection, tables)} if wakes else {}
     pushed_at = connection.execute(_clock(tables, wakes), queues).scalar_one()
     # One dict for all jobs that share their name and options. By identity: to compare them takes longer than to write a row.
@@ -81,6 +79,7 @@ def insert_jobs(
             else:
                 lists[name] = values
         insert_rows(connection, tables, alike, lists)
+    return len(jobs)
 
 
 def _chunks(jobs: Sequence[BoundJob], memberships: Sequence[Membership]) -> Iterator[tuple[int, int]]:
