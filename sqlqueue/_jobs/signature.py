@@ -83,7 +83,7 @@ class Signature:
     session_type: Any
     """The class of the session or Connection that comes before the arguments. None if there is none."""
     required: frozenset[str]
-    """The arguments that have no default."""
+    """The arguments that have no default. Known even while annotations are unresolved."""
 
     def __init__(self, function: Callable[..., Any], *, context_type: type) -> None:
         self._function = function
@@ -322,6 +322,7 @@ class Signature:
                 self.session_type, is_certain = kind, is_known
                 del arguments[0]
         arguments = self._arguments(arguments)
+        self.required = frozenset(arg.name for arg in arguments if arg.kind not in VARIADIC and arg.default is Parameter.empty)
         serializers, unresolved = dict[str, Serializer](), list[str]()
         for parameter in arguments:
             try:
@@ -351,7 +352,6 @@ class Signature:
         self._serializers = {REST if name in self._variadic.values() else name: serializer for name, serializer in serializers.items()}
         self._positional = tuple(parameter.name for parameter in named if parameter.kind in BY_POSITION)
         self._needs_positions = any(parameter.kind in (Parameter.POSITIONAL_ONLY, *VARIADIC) for parameter in arguments)
-        self.required = frozenset(parameter.name for parameter in named if parameter.default is Parameter.empty)
         self._defaults = {parameter.name: parameter.default for parameter in named if parameter.default is not Parameter.empty}
 
     def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:

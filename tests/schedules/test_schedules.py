@@ -98,6 +98,16 @@ def test_a_key_keeps_runs_from_overlapping(queue: Queue, observer: Engine) -> No
     assert waiting(queue, observer) == ["a"]
 
 
+def test_a_scheduled_job_may_have_an_annotation_that_is_defined_later(queue: Queue) -> None:
+    @queue.job(name="a", schedule="0 3 * * *")
+    def tidy(mode: DefinedLater | None = None) -> None: ...  # noqa: F821
+
+    with pytest.raises(RegistrationError, match="b needs arguments"):
+
+        @queue.job(name="b", schedule="0 3 * * *")
+        def send(mode: DefinedLater) -> None: ...  # noqa: F821
+
+
 def test_what_a_schedule_cannot_be(queue: Queue) -> None:
     job: Any = queue.job(name="a")(lambda: None)
     with pytest.raises(OptionError, match="schedule s: not a valid cron expression, as in '0 3 \\* \\* \\*': Bad minute"):
