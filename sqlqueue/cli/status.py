@@ -23,7 +23,7 @@ from .job_options import takes_json
 from .output import add_to_total, cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
 
 MAX_SHOWN_BATCHES, MAX_SHOWN_JOBS = 10, 20
-REFRESH_SECONDS = 2.0
+WATCH_PAUSE = 2.0
 
 
 @main.command()
@@ -91,7 +91,7 @@ def _watch(queue: Queue, height: int) -> None:
     took = 0.0
     with suppress(KeyboardInterrupt):
         while True:
-            time.sleep(min(max(REFRESH_SECONDS, 5 * took), MAX_CACHE_SECONDS))  # counting a long backlog must not keep the database busy
+            time.sleep(min(max(WATCH_PAUSE, 5 * took), MAX_CACHE_SECONDS))  # counting a long backlog must not keep the database busy
             began = time.monotonic()
             found = {worker.name: worker for worker in queue.workers() if worker.alive}
             for name, worker in found.items():
