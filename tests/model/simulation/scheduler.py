@@ -169,3 +169,24 @@ class Scheduler:
         for thread in self._threads:
             if not thread.dead:
                 thread.throw()
+
+
+class VirtualLock:
+    """For a lock that is held across a transaction. A real one would block all simulated threads, also the one that holds it."""
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        self._scheduler = scheduler
+        self._is_held = False
+
+    def acquire(self, blocking: bool = True) -> bool:
+        while self._is_held:
+            if not blocking:
+                return False
+            self._scheduler.wait(lambda: not self._is_held)
+        self._is_held = True
+        return True
+
+    def release(self, *error: object) -> None:
+        self._is_held = False
+
+    __enter__, __exit__ = acquire, release

@@ -23,7 +23,7 @@ from tests.model.simulation.faults import FAULTS
 from tests.model.simulation.history import BACKOFF, FAIR_KEYS, QUEUES, History
 from tests.model.simulation.network import Network
 from tests.model.simulation.operators import OPERATORS
-from tests.model.simulation.scheduler import Process, Scheduler, Thread
+from tests.model.simulation.scheduler import Process, Scheduler, Thread, VirtualLock
 from tests.model.simulation.tables import Tables
 from tests.model.simulation.wakeups import Notifications
 from tests.model.simulation.workers import Worker
@@ -120,6 +120,7 @@ class World:
         patch.setattr("sqlqueue._database.dialects.mysql.SILENCE", 600)
         if self._locks_keys:
             shorten_lock_waits(patch)
+            patch.setattr("sqlqueue._waiting.locked_keys.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))
         patch.setattr(relay_throttle, "MAX_WAIT", 0)
         patch.setattr(faults, "CONFLICT_BACKOFF", partial(faults.CONFLICT_BACKOFF, random=Random(self.random.random()).random))
         patch.setattr(faults, "RESOURCE_BACKOFF", Fixed(BACKOFF))
