@@ -40,6 +40,7 @@ from tests.support.internals import (
     consumer_of,
     database_of,
     failing,
+    held,
     lock_delivery,
     own_database,
     registry_of,
@@ -448,7 +449,7 @@ def test_plans_of_the_application_s_connection_are_made_anew(
                 before = connection.exec_driver_sql(counters).scalar_one()
                 assert lock_delivery(connection, tables, id, "of-the-dead")
                 delivery = Delivery(id, "job", "default", {}, 1, 5, "of-the-dead", datetime.now(UTC), {}, unique=True)
-                complete_in_handler(connection, tables, registry_of(queue), [delivery])
+                complete_in_handler(connection, tables, registry_of(queue), [held(delivery)])
                 read.append(int(connection.exec_driver_sql(counters).scalar_one() - before))
         return read
 

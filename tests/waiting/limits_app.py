@@ -12,6 +12,8 @@ import os
 import sys
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -43,10 +45,11 @@ class Recorded(RateLimited):
         asked.permit, told = super()._ask(*arguments)
         return asked.permit, told
 
-    def _seconds_to_permit(self, context: JobContext, *arguments: Any) -> float:
-        seconds = super()._seconds_to_permit(context, *arguments)
-        permits[context.id] = asked.permit
-        return seconds
+    @contextmanager
+    def guard(self, context: JobContext, *arguments: Any) -> Iterator[float]:
+        with super().guard(context, *arguments) as seconds:
+            permits[context.id] = asked.permit
+            yield seconds
 
 
 @queue.job(name="rated", middleware=[Recorded(RATE, per=1, key="rated", burst=BURST)])
