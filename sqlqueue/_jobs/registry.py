@@ -302,6 +302,8 @@ class Registry:
                 remembered[name] = found
         return found
 
+    code = handler_options  # its released name, which the deprecated `queue.registry` exposes
+
     def backoff(self, name: str) -> Backoff:
         """
         The backoff policy for jobs of this name.

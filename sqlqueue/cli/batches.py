@@ -4,14 +4,12 @@ The commands about batches: `batches list`, `show` and `cancel`.
 
 from __future__ import annotations
 
-import math
 import time
 from dataclasses import asdict
 
 import click
 
 from .._admin.batch_queries import BatchInfo
-from .._admin.polling import poll_intervals
 from .._queue import Queue
 from .app import Failure, main, open_queue, takes_database
 from .job_options import JOB_ID, LIMIT, takes_json
@@ -19,7 +17,7 @@ from .output import add_to_total, format_time, plural, print_fields, print_json,
 
 __all__ = ["batches"]
 
-BAR_WIDTH = 30
+BAR_WIDTH, WATCH_PAUSE = 30, 0.5
 
 
 @main.group()
@@ -63,11 +61,10 @@ def show(id: int, watch: bool) -> None:
     batch = _find(queue, id)
     if watch and not batch.finished:
         with click.progressbar(length=max(batch.total, 1), label=f"batch {id}", width=BAR_WIDTH, show_pos=True) as bar:
-            pauses = poll_intervals(math.inf)
             while not batch.finished:
                 bar.length = max(batch.total, 1)  # members may be added
                 bar.update(batch.total - batch.pending - bar.pos)
-                time.sleep(next(pauses))
+                time.sleep(WATCH_PAUSE)
                 batch = _find(queue, id)
             bar.update(batch.total - batch.pending - bar.pos)
     failed = ", ".join(map(str, batch.failed_ids[:10])) + (", …" if len(batch.failed_ids) > 10 else "")
