@@ -18,18 +18,7 @@ from .._runs.held_job import Progress
 from .records import JobRecord
 from .states import in_state
 
-__all__ = [
-    "JobInfo",
-    "QueueStats",
-    "by_state",
-    "count_pending",
-    "count_size",
-    "has_jobs",
-    "info_of",
-    "limited_stats",
-    "oldest_unfinished",
-    "queue_stats",
-]
+__all__ = ["JobInfo", "QueueStats", "by_state", "info_of", "limited_stats", "oldest_unfinished", "queue_stats"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +98,8 @@ def queue_stats(connection: sa.Connection, tables: Tables) -> list[QueueStats]:
     """
     jobs = tables.jobs.c
     counts = (sa.func.count(sa.case((in_state(tables, state), 1))) for state in ("pending", "running", "retrying", "blocked"))
-    due_since = sa.case((_due(tables), jobs.available_at), (in_state(tables, "blocked") & (jobs.due_at <= now()), jobs.due_at))
+    is_due_and_blocked = in_state(tables, "blocked") & (jobs.due_at <= now())
+    due_since = sa.case((in_state(tables, "pending"), jobs.available_at), (is_due_and_blocked, jobs.due_at))
     oldest = sa.func.min(due_since, type_=jobs.available_at.type)
     # Through the claim index, InnoDB would look up every row separately.
     query = by_primary_key(sa.select(jobs.queue, sa.func.count(), oldest, *counts).group_by(jobs.queue).order_by(jobs.queue), tables.jobs)
@@ -143,35 +133,6 @@ def oldest_unfinished(connection: sa.Connection, tables: Tables, queue: str, lim
     return oldest
 
 
-def has_jobs(connection: sa.Connection, tables: Tables, queue: str | None) -> bool:
-    """
-    Whether there is any job, of this queue or at all.
-    """
-    query = sa.select(tables.jobs.c.id).limit(1)
-    return connection.execute(query if queue is None else query.where(tables.jobs.c.queue == queue)).first() is not None
-
-
-def count_pending(connection: sa.Connection, tables: Tables, queue: str | None) -> int:
-    """
-    Due and not held under a running lease.
-    """
-    query = sa.select(sa.func.count()).select_from(tables.jobs).where(_due(tables))
-    return connection.execute(query if queue is None else query.where(tables.jobs.c.queue == queue)).scalar_one()
-
-
-def count_size(connection: sa.Connection, tables: Tables, queue: str) -> int:
-    """
-    Pending and delayed.
-    """
-    jobs = tables.jobs.c
-    waiting = sa.or_(jobs.reserved_until.is_(None), jobs.available_at <= now())
-    return connection.execute(sa.select(sa.func.count()).select_from(tables.jobs).where(jobs.queue == queue, waiting)).scalar_one()
-
-
-def _due(tables: Tables) -> sa.ColumnElement[bool]:
-    return tables.jobs.c.available_at <= now()
-
-
 def _limited(queue: str, lanes: list[dict[str, Any]], limit: int) -> QueueStats:
     due, later, held, retrying, blocked = (sum(lane[name] for lane in lanes) for name in ("due", "later", "held", "again", "blocked"))
     counts = {"pending": due, "delayed": later - held + blocked, "reserved": held, "total": due + later + blocked}
@@ -187,8 +148,9 @@ def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: in
         query = sa.select(*columns).where(*in_lane(tables, lane), condition)
         return by_ready_index(query.order_by(jobs.available_at).limit(limit), tables).subquery()
 
-    due, parked = up_to(_due(tables), jobs.available_at), up_to(jobs.available_at > FAR, jobs.due_at)
-    later = up_to(~_due(tables) & (jobs.available_at <= FAR), jobs.reserved_until, jobs.attempts)
+    is_due = in_state(tables, "pending")
+    due, parked = up_to(is_due, jobs.available_at), up_to(jobs.available_at > FAR, jobs.due_at)
+    later = up_to(~is_due & (jobs.available_at <= FAR), jobs.reserved_until, jobs.attempts)
     again = sa.case((later.c.reserved_until.is_(None) & (later.c.attempts > 0), 1))
     blocked_since = sa.case((parked.c.due_at <= now(), parked.c.due_at))
     queries: tuple[Query, ...] = (

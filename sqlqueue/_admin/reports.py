@@ -11,6 +11,7 @@ import sqlalchemy as sa
 
 from .._arguments.json_codecs import JSON
 from .._arguments.serialization import from_json, read_value
+from .._database import now
 from .._database.connections.reporting import reporting
 from .._database.queue_database import QueueDatabase
 from .._finished.statistics import JobStats, read_job_stats
@@ -18,12 +19,11 @@ from .._jobs.backoff import seconds
 from .._jobs.options import Key, check_id, check_integer, check_queue_name
 from .._jobs.registry import Registry
 from ..errors import ArgumentError
-from . import job_queries as reports
-from .job_queries import JobInfo, QueueStats, info_of
+from .job_queries import JobInfo, QueueStats, info_of, limited_stats, queue_stats
 from .polling import poll_intervals
 from .records import JobRecord, read_job, record_of, visible_arguments
 from .search import JobFilter, Search
-from .states import QUEUED, QUEUED_FILTERS, check_state
+from .states import QUEUED, QUEUED_FILTERS, check_state, in_state
 from .why_waiting import explain
 from .workers import WorkerInfo, list_workers
 
@@ -44,9 +44,9 @@ class Reports:
         Counts a queue, by name. Queues without jobs are not listed.
         """
         if limit is None:
-            return reporting(self._database.read)(lambda connection: reports.queue_stats(connection, self._database.tables))
+            return reporting(self._database.read)(lambda connection: queue_stats(connection, self._database.tables))
         check_integer(limit, "limit")
-        return self._database.read(lambda connection: reports.limited_stats(connection, self._database.tables, limit))
+        return self._database.read(lambda connection: limited_stats(connection, self._database.tables, limit))
 
     def get(self, id: int) -> JobInfo | None:
         """
@@ -122,24 +122,30 @@ class Reports:
         """
         How many jobs could be claimed now: due, and not held under a running lease.
         """
-        name = None if queue is None else check_queue_name(queue)
-        return self._database.read(lambda connection: reports.count_pending(connection, self._database.tables, name))
+        return self._count(in_state(self._database.tables, "pending"), *self._in_queue(queue))
 
     def size(self, queue: str) -> int:
         """
         How many jobs wait: pending and delayed.
         """
-        check_queue_name(queue)
-        return self._database.read(lambda connection: reports.count_size(connection, self._database.tables, queue))
+        jobs = self._database.tables.jobs.c
+        return self._count(jobs.queue == check_queue_name(queue), jobs.reserved_until.is_(None) | (jobs.available_at <= now()))
 
     def wait_empty(self, timeout: float | timedelta, queue: str | None = None) -> bool:
         """
         Wait until no job is left, held and delayed ones included: True then, False after `timeout` seconds.
         """
-        name = None if queue is None else check_queue_name(queue)
+        any_job = sa.select(self._database.tables.jobs.c.id).where(*self._in_queue(queue)).limit(1)
         pauses = poll_intervals(seconds(timeout, "timeout"))
-        while self._database.read(lambda connection: reports.has_jobs(connection, self._database.tables, name)):
+        while self._database.read(lambda connection: connection.execute(any_job).first()) is not None:
             if (pause := next(pauses, None)) is None:
                 return False
             time.sleep(pause)
         return True
+
+    def _count(self, *where: sa.ColumnElement[bool]) -> int:
+        query = sa.select(sa.func.count()).select_from(self._database.tables.jobs).where(*where)
+        return self._database.read(lambda connection: connection.execute(query).scalar_one())
+
+    def _in_queue(self, queue: str | None) -> list[sa.ColumnElement[bool]]:
+        return [] if queue is None else [self._database.tables.jobs.c.queue == check_queue_name(queue)]
