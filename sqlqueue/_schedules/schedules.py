@@ -125,7 +125,7 @@ class Schedules:
         if (recipient := pusher.recipient(session)) is not None:
             return isinstance(recipient, ScheduleRecorder) and recipient.delete_schedule(name)
         with self._writing(pusher.connection(session, "delete")) as connection:
-            return self._delete_stored(connection, name)
+            return remove(connection, self._tables, name)
 
     async def delete_async(self, session: AnyAsyncSession, name: str, /) -> bool:
         """
@@ -139,8 +139,8 @@ class Schedules:
         """
         if not _is_name(name):
             return None
-        declared, stored = self._read(lambda query: query.where(self._tables.stored_schedules.c.name == name))
-        return next((info for info in (*declared, *stored) if info.name == name), None)
+        found = self._read(lambda query: query.where(self._tables.stored_schedules.c.name == name))
+        return next((info for info in found if info.name == name), None)
 
     async def get_async(self, name: str) -> ScheduleInfo | None:
         """
@@ -184,10 +184,8 @@ class Schedules:
         """
         check_integer(limit, "limit", most=MAX_LIMIT)
         columns = self._tables.stored_schedules.c
-        declared, stored = self._read(
-            lambda query: query.where(~columns.paused, columns.error.is_(None)).order_by(columns.available_at).limit(limit)
-        )
-        return sorted((info for info in (*declared, *stored) if info.state == "active"), key=lambda info: info.next_at)[:limit]
+        found = self._read(lambda query: query.where(~columns.paused, columns.error.is_(None)).order_by(columns.available_at).limit(limit))
+        return sorted((info for info in found if info.state == "active"), key=lambda info: info.next_at)[:limit]
 
     def pause(self, name: str) -> bool:
         """
@@ -231,7 +229,7 @@ class Schedules:
         """
 
         def forget(connection: sa.Connection) -> bool:
-            if self._delete_stored(connection, name):
+            if remove(connection, self._tables, name):
                 return True
             if (row := lock_row(connection, self._tables.schedules, name, wait=True)) is None:
                 return False
@@ -242,12 +240,12 @@ class Schedules:
 
         return _is_name(name) and self._database.write(forget)
 
-    def _read(self, narrow: Callable[[Query], Query]) -> tuple[builtins.list[ScheduleInfo], builtins.list[ScheduleInfo]]:
+    def _read(self, narrow: Callable[[Query], Query]) -> builtins.list[ScheduleInfo]:
+        """
+        All declared schedules, then the stored ones that the query finds.
+        """
         tables = self._tables
-        return self._database.read(lambda connection: (list_declared(connection, tables), list_stored(connection, tables, narrow)))
-
-    def _delete_stored(self, connection: sa.Connection, name: str) -> bool:
-        return has_v2(connection, self._tables) and remove(connection, self._tables, name)
+        return self._database.read(lambda connection: list_declared(connection, tables) + list_stored(connection, tables, narrow))
 
     def _set_paused(self, name: str, *, paused: bool) -> bool:
         tables = self._tables

@@ -149,8 +149,10 @@ def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definit
 
 def remove(connection: sa.Connection, tables: Tables, name: str) -> bool:
     """
-    Delete a schedule. Returns False if there is none.
+    Delete a schedule. Returns False if there is none, as on version 1.
     """
+    if not has_v2(connection, tables):
+        return False
     table, database = tables.stored_schedules, database_of(connection.dialect)
     deleting = sa.delete(table).where(table.c.name == name)
     if not database.has_old_snapshots:
@@ -158,9 +160,8 @@ def remove(connection: sa.Connection, tables: Tables, name: str) -> bool:
     # For a missing row InnoDB locks the gap in which others store their schedules, and a plain SELECT may not see the row. So make sure
     # that there is one.
     texts, flags = dict.fromkeys(("rule", "job", "payload"), ""), dict.fromkeys(("catch_up", "overlap", "paused"), False)
-    database.insert_or_lock(
-        connection, table, {"name": name, **texts, **flags, **dict.fromkeys(("next_at", "available_at", "set_at"), FAR)}
-    )
+    times = dict.fromkeys(("next_at", "available_at", "set_at"), FAR)
+    database.insert_or_lock(connection, table, {"name": name, **texts, **flags, **times})
     was_there = connection.scalar(database.lock(sa.select(table.c.set_at != FAR).where(table.c.name == name), wait=True))
     connection.execute(deleting)
     return bool(was_there)
