@@ -8,7 +8,6 @@ import ast
 import contextlib
 import io
 from argparse import Namespace
-from collections.abc import Callable
 from dataclasses import dataclass
 from importlib.util import cache_from_source
 from pathlib import Path
@@ -180,14 +179,14 @@ def write_revision(tables: Queue | Tables, directory: Path, *, head: str | None 
     Raises:
         InstallError: there is no Alembic project, or Alembic cannot use it.
     """
-    return _in_project(directory, lambda config: _write(tables, config, head))
+    return _write_in_project(tables, directory, head, repairs=False)
 
 
 def write_repair(queue: Queue, directory: Path, *, head: str | None) -> Revision:
     """
     `write_revision` for a revision that calls `repair`, unless that is the project's last one.
     """
-    return _in_project(directory, lambda config: _write(queue, config, head, repairs=True))
+    return _write_in_project(queue, directory, head, repairs=True)
 
 
 def repair(op: Any, *, prefix: str = "sqlqueue_", schema: str | None = None) -> None:
@@ -198,13 +197,13 @@ def repair(op: Any, *, prefix: str = "sqlqueue_", schema: str | None = None) -> 
         _repair(op, build_tables(None, prefix=prefix, schema=schema))
 
 
-def _in_project(directory: Path, write: Callable[[Config], Revision]) -> Revision:
+def _write_in_project(given: Queue | Tables, directory: Path, head: str | None, *, repairs: bool) -> Revision:
     directory = directory.resolve()
     if not directory.is_dir():
         raise InstallError(f"no such directory: {directory}")
     try:
         with contextlib.chdir(directory):  # relative paths in alembic.ini start there
-            return write(_find_config(directory))
+            return _write(given, _find_config(directory), head, repairs=repairs)
     except SqlQueueError:
         raise
     except Exception as error:  # of Alembic, of the project's files, or of the code in its revisions
@@ -255,7 +254,7 @@ def _find_config(directory: Path) -> Config:
     )
 
 
-def _write(given: Queue | Tables, config: Config, head: str | None, *, repairs: bool = False) -> Revision:
+def _write(given: Queue | Tables, config: Config, head: str | None, *, repairs: bool) -> Revision:
     tables, script = _tables(given), ScriptDirectory.from_config(config)
     env = Path(script.dir, "env.py")
     # The env.py of Flask-Migrate asks Flask for the database. Flask-Alembic has no env.py.
