@@ -219,9 +219,8 @@ def shift_declared(connection: sa.Connection, tables: Tables, by: timedelta) -> 
     for name, seen_at in connection.execute(sa.select(tables.schedules.c.name, tables.schedules.c.seen_at)).all():
         notes, noted_at = _read_notes(connection, tables, name)
         skipped_at = (in_utc(notes["skipped_at"]) - by).isoformat() if "skipped_at" in notes else None
-        write_notes(
-            connection, tables, name, noted_at or seen_at, shift=(_shift(notes) + by) // timedelta.resolution, skipped_at=skipped_at
-        )
+        shift = (_shift(notes) + by) // timedelta.resolution
+        write_notes(connection, tables, name, noted_at or seen_at, shift=shift, skipped_at=skipped_at)
 
 
 def _shift(notes: Mapping[str, Any]) -> timedelta:

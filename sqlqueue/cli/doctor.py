@@ -143,9 +143,8 @@ def _examine_connections(queue: Queue) -> Iterator[Finding]:
     need = 0
     for worker in workers:
         is_transactional = setting("app") is None or any(job.signature.session_type for job in registry.jobs(worker.queues))
-        need += (
-            OLD_WORKER_CONNECTIONS if worker.version.startswith(("0.2.", "0.3.")) else WORKER_CONNECTIONS
-        ) + CONCURRENCY * is_transactional
+        own = OLD_WORKER_CONNECTIONS if worker.version.startswith(("0.2.", "0.3.")) else WORKER_CONNECTIONS
+        need += own + CONCURRENCY * is_transactional
     limit, name = min((limit, name) for name, limit in limits.items() if limit is not None and limit > 0)
     if need > limit:
         unless = "" if setting("app") else " with transactional jobs"

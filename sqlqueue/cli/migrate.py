@@ -92,9 +92,8 @@ def run_migration(*, sql: bool, dialect: str | None) -> None:
             found = table_version(connection, tables)
             defects = find_defects(connection, tables, found)
             triggers = render_triggers(connection, tables.prefix, connection.schema_for_object(tables.jobs))
-        click.echo(
-            render_script(queue, engine.dialect.name, after=found or 0, unversioned=found == 0, defects=defects) + triggers, nl=False
-        )
+        script = render_script(queue, engine.dialect.name, after=found or 0, unversioned=found == 0, defects=defects)
+        click.echo(script + triggers, nl=False)
         return
     with engine.connect() as connection:
         lacks_triggers = unprotected_tables(connection, tables.prefix, connection.schema_for_object(tables.jobs))

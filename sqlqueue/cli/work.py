@@ -282,9 +282,8 @@ def _watching_files(on_change: Callable[[str], object]) -> Iterator[None]:
     stop = threading.Event()
 
     def watch() -> None:
-        for changes in watchfiles.watch(
-            os.getcwd(), watch_filter=watchfiles.PythonFilter(), stop_event=stop, ignore_permission_denied=True
-        ):
+        python_files = watchfiles.PythonFilter()
+        for changes in watchfiles.watch(os.getcwd(), watch_filter=python_files, stop_event=stop, ignore_permission_denied=True):
             on_change(os.path.relpath(min(path for _, path in changes)))
 
     thread = threading.Thread(target=watch, name="sqlqueue-reload", daemon=True)

@@ -245,9 +245,8 @@ class _Publisher:
         buffer, written = io.BytesIO(), []
         for message in messages:
             try:
-                buffer.write(
-                    publish_frames(message, exchange=route.exchange, mandatory=route.mandatory, channel=channel, frame_max=frame_max)
-                )
+                frames = publish_frames(message, exchange=route.exchange, mandatory=route.mandatory, channel=channel, frame_max=frame_max)
+                buffer.write(frames)
                 written.append(message)
             except TooLarge as error:
                 receipts.refuse(message, str(error))
@@ -271,9 +270,8 @@ class _Publisher:
 
         def on_ack(message: Message) -> None:
             if message.id in returned:  # an unroutable message is returned first, and then confirmed like any other
-                self._route.topics.missing(
-                    message, "RabbitMQ cannot route the message: no queue is bound for its topic (NO_ROUTE)", receipts
-                )
+                reason = "RabbitMQ cannot route the message: no queue is bound for its topic (NO_ROUTE)"
+                self._route.topics.missing(message, reason, receipts)
             else:
                 receipts.confirm(message)
 
