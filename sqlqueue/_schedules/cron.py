@@ -5,7 +5,7 @@ Turns cron expressions, as people and other schedulers write them, into what cro
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from .._jobs.parsing import MONTHS, tidy
 from ..errors import OptionError
@@ -67,7 +67,7 @@ def _normalize_term(term: str, field: str, first: int, count: int) -> str:
     if term == "?" and field in ("day", "weekday"):
         return "*"
     words = WORDS.get(field, ())
-    term = re.sub(r"[A-Za-z]{4,}", lambda found: next((one[:3] for one in words if f"{one}s".startswith(found[0].lower())), found[0]), term)
+    term = re.sub(r"[A-Za-z]{4,}", lambda found: _abbreviate(found[0], words), term)
     if not words or not (span := re.fullmatch(r"(\w+)-(\w+)", term.lower())):
         return term
     numbers = {spelling: number for number, word in enumerate(words, first) for spelling in (word[:3], str(number))}
@@ -75,6 +75,10 @@ def _normalize_term(term: str, field: str, first: int, count: int) -> str:
     if start is None or end is None or start <= end:
         return term
     return ",".join(words[(number - first) % count][:3] for number in range(start, end + count + 1))  # sat-sun, nov-feb
+
+
+def _abbreviate(given: str, words: Sequence[str]) -> str:
+    return next((word[:3] for word in words if f"{word}s".startswith(given.lower())), given)
 
 
 def surprises(expression: str) -> Iterator[str]:

@@ -39,7 +39,8 @@ class DeclaredSchedules:
 
     @property
     def by_name(self) -> Mapping[str, Schedule]:
-        return {name: one for name, one in self._all.copy().items() if self.shard is None or self.shards_of(one) <= {self.shard}}
+        declared = self._all.copy()
+        return {name: schedule for name, schedule in declared.items() if self.shard is None or self.shards_of(schedule) <= {self.shard}}
 
     def shards_of(self, schedule: Schedule) -> set[str]:
         """

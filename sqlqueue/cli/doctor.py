@@ -1,5 +1,5 @@
 """
-The command `doctor`: what is wrong with a set-up, and what mends it.
+The command `doctor`: checks the setup for problems and suggests fixes.
 """
 
 from __future__ import annotations

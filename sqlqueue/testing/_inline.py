@@ -228,9 +228,9 @@ def inline(queue: Queue, *, raise_errors: bool = True) -> Iterator[InlineRuns]:
                 error.add_note(f"inside of queue.inline() a job had failed: {run}")
         raise
     match runs.errors if raise_errors else []:
-        case [Exception() as one]:
-            raise one
-        case [one]:  # as it is, it would end the test run
-            raise RuntimeError(f"a job has raised {type(one).__name__} inside of queue.inline()") from one
+        case [Exception() as only_error]:
+            raise only_error
+        case [only_error]:  # as it is, it would end the test run
+            raise RuntimeError(f"a job has raised {type(only_error).__name__} inside of queue.inline()") from only_error
         case [_, *_] as all_errors:
             raise BaseExceptionGroup(f"{len(all_errors)} jobs have failed inside of queue.inline()", all_errors)

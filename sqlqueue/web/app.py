@@ -33,8 +33,9 @@ from .._queue import Queue
 from .._telemetry.logs import log, logged_shard
 from .._version import __version__
 from ..errors import OptionError, SqlQueueError
-from . import changes, pages
+from . import pages
 from .bulk import ACTIONS, change_many
+from .changes import CHANGES, Change
 from .format import FILTERS, describe_error
 from .view import NotFound, Page, Rendering, View, parse_integer
 
@@ -77,7 +78,7 @@ def dashboard(queue: Queue, *, authorize: Authorize | None = None, read_only: bo
         raise OptionError("dashboard(queue) needs authorize=…, a function that says who may use it, or read_only=True")
     site = _Site(queue, authorize, read_only)
     routes: list[Route | Mount] = [Route(path, partial(site.show, page)) for path, page in pages.PAGES.items()]
-    routes += [Route(path, partial(site.change, partial(_change_one, one)), methods=["POST"]) for path, one in changes.CHANGES.items()]
+    routes += [Route(path, partial(site.change, partial(_change_one, change)), methods=["POST"]) for path, change in CHANGES.items()]
     routes += [Route(path, partial(site.change, _change_many), methods=["POST"]) for path in ("/jobs/change", "/failed/change")]
     routes.append(Mount("/static", StaticFiles(directory=HERE / "static")))
     return Starlette(routes=[*routes, Mount("/shards/{shard}", routes=routes)], middleware=[Middleware(_limit_paths)])
@@ -191,7 +192,7 @@ class _Site:
         return str(user) if user else None
 
 
-def _change_one(change: changes.Change, view: View, form: Form, user: str) -> str:
+def _change_one(change: Change, view: View, form: Form, user: str) -> str:
     return "there is no such id" if view.path.get("id", 0) > MAX_ID else change(view.queue, view.path)
 
 
