@@ -112,7 +112,7 @@ def test_a_running_job_learns_that_it_is_cancelled(queue: Queue, database: Datab
     assert sorted(map(str, seen)) == ["it was cancelled", "stopped"]
     assert [(job.id, job.reason) for job in queue.failed.list()] == [(id, Reason.CANCELLED) for id in reversed(ids)]
     assert queue.failed.retry(id=ids[1]) == 1
-    assert [one.id for one in queue.claim()] == [ids[1]], "the old cancellation is not for the new run"
+    assert [job.id for job in queue.claim()] == [ids[1]], "the old cancellation is not for the new run"
 
 
 def test_a_waiting_job_is_cancelled_hurried_and_found(queue: Queue, database: Database) -> None:
@@ -121,9 +121,9 @@ def test_a_waiting_job_is_cancelled_hurried_and_found(queue: Queue, database: Da
     with queue.begin() as session:
         later = job.options(delay=3600, unique="x").push(session).id
         member = batch([job.options(queue="mail", unique=Key("y")).bind(), job.bind()]).push(session).id
-    assert [one.id for one in queue.find(key="x", name="a")] == [later]
-    assert [one.queue for one in queue.find(queue="mail")] == ["mail"]
-    assert [one.queue for one in queue.find(key=Key("y"))] == ["mail"]
+    assert [job.id for job in queue.find(key="x", name="a")] == [later]
+    assert [job.queue for job in queue.find(queue="mail")] == ["mail"]
+    assert [job.queue for job in queue.find(key=Key("y"))] == ["mail"]
     assert len(queue.find(name="a", state="waiting")) == 3
     assert queue.find(state="running") == queue.find(name="b") == []
     with pytest.raises(OptionError, match=r"state must be one of pending, running, .*, got 'done'"):

@@ -779,7 +779,7 @@ def test_queues_come_in_the_order_in_which_they_are_named_whatever_their_priorit
     result = run("work", "--app", "shop:queue", "--url", database.url, *arguments)
     assert result.exit_code == 0
     order = [("urgent", 0), ("urgent", -5), ("low", 50), ("low", 10), ("other", 0)]
-    assert [int(id) for id in re.findall(r" done (\d+) hello", result.stderr)] == [expected[one] for one in order]
+    assert [int(id) for id in re.findall(r" done (\d+) hello", result.stderr)] == [expected[name] for name in order]
 
 
 def test_work_does_without_what_only_unix_has(shop: Path, engine_of_shop: Engine, monkeypatch: pytest.MonkeyPatch) -> None:

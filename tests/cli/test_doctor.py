@@ -85,7 +85,7 @@ def test_missing_storage_parameters_are_found_with_the_statement_that_sets_them(
     with sa.create_engine(fresh_database.url, isolation_level="AUTOCOMMIT").connect() as connection:
         stored = "SELECT reloptions FROM pg_class WHERE relname = 'sqlqueue_jobs'"
         options = connection.exec_driver_sql(stored).scalar_one()
-        connection.exec_driver_sql(f"ALTER TABLE sqlqueue_jobs RESET ({', '.join(one.partition('=')[0] for one in options)})")
+        connection.exec_driver_sql(f"ALTER TABLE sqlqueue_jobs RESET ({', '.join(option.partition('=')[0] for option in options)})")
         connection.exec_driver_sql(findings(fresh_database).split("run: ")[1].splitlines()[0])
         assert connection.exec_driver_sql(stored).scalar_one() == options
     assert "autovacuum" not in run("doctor", "--url", fresh_database.url).output

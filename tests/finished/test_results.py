@@ -121,7 +121,7 @@ def test_errors_of_attempts_follow_a_job_through_the_tables(queue: Queue) -> Non
         queue.drain()
         job = queue.lookup(id)
         assert job is not None
-        return job.state, [one.error for one in job.errors]
+        return job.state, [attempt.error for attempt in job.errors]
 
     (id,) = push(queue, "flaky")
     assert after_a_run() == ("retrying", ["OSError: first"])
@@ -214,7 +214,7 @@ def test_the_async_forms(queue: Queue) -> None:
 
     async def main() -> None:
         result, _ = await asyncio.gather(queue.result_async(member.id, wait=PATIENCE), queue.drain_async())
-        assert [one async for one in queue.batches.results_async(id)] == [result] == [REPORT]
+        assert [report async for report in queue.batches.results_async(id)] == [result] == [REPORT]
         assert await queue.finished.list_async() == [await queue.lookup_async(member.id)]
         assert await queue.finished.count_async(batch=id) == 1
 
@@ -226,7 +226,7 @@ def test_results_are_seen_in_a_transaction_that_the_test_rolls_back(queue: Queue
 
     @queue.job(name="combine", keep=DAY)
     def combine(context: JobContext) -> Decimal:
-        return sum((one.total for one in queue.batches.results(context.callback_of)), Decimal())
+        return sum((report.total for report in queue.batches.results(context.callback_of)), Decimal())
 
     with Session(engine) as session:
         batch([job.bind()] * 2, on_success=combine.bind()).push(session)
@@ -240,7 +240,7 @@ def test_an_async_callback_sees_them_there_too(queue: Queue, engine: Engine) -> 
 
     @queue.job(name="combine", keep=DAY)
     async def combine(context: JobContext) -> list[Report]:
-        return [one async for one in queue.batches.results_async(context.callback_of)]
+        return [report async for report in queue.batches.results_async(context.callback_of)]
 
     async def main() -> Any:
         async_engine = create_async_engine(engine.url.set(drivername="sqlite+aiosqlite"))
@@ -257,9 +257,9 @@ def test_an_async_callback_sees_them_there_too(queue: Queue, engine: Engine) -> 
 @pytest.mark.databases("sqlite")
 def test_inline_runs_have_their_results(queue: Queue, engine: Engine) -> None:
     without_tables = Queue(engine, prefix="missing_")
-    for one in (without_tables, queue):
-        one.job(name="export", keep=DAY)(export)
-        with one.inline() as ran:
-            (id,) = push(one, "export")
+    for target in (without_tables, queue):
+        target.job(name="export", keep=DAY)(export)
+        with target.inline() as ran:
+            (id,) = push(target, "export")
         assert [run.result for run in ran] == [REPORT]
     assert queue.result(id) == REPORT

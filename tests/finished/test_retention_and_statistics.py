@@ -54,8 +54,8 @@ def test_runs_of_several_workers_add_up_by_name_without_keep(queue: Queue, obser
         put(observer, queue, name="damaged", payload="[]")
         with SteppedWorker(queue) as worker:
             worker.advance(0.2)
-    stats = {one.name: one for one in queue.job_stats()}
-    counts = {name: (one.done, one.retried, one.failed, one.failure_rate) for name, one in stats.items()}
+    stats = {row.name: row for row in queue.job_stats()}
+    counts = {name: (row.done, row.retried, row.failed, row.failure_rate) for name, row in stats.items()}
     assert counts == {"slow": (2, 0, 0, 0), "bad": (0, 2, 2, 1), "damaged": (0, 0, 2, 1)}
     assert stats["slow"].run_median == pytest.approx(0.05, rel=0.1)
     assert stats["damaged"].run_median is None

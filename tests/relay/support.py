@@ -30,8 +30,8 @@ def push_steps(queue, relay, topic, keys, steps):
 def first_arrivals(received):
     """The bodies by key, without redeliveries."""
     bodies = defaultdict(list)
-    for one in {one.id: one for one in received}.values():
-        bodies[one.key].append(json.loads(one.body))
+    for message in {message.id: message for message in received}.values():
+        bodies[message.key].append(json.loads(message.body))
     return bodies
 
 
@@ -59,8 +59,8 @@ class Scripted:
 
     def send(self, messages, receipts):
         self.calls.append(list(messages))
-        for one in messages:
-            self.answer(one, receipts)
+        for message in messages:
+            self.answer(message, receipts)
 
     def accept(self, message, receipts):
         self.arrived.append(message)

@@ -44,7 +44,7 @@ def test_bodies_keys_headers_and_ids_arrive_unchanged(queue, observer, broker):
 def test_a_message_carries_the_time_of_its_push(broker):
     topic, pushed_at = broker.new_topic(), datetime(2024, 2, 29, 12, 30, 5, tzinfo=UTC)
     send(broker.destination(timeout=PATIENCE), replace(message(topic), pushed_at=pushed_at))
-    assert [one.pushed_at for one in broker.read(topic)] == [pushed_at]
+    assert [message.pushed_at for message in broker.read(topic)] == [pushed_at]
 
 
 def test_no_odd_message_passes_for_an_outage(queue, observer, broker):

@@ -101,9 +101,9 @@ def relay_through_crashes(queue, engine, observer, database, tmp_path):
         effects = defaultdict(list)
         for start in range(0, len(received), 1000):
             with queue.begin() as session:
-                for one in received[start : start + 1000]:
-                    if queue.once(session, one.id):
-                        effects[one.key].append(json.loads(one.body))
+                for message in received[start : start + 1000]:
+                    if queue.once(session, message.id):
+                        effects[message.key].append(json.loads(message.body))
         print(f"{len(received)} arrived for {len(keys) * waves * steps} messages")
         assert not failures(observer, queue)
         assert effects == {key: list(range(waves * steps)) for key in keys}

@@ -39,7 +39,7 @@ def test_only_committed_messages_are_sent_and_they_stay_until_they_are_confirmed
         gate.await_arrivals()
         assert len(jobs(observer, queue)) == 1
         gate.open()
-    assert ([one.json() for one in broker.arrived], jobs(observer, queue)) == (["committed"], [])
+    assert ([message.json() for message in broker.arrived], jobs(observer, queue)) == (["committed"], [])
 
 
 @pytest.mark.any_database
@@ -60,7 +60,7 @@ def test_connections_that_break_half_way_keep_ids_and_order(queue, observer, bro
     deliver_all(queue, observer)
     assert len(broker.arrived) > 150
     assert first_arrivals(broker.arrived) == {key: list(range(30)) for key in "abcde"}
-    assert {one.key: one.json() for one in broker.arrived} == dict.fromkeys("abcde", 29)
+    assert {message.key: message.json() for message in broker.arrived} == dict.fromkeys("abcde", 29)
 
 
 def test_a_refused_message_keeps_its_id_for_a_retry(queue, observer, broker):
@@ -165,7 +165,7 @@ def test_a_malformed_message_from_another_producer_never_reaches_the_destination
         for fault in ({"id": "x" * 300}, {"topic": ""}, {"base64": True}, {}):
             queue.push_named(session, "events", {"item": {"id": "theirs", "topic": "orders", "body": 1, **fault}})
     work_off(queue)
-    assert ([one.id for one in broker.arrived], len(failures(observer, queue))) == (["theirs"], 3)
+    assert ([message.id for message in broker.arrived], len(failures(observer, queue))) == (["theirs"], 3)
 
 
 @any_database

@@ -31,12 +31,12 @@ class Forgetful(Scripted):
         if self.is_down:
             raise ConnectionError
         waiting = set()
-        for one in (one for one in messages if one.key is None or one.key not in waiting):
-            if one.topic in self.topics:
-                self.accept(one, receipts)
+        for sent in (sent for sent in messages if sent.key is None or sent.key not in waiting):
+            if sent.topic in self.topics:
+                self.accept(sent, receipts)
             else:
-                receipts.postpone(one, "unknown topic", fail_after=60)
-                waiting.add(one.key)
+                receipts.postpone(sent, "unknown topic", fail_after=60)
+                waiting.add(sent.key)
 
 
 def test_messages_for_an_unknown_topic_wait_for_the_stated_time_and_others_go_on(queue, observer, caplog):
@@ -66,7 +66,7 @@ def test_a_topic_that_comes_back_gets_its_messages_in_order_and_without_our_head
     broker.topics.add("orders")
     drain_all(queue, step=1)
     assert first_arrivals(broker.arrived) == {"a": [0, 1, 2], "b": [0, 1, 2]}
-    assert not any(one.headers for one in broker.arrived)
+    assert not any(message.headers for message in broker.arrived)
 
 
 @any_database
@@ -106,7 +106,7 @@ def test_a_time_limit_is_checked():
 def test_a_message_that_breaks_the_connection_holds_up_only_its_key(queue, observer, stores, position):
     class Brittle(Scripted):
         def send(self, messages, receipts):
-            bodies = [one.json() for one in messages]
+            bodies = [message.json() for message in messages]
             sound = bodies.index(position) if position in bodies else len(bodies)
             super().send(messages[:sound] if sound == len(bodies) or stores != "nothing" else [], receipts)
             if sound < len(bodies):
@@ -118,7 +118,7 @@ def test_a_message_that_breaks_the_connection_holds_up_only_its_key(queue, obser
     for _ in range(20):
         queue.drain()
         Clock(queue).advance(601)
-    assert {one.json() for one in broker.arrived} == set(range(100)) - {position, position + 50}
+    assert {message.json() for message in broker.arrived} == set(range(100)) - {position, position + 50}
     assert [row["attempts"] for row in jobs(observer, queue)] == [0, 0]
 
 

@@ -47,7 +47,7 @@ def test_a_key_stays_in_order_if_one_batch_is_refused_and_another_topic_times_ou
     cluster.judge = judge
     events = queue.relay("events", cluster.destination(config=config, timeout=1), backoff=Fixed(0.05))
     with queue.begin() as session:
-        queue.push_many(session, [events.bind("orders", one.body, key="a") for one in steps("orders", 4, size=size)])
+        queue.push_many(session, [events.bind("orders", message.body, key="a") for message in steps("orders", 4, size=size)])
         events.push(session, "stuck", 0)
     with working(queue, None):
         eventually(lambda: not jobs(observer, queue))
@@ -129,7 +129,7 @@ def test_a_misspelt_topic_fails_after_the_stated_time(queue, observer, cluster, 
     failed = failures(observer, queue)
     assert [error in row["error_message"] for row in failed] == [True] * 20
     assert min((row["failed_at"] - row["created_at"]).total_seconds() for row in failed) >= 0.5
-    assert [json.loads(one.body) for one in cluster.read("orders")] == [20]
+    assert [json.loads(message.body) for message in cluster.read("orders")] == [20]
 
 
 def test_a_missing_topic_is_not_waited_for_inside_a_send(cluster):

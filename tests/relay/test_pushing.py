@@ -127,7 +127,7 @@ def test_a_bound_message_gets_a_new_id_at_each_push(queue, events, broker):
     for _ in range(2):
         queue.schedules.run("tick")
     queue.drain()
-    assert [uuid.UUID(id).version for id in {one.id for one in broker.arrived}] == [4] * 7
+    assert [uuid.UUID(id).version for id in {message.id for message in broker.arrived}] == [4] * 7
 
 
 def test_a_stored_schedule_gives_each_message_a_new_id(queue, engine, events, broker):
@@ -140,7 +140,7 @@ def test_a_stored_schedule_gives_each_message_a_new_id(queue, engine, events, br
     for _ in range(2):
         assert [without_code.schedules.run(name).created for name in ("plain", "unique", "unique")] == [True, True, False]
         queue.drain()
-    assert len({one.id for one in broker.arrived}) == 6
+    assert len({message.id for message in broker.arrived}) == 6
 
 
 def test_unique_compares_messages_without_their_ids(queue, events):
@@ -157,7 +157,7 @@ def test_each_message_of_a_chunk_has_its_own_headers_and_trace(queue, events, br
             traces.append((tenant, f"{span.get_span_context().trace_id:032x}", "text/csv"))
     work_off(queue)
     [chunk] = broker.calls
-    assert [(one.headers["tenant"], one.headers["traceparent"].split("-")[1], one.content_type) for one in chunk] == traces
+    assert [(message.headers["tenant"], message.headers["traceparent"].split("-")[1], message.content_type) for message in chunk] == traces
 
 
 async def test_an_async_session_pushes(queue, database, broker):
@@ -180,7 +180,7 @@ def test_the_testing_kit_needs_no_broker(queue, events, broker):
         with queue.begin() as session:
             events.push(session, "orders", 2)
         queue.drain()
-    assert ([one.json() for one in sent], broker.opened) == ([1, 2], [])
+    assert ([message.json() for message in sent], broker.opened) == ([1, 2], [])
 
 
 @pytest.mark.databases("sqlite", "postgresql", "mysql", "mariadb")
@@ -205,8 +205,8 @@ def test_a_message_has_the_time_of_its_push_however_late_it_is_sent(queue, event
     broker.answer = broker.accept
     with working(queue, None):
         eventually(lambda: not jobs(observer, queue))
-    assert [one.pushed_at for one in sorted(broker.arrived, key=lambda one: one.body)] == pushed
-    assert {one.pushed_at.tzinfo for one in broker.arrived} == {UTC}
+    assert [message.pushed_at for message in sorted(broker.arrived, key=lambda message: message.body)] == pushed
+    assert {message.pushed_at.tzinfo for message in broker.arrived} == {UTC}
 
 
 def test_a_scheduled_or_chained_message_is_pushed_when_its_turn_comes(queue, events, broker):
@@ -218,7 +218,7 @@ def test_a_scheduled_or_chained_message_is_pushed_when_its_turn_comes(queue, eve
     queue.drain()
     with events.capture() as sent, queue.inline(), queue.begin() as session:
         events.push(session, "inline", 3)
-    ages = {one.topic: round((datetime.now(UTC) - one.pushed_at) / timedelta(days=1)) for one in broker.arrived + sent}
+    ages = {message.topic: round((datetime.now(UTC) - message.pushed_at) / timedelta(days=1)) for message in broker.arrived + sent}
     assert ages == {"first": 1, "second": 0, "ticks": 0, "inline": 0}
 
 
@@ -234,7 +234,7 @@ def test_a_tombstone_is_no_null_and_needs_a_key(queue, observer):
                 events.push(session, "users", None, key="a")
                 events.push(session, "users", TOMBSTONE, key="a")
             queue.drain()
-    assert [(one.body, one.is_tombstone) for one in sent] == [(b"null", False), (b"", True)]
+    assert [(message.body, message.is_tombstone) for message in sent] == [(b"null", False), (b"", True)]
 
 
 def test_only_a_destination_that_supports_tombstones_gets_one(queue, engine, observer, events, broker):
@@ -248,10 +248,10 @@ def test_only_a_destination_that_supports_tombstones_gets_one(queue, engine, obs
         elsewhere.push(session, "users", 1, key="a")
     queue.drain()
     [failed] = failures(observer, queue)
-    assert ([one.json() for one in broker.arrived], failed["error_message"]) == ([1], "the destination has no tombstones")
+    assert ([message.json() for message in broker.arrived], failed["error_message"]) == ([1], "the destination has no tombstones")
     queue.failed.retry(name="events")
     producer.drain()
-    assert [one.is_tombstone for one in compacting.arrived] == [True]
+    assert [message.is_tombstone for message in compacting.arrived] == [True]
 
 
 WITHOUT_CLIENTS = """

@@ -51,7 +51,7 @@ def test_headers_beyond_frame_max_fail_their_message_alone(rabbitmq):
     assert all("frame_max" in reason for reason in receipts.refused.values())
     assert {messages[1], messages[-2]} <= receipts.refused.keys() == set(messages) - receipts.confirmed
     assert {messages[0], messages[2], messages[-1]} <= receipts.confirmed
-    assert [one.id for one in rabbitmq.read(topic)] == [one.id for one in messages if one in receipts.confirmed]
+    assert [message.id for message in rabbitmq.read(topic)] == [message.id for message in messages if message in receipts.confirmed]
 
 
 @pytest.fixture
@@ -133,7 +133,7 @@ def test_a_full_queue_postpones_and_then_gets_one_message_of_a_key_at_a_time(rab
     receipts = send(destination, *messages)
     assert (receipts.confirmed, set(receipts.postponed)) == (set(messages[:2]), set(messages[2:]))
     receipts = send(destination, *messages[2:])
-    assert [one for one in messages if one in receipts] == list(receipts.postponed) == [messages[2]]
+    assert [message for message in messages if message in receipts] == list(receipts.postponed) == [messages[2]]
 
 
 def test_wrong_settings_are_an_outage_and_no_fault_of_a_message(rabbitmq):

@@ -103,7 +103,9 @@ def test_in_cluster_mode_the_messages_of_two_streams_all_arrive_at_once(redis, t
     with cluster(redis, tmp_path, size) as nodes:
         assert send(nodes[0].destination(), *messages).confirmed == set(messages)
         for topic, node in (("a", nodes[-1]), ("b", nodes[0])):  # slots 15495 and 3300
-            steps = {key: [one.json() for one in messages if (one.topic, one.key) == (topic, key)] for key in ("key 0", "key 1")}
+            steps = {
+                key: [message.json() for message in messages if (message.topic, message.key) == (topic, key)] for key in ("key 0", "key 1")
+            }
             assert first_arrivals(node.read(topic)) == steps
             assert node.count(topic) == sum(map(len, steps.values()))
 

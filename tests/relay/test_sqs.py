@@ -30,7 +30,7 @@ def test_a_fifo_queue_groups_by_key_and_drops_a_redelivery(sqs):
         assert send(sqs.destination(timeout=PATIENCE), *messages).confirmed == set(messages)
     url = sqs.client.get_queue_url(QueueName=topic)["QueueUrl"]
     found = sqs.client.receive_message(QueueUrl=url, MaxNumberOfMessages=10, MessageSystemAttributeNames=["All"])["Messages"]
-    keyed, keyless, hashed = (one["Attributes"]["MessageGroupId"] for one in found)
+    keyed, keyless, hashed = (message["Attributes"]["MessageGroupId"] for message in found)
     assert (keyed, keyless, len(hashed)) == ("order:7", messages[1].id, 64)
 
 

@@ -49,8 +49,8 @@ def test_only_the_schedule_whose_unique_job_is_being_pushed_waits(queue, engine,
     scheduler.run(at(hours=-1))
     with pushing(queue, engine, single.bind(1)):
         scheduler.run(at())
-        assert [one.last_at for one in queue.schedules.list()] == [None, at(), at()]
-        assert [one.state for one in queue.schedules.list()] == ["active"] * 3
+        assert [schedule.last_at for schedule in queue.schedules.list()] == [None, at(), at()]
+        assert [schedule.state for schedule in queue.schedules.list()] == ["active"] * 3
         scheduler.run(at(minutes=4))
         scheduler.run(at(minutes=8))
     scheduler.run(at(minutes=8, seconds=1))
@@ -107,7 +107,7 @@ def test_a_locked_row_of_a_declared_schedule_holds_up_no_other(queue, engine, ob
     table = tables_of(queue).schedules
     with holding(engine, lock_of(table, table.c.name == "a")):
         look(queue)
-    assert [one.last_at for one in queue.schedules.list()] == [None, at(), at()]
+    assert [schedule.last_at for schedule in queue.schedules.list()] == [None, at(), at()]
 
 
 def test_other_transactions_of_the_worker_still_wait_for_locks(queue, engine, single):
@@ -135,7 +135,7 @@ def test_two_customers_delete_a_schedule_that_they_do_not_have_and_set_one(queue
             queue.schedules.set(session, name, "@daily", plain.bind())  # in one thread, so neither may wait for the other
         first.commit()
         second.commit()
-    assert [one.name for one in queue.schedules.list()] == list(names[2:])
+    assert [schedule.name for schedule in queue.schedules.list()] == list(names[2:])
 
 
 def test_delete_finds_a_schedule_that_is_newer_than_the_snapshot(queue, engine, plain):
@@ -154,4 +154,4 @@ def test_steering_a_schedule_that_is_missing_holds_up_nobody(queue, engine, plai
         assert not queue.schedules.delete(session, "gone")
         store(queue, "other", "@daily", plain.bind())
         look(queue)
-    assert [(one.name, one.last_at) for one in queue.schedules.list()] == [("other", at())]
+    assert [(schedule.name, schedule.last_at) for schedule in queue.schedules.list()] == [("other", at())]

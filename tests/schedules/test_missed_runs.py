@@ -184,7 +184,7 @@ def test_on_version_1_declared_schedules_work_and_set_names_the_migration(fresh_
     with application(create_version_1(fresh_database.url), every=60, overlap=False) as queue:
         for minutes in range(3):
             look(queue, minutes=minutes)
-        assert [(one.last_at, one.skipped_at) for one in queue.schedules.list()] == [(at(minutes=1), at(minutes=2))]
+        assert [(schedule.last_at, schedule.skipped_at) for schedule in queue.schedules.list()] == [(at(minutes=1), at(minutes=2))]
         assert len(queue.drain()) == 1
         assert queue.schedules.pause("s")
         with queue.begin() as session:

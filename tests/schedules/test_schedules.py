@@ -57,7 +57,7 @@ def test_a_worker_pushes_and_runs_what_is_due(queue: Queue) -> None:
     with working(queue):
         eventually(lambda: len(seen) >= 2)
     assert len(set(seen)) == len(seen)
-    assert all(datetime.fromisoformat(one).microsecond == 0 for one in seen)
+    assert all(datetime.fromisoformat(due).microsecond == 0 for due in seen)
 
 
 def test_nothing_runs_at_the_first_deployment(queue: Queue, observer: Engine) -> None:
@@ -188,7 +188,7 @@ def test_a_schedule_of_which_the_code_has_gone_stops_and_keeps_its_pause(queue: 
     other.schedule("new", other.job(name="b")(lambda: None).bind(), every=60)
     look(other)
     assert waiting(queue, observer) == []
-    assert [(one.name, one.active, one.paused) for one in other.schedules.list()] == [("new", True, False), ("old", False, True)]
+    assert [(info.name, info.active, info.paused) for info in other.schedules.list()] == [("new", True, False), ("old", False, True)]
 
 
 def test_old_and_new_code_do_not_fight(queue: Queue, engine: Engine, observer: Engine) -> None:
@@ -234,7 +234,7 @@ def test_a_schedule_that_cannot_push_says_so_and_lets_the_others_run(
         scheduler.run(START)
     assert waiting(queue, observer) == ["a"]
     assert caplog.text.count("schedule bad cannot push its job, and tries again in 30 s") == 1
-    assert [(one.name, "max_payload" in one.error) for one in queue.schedules.list(failing=True)] == [("bad", True)]
+    assert [(schedule.name, "max_payload" in schedule.error) for schedule in queue.schedules.list(failing=True)] == [("bad", True)]
 
 
 # --- paused, by hand ----------------------------------------------------------------------------------------------------

@@ -60,7 +60,7 @@ def test_the_async_forms(queue, engine, report, driver):
         assert await queue.schedules.get_async("b") is None
 
     asyncio.run(main())
-    assert [(one.name, one.rule) for one in queue.schedules.list()] == [("a", "0 0 * * * Asia/Tokyo")]
+    assert [(schedule.name, schedule.rule) for schedule in queue.schedules.list()] == [("a", "0 0 * * * Asia/Tokyo")]
 
 
 @ANY_DATABASE
@@ -106,7 +106,7 @@ def test_workers_share_many_due_schedules_and_each_knows_its_job(queue, observer
     look(queue, days=1)
     jobs = {id: f"s:{json.loads(row['payload'])['customer']}" for id, row in jobs_in(observer, queue).items()}
     assert pushed_times(queue, observer) == [at()] * count
-    assert {one.last_job_id: one.name for one in queue.schedules.list()} == jobs
+    assert {schedule.last_job_id: schedule.name for schedule in queue.schedules.list()} == jobs
 
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
@@ -138,7 +138,7 @@ def test_a_damaged_schedule_stops_no_other_and_runs_when_it_is_fixed(queue, data
         connection.execute(table.update().where(table.c.name == "b").values(damage))
     look(queue)
     look(queue, seconds=1)
-    assert [one.state for one in queue.schedules.list()] == ["active", "failing", "active"]
+    assert [schedule.state for schedule in queue.schedules.list()] == ["active", "failing", "active"]
     assert (len(waiting(queue, observer)), caplog.text.count("schedule b cannot push")) == (2, 1)
     listed = done("schedules", "list", "--failing", "--url", database.url)
     assert "cannot push: " in listed
@@ -173,11 +173,11 @@ def test_stored_schedules_on_the_command_line(queue, database, observer, report)
     look(queue)
     for name in ("a_1", "ab1", "c"):
         store(queue, name, report.bind(1), every="1h30m")
-    assert [one["name"] for one in json.loads(done("schedules", "list", "--search", "A_", "--json", *url))] == ["a_1"]
+    assert [schedule["name"] for schedule in json.loads(done("schedules", "list", "--search", "A_", "--json", *url))] == ["a_1"]
     assert "Every 90 minutes\nthese are the first 2" in done("schedules", "list", "--limit", "2", *url)
     assert [queue.schedules.list(limit=1, offset=offset)[0].name for offset in (0, 3)] == ["z", "c"]
     done("schedules", "pause", "c", *url)
-    assert {one.name for one in queue.schedules.upcoming(3)} == {"a_1", "ab1", "z"}
+    assert {schedule.name for schedule in queue.schedules.upcoming(3)} == {"a_1", "ab1", "z"}
     assert done("schedules", "run", "c", *url) == f"pushed c as job {next(iter(jobs_in(observer, queue)))}\n"
     assert done("schedules", "forget", "c", *url) == "c is deleted\n"
     for name in ("c", "größe"):

@@ -91,7 +91,7 @@ def test_time_zones():
         "America/New_York": [" america/new york", ZoneInfo("America/New_York")],
         "UTC+05:30": ["+0530", "UTC+5:30", timezone(timedelta(hours=5.5))],
     }.items():
-        assert {rule_of("@daily", timezone=one) for one in spellings} == {f"0 0 * * * {read}"}
+        assert {rule_of("@daily", timezone=spelling) for spelling in spellings} == {f"0 0 * * * {read}"}
     for typed, cause in {"Berlin": "did you mean Europe/Berlin", "PST": "abbreviation", "../x": "must be a name", 2: "ZoneInfo"}.items():
         with pytest.raises(OptionError, match=cause):
             rule_of("@daily", timezone=typed)

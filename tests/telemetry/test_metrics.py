@@ -50,7 +50,7 @@ def bad():
 def samples(text: str) -> dict[tuple[str, ...], float]:
     """By the name of the metric and the values of its labels."""
     families = text_string_to_metric_families(text)
-    return {(one.name, *one.labels.values()): one.value for family in families for one in family.samples}
+    return {(sample.name, *sample.labels.values()): sample.value for family in families for sample in family.samples}
 
 
 @pytest.mark.any_database

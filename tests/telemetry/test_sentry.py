@@ -182,7 +182,7 @@ def test_failures_outside_of_a_handler_are_reported_with_their_job(host: Host) -
     assert len(sent.events) == len(ids)
     assert {event["tags"]["job"]: event["contexts"]["job"]["id"] for event in sent.events} == ids
     assert [(event["transaction"], event["breadcrumbs"]["values"]) for event in sent.events] == [
-        (one["tags"]["job"], []) for one in sent.events
+        (event["tags"]["job"], []) for event in sent.events
     ]
 
 

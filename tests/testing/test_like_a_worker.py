@@ -66,7 +66,7 @@ class Shop:
 
     def push(self, *work):
         with self.queue.begin() as session:
-            return [one.push(session).id for one in work]
+            return [bound.push(session).id for bound in work]
 
     def seen(self, records):
         rows = {}
@@ -75,13 +75,16 @@ class Shop:
                 found = connection.execute(sa.select(*getattr(tables_of(self.queue), name).c[*columns.split()]))
                 rows[name] = Counter(without_numbers(str(row)) for row in found)
         # A worker announces its start and its end, and on a busy machine returns prefetched jobs.
-        lines = [one for one in records if not re.search(r"^sqlqueue \d|^stopped \(|\breturned\b", one.getMessage())]
+        lines = [record for record in records if not re.search(r"^sqlqueue \d|^stopped \(|\breturned\b", record.getMessage())]
         return rows | {
             "orders": order_ids(self.observer),
             "notes": self.notes,
             "events": sorted(self.events.values()),
-            "log": Counter((one.name, one.levelname, without_numbers(one.getMessage()), one.exc_info and one.exc_info[0]) for one in lines),
-            "statistics": sorted((one.name, one.done, one.failed, one.retried) for one in self.queue.job_stats()),
+            "log": Counter(
+                (record.name, record.levelname, without_numbers(record.getMessage()), record.exc_info and record.exc_info[0])
+                for record in lines
+            ),
+            "statistics": sorted((row.name, row.done, row.failed, row.retried) for row in self.queue.job_stats()),
         }
 
 

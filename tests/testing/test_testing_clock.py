@@ -306,7 +306,7 @@ def test_a_pause_and_a_run_by_hand_keep_the_time_of_day(queue, clock, schedule, 
     queue.schedules.resume("s")
     queue.schedules.run("s")
     look()
-    assert [round((one - first) / HOUR) for one in seen] == [2]
+    assert [round((due - first) / HOUR) for due in seen] == [2]
     assert round(until_due(queue) / HOUR) == 22
 
 
@@ -320,7 +320,7 @@ def test_setting_a_schedule_again_keeps_its_time_of_day_and_a_new_rule_starts_fr
     assert queue.schedules.get("s").next_at.time() == time(hour, 30)
     clock.advance(until_due(queue) + HOUR)
     queue.drain()
-    assert [one.time() for one in seen] == [time(hour), time(hour, 30)]
+    assert [due.time() for due in seen] == [time(hour), time(hour, 30)]
 
 
 @pytest.mark.every_database

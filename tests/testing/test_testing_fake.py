@@ -147,7 +147,7 @@ def test_a_replacing_push_takes_the_place_of_the_first(send: Job[..., None], sho
         send.push(None, ORDER, 2)  # type: ignore[arg-type]
         second = replacing.options(delay=60).push(None, ORDER, 3)  # type: ignore[arg-type]
     assert (second.id, second.created) == (first.id, False)
-    assert [(one.id, one.arguments.copies, one.delay) for one in pushed.of(send)] == [(first.id, 3, 60), (pushed[1].id, 2, 0)]
+    assert [(push.id, push.arguments.copies, push.delay) for push in pushed.of(send)] == [(first.id, 3, 60), (pushed[1].id, 2, 0)]
 
 
 @pytest.mark.parametrize("session", [None, Mock(), "anything"])

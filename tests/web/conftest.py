@@ -55,7 +55,7 @@ def page(browser: Browser, queue: Queue) -> Iterator[Page]:
         context.close()
         server.should_exit = True
         thread.join()
-    assert [one for one in problems if "404" not in one and "ERR_CONNECTION_REFUSED" not in one] == []
+    assert [problem for problem in problems if "404" not in problem and "ERR_CONNECTION_REFUSED" not in problem] == []
 
 
 @pytest.fixture(autouse=True)

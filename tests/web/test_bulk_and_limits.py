@@ -99,7 +99,7 @@ def test_matching_jobs_are_run_now_and_selected_ones_cancelled(page: Page, queue
     page.get_by_role("button", name="Cancel selected").click()
     page.get_by_role("button", name="Cancel 3 jobs").click()
     expect(page.get_by_role("status")).to_have_text("3 jobs cancelled.")
-    assert [queue.arguments(one.id) for one in queue.find(state="pending")] == [{"city": "New York"}] * 2
+    assert [queue.arguments(job.id) for job in queue.find(state="pending")] == [{"city": "New York"}] * 2
     assert queue.failed.count(reason="cancelled") == 3
 
 
@@ -151,7 +151,7 @@ def test_the_database_stops_a_slow_query_and_the_page_says_so(
 ) -> None:
     def endless(connection: sa.Connection, tables: Any) -> None:
         connection.exec_driver_sql(
-            f"SELECT max(a.id + b.id + c.id + d.id) FROM {', '.join(f'sqlqueue_jobs {one}' for one in 'abcd')}"
+            f"SELECT max(a.id + b.id + c.id + d.id) FROM {', '.join(f'sqlqueue_jobs {alias}' for alias in 'abcd')}"
         ).all()
 
     fill(engine, queue, "jobs", 500)

@@ -54,7 +54,7 @@ def test_the_questions_get_true_answers_within_three_clicks(page: Page, queue: Q
     ask_in_the_browser(page, queue, shop)
     count_and_page_in_the_browser(page, shop)
     ask_on_the_command_line(database.url, shop)
-    assert [(one.name, one.count) for one in queue.failed.groups()] == [("filler", MANY), ("shop.rare", 50)]
+    assert [(group.name, group.count) for group in queue.failed.groups()] == [("filler", MANY), ("shop.rare", 50)]
     assert [job.id for job in queue.find(queue="default", limit=600)] == list(shop.backlog[:-601:-1])
 
 
@@ -72,8 +72,8 @@ def ask_in_the_browser(page: Page, queue: Queue, shop: SimpleNamespace) -> None:
 
     page.get_by_role("link", name="Performance").click()  # Which job is slow?
     stats = sorted(queue.job_stats(), key=lambda one: -(one.run_p95 or 0))
-    assert next(one.run_p95 or 0 for one in stats if one.name == "shop.build_report") > 0.19
-    expect(page.locator("tbody th")).to_have_text([one.name for one in stats])
+    assert next(row.run_p95 or 0 for row in stats if row.name == "shop.build_report") > 0.19
+    expect(page.locator("tbody th")).to_have_text([row.name for row in stats])
     expect(page.locator("tr", has_text="send_receipt")).to_contain_text("75 %")
 
     page.goto("")  # Why is this job not running?

@@ -99,8 +99,8 @@ def test_jobs_are_found_run_cancelled_and_deleted(page: Page, queue: Queue) -> N
     page.goto(f"jobs/{ids[1]}")
     page.get_by_role("button", name="Delete").click()
     assert f"There is no job {ids[1]}." in page.inner_text("main")
-    assert [one.id for one in queue.failed.list()] == [ids[0]]
-    assert [one.id for one in queue.find()] == [ids[2]]
+    assert [job.id for job in queue.failed.list()] == [ids[0]]
+    assert [job.id for job in queue.find()] == [ids[2]]
 
 
 @pytest.mark.databases("sqlite")
@@ -174,7 +174,7 @@ def test_retry_all_takes_only_the_group(page: Page, queue: Queue) -> None:
     page.locator("#retry-group-2").click()
     page.get_by_role("button", name="Retry 2 jobs").click()
     expect(page.get_by_role("status")).to_have_text("2 jobs retried.")
-    assert sorted((one.queue, str(one.error_class).rpartition(".")[2]) for one in queue.failed.list()) == [
+    assert sorted((job.queue, str(job.error_class).rpartition(".")[2]) for job in queue.failed.list()) == [
         *[("mail", "MyValueError")] * 3,
         ("other", "ValueError"),
     ]
