@@ -1,19 +1,31 @@
 """
-Follows up on commits, and repairs what nobody has followed up.
+What follows the commit of a transition, and the repair of what nobody has followed up.
+
+Nothing hands a turn or a slot on when a worker dies, when a push replaces the holder, or when a row is deleted by hand. Workers look for
+such stalls every second, so they cost a delay and never a job.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 
-from .._database import DATABASE_ERRORS, database_of
+import sqlalchemy as sa
+
+from .._database import DATABASE_ERRORS, database_of, first_line
 from .._database.queue_database import QueueDatabase
-from .._lifecycle.follow_up import Stall, find_stalls, follow_up, repair_of
+from .._database.schema import Query, Tables, built_once
+from .._lifecycle.batches import fold_batch
 from .._lifecycle.transition import FollowUp
-from .._waiting.locked_keys import LockedKeys
+from .._telemetry.logs import log
+from .._waiting.admission import Admission
+from .._waiting.gate import Key
+from .._waiting.gates import GATES, stalled_keys
+from .._waiting.locked_keys import BATCH, LockedKeys
 from .._waiting.snapshots import SnapshotWatch
+from .._workflows.counts import unfolded_batches
 from .finding.finder import Finder
 
 __all__ = ["Repairs"]
@@ -22,7 +34,7 @@ __all__ = ["Repairs"]
 @dataclass(eq=False)
 class Repairs:
     """
-    Passes turns and slots on, and folds batches, in transactions of their own.
+    Passes turns and slots on, and folds batches, in short transactions of their own.
     """
 
     _database: QueueDatabase
@@ -36,19 +48,32 @@ class Repairs:
         """
         if work.unparked:
             self._finder.note_unparked(work.unparked)
-        if has_changed := follow_up(self._locked, self._watch, self._database.tables, work):
+        has_changed, batches = work.has_woken, work.batches
+        if work.keys:
+            with _logging_errors():
+                has_changed |= self._locked.write(partial(self._hand_on, work))
+        while batches:
+            parents = set()
+            for id in sorted(batches, reverse=True):
+                with _logging_errors():  # one that cannot be read must not keep the others waiting
+                    parents.add(self._locked.write(partial(self._fold, id)))
+                    has_changed = True
+            batches = {id for id in parents if id is not None}
+        if has_changed:
             self._finder.invalidate()
         return has_changed
 
-    def find_stalls(self) -> set[Stall]:
+    def find_stalls(self) -> dict[Key, int]:
         """
-        Not those of locked keys: a repair would be in vain, and the next one would come later and later.
+        The keys and batches that wait although they need not, each with a number that changes when it makes progress. A busy queue shows
+        these for a moment all the time.
+
+        Locked keys are left out: a repair would be in vain, and the next one would come later and later.
         """
         self._locked.recheck()
-        stalls = self._database.read(lambda connection: find_stalls(connection, self._database.tables, self._watch))
-        return {stall for stall in stalls if (stall.kind, stall.key) not in self._locked.keys}
+        return {key: state for key, state in self._database.read(self._read_stalls).items() if key not in self._locked.keys}
 
-    def watch(self) -> set[Stall]:
+    def watch(self) -> dict[Key, int]:
         """
         `find_stalls` for a worker, which calls it every second. While order keys or limits are in use, it also looks for an old snapshot.
         """
@@ -59,8 +84,43 @@ class Repairs:
                 watch.sample(self._database.write, self._database.tables)
         return self.find_stalls() if watch.is_on and not was_on else stalls  # forwarded rows have counted as stalls
 
-    def repair(self, stalls: Collection[Stall] | None = None) -> bool:
+    def repair(self, stalls: Collection[Key] | None = None) -> bool:
         """
         End these stalls, or all. Returns whether more jobs may be due now.
         """
-        return self.follow_up(repair_of(self.find_stalls() if stalls is None else stalls))
+        keys = set(self.find_stalls() if stalls is None else stalls)
+        batches = {key for key in keys if key[0] == BATCH}
+        return self.follow_up(FollowUp({id for _, id in batches}, keys - batches, is_repair=True))
+
+    def _hand_on(self, work: FollowUp, connection: sa.Connection) -> bool:
+        admission = Admission(connection, self._database.tables, self._locked, self._watch)
+        admission.recheck(work.keys)
+        return bool(admission.flush(is_repair=work.is_repair)[0])
+
+    def _fold(self, id: int, connection: sa.Connection) -> int | None:
+        if (BATCH, id) in self._locked.keys:
+            return None
+        with self._locked.locking(connection, BATCH, [id]):
+            return fold_batch(connection, self._database.tables, id)
+
+    def _read_stalls(self, connection: sa.Connection) -> dict[Key, int]:
+        """
+        Takes no locks, and only one statement if no job waits for another.
+        """
+        tables = self._database.tables
+        *gates_in_use, has_changes = connection.execute(_in_use(tables)).one()
+        found = stalled_keys(connection, tables, self._watch, gates_in_use)
+        return found | {(BATCH, id): state for id, state in unfolded_batches(connection, tables).items()} if has_changes else found
+
+
+@contextmanager
+def _logging_errors() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:  # the jobs have ended all the same
+        log.warning("waiting jobs and the callbacks of batches are delayed until a worker tries again: %s", first_line(error))
+
+
+@built_once
+def _in_use(tables: Tables) -> Query:
+    return sa.select(*(gate.in_use(tables).exists() for gate in GATES.values()), sa.select(tables.batch_changes.c.id).exists())

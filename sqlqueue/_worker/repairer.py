@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from .._consumer.budget import Budget
 from .._consumer.repairs import Repairs
-from .._lifecycle.follow_up import Stall
+from .._waiting.gate import Key
 
 __all__ = ["REPAIR_EVERY", "Repairer"]
 
@@ -27,7 +27,8 @@ class Repairer:
     _wake: Callable[[], object]
 
     def __post_init__(self) -> None:
-        self._sightings: dict[Stall, int] = {}
+        self._sightings: dict[tuple[Key, int], int] = {}
+        """How often each stall has been seen in the same state."""
         self._budget = Budget(self._clock)
 
     def run(self) -> float | None:
@@ -35,8 +36,8 @@ class Repairer:
         Returns the seconds until the next run, if the search was slow: it reads every order key and limit that is in use.
         """
         began = self._clock()
-        self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in self._repairs.watch()}
+        self._sightings = {stall: self._sightings.get(stall, 0) + 1 for stall in self._repairs.watch().items()}
         self._budget.spend("stalls", self._clock() - began)
-        if self._repairs.repair([stall for stall, seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]):
+        if self._repairs.repair([key for (key, _), seen in self._sightings.items() if seen in (2, 4, 8, 16) or seen % 32 == 0]):
             self._wake()
         return pause if (pause := self._budget.pause("stalls")) > REPAIR_EVERY else None

@@ -72,7 +72,7 @@ class Line:
         return sorted(ids(self.queue.find(state="blocked")))
 
     def stalls(self):
-        return [stall.kind for stall in consumer_of(self.queue).repairs.find_stalls()]
+        return [kind for kind, _ in consumer_of(self.queue).repairs.find_stalls()]
 
     def finish(self, running=None):
         """Complete the running job and all that follow it, which have to come one at a time. Returns their ids."""

@@ -125,7 +125,7 @@ def test_jobs_run_one_at_a_time_and_in_order(queue, busy, options):
     busy(**options)
     pushed = push(queue, "job", 3)
     (running,) = claim(queue)
-    assert (claim(queue), look(queue)) == ([], set())
+    assert (claim(queue), look(queue)) == ([], {})
     assert queue.lookup(pushed[2]).blocked_by == running.id
     assert finish(queue, [running]) == pushed
 
@@ -224,7 +224,7 @@ def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, b
         assert not [key for key in keys_in(observer, queue) if key.startswith("journal:")]
     assert worker.counts == {}
     assert finish(queue, running) == pushed
-    assert (keys_in(observer, queue), consumer_of(queue).repairs.find_stalls()) == ({}, set())
+    assert (keys_in(observer, queue), consumer_of(queue).repairs.find_stalls()) == ({}, {})
 
 
 @one_at_a_time
