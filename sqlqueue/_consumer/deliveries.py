@@ -27,8 +27,8 @@ from .._runs.report import NO_REPORT, RunReport
 from .._telemetry.event_bus import Listeners
 from ..errors import LockTimeout, OptionError, StaleDelivery
 from .consumer import Consumer, host_name
-from .leases import MAX_LEASE, MIN_LEASE, lease_end
-from .renewals import renew_leases
+from .held_leases import lease_end, renew_leases
+from .leases import MAX_LEASE, MIN_LEASE
 from .requests import ClaimRequest
 from .settlements import Settlement
 

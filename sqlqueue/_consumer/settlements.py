@@ -27,7 +27,7 @@ from .._runs.report import NO_REPORT, RunReport
 from .._waiting.admission import Admission
 from .._waiting.cancelled import end_cancelled_leases
 from .._waiting.gate import gated, keys_of
-from .leases import lock_leases, look_at_leases
+from .held_leases import lock_leases, look_at_leases
 
 __all__ = ["Results", "Settlement", "settle"]
 

@@ -9,8 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from .._consumer.deliveries import LOCKED_ROW_PAUSE
-from .._consumer.leases import Notes
-from .._consumer.renewals import renew_leases
+from .._consumer.held_leases import Notes, renew_leases
 from .._database import DATABASE_ERRORS, first_line, in_groups
 from .._database.queue_database import QueueDatabase
 from .._runs.held_job import HeldJob

@@ -12,7 +12,7 @@ from datetime import datetime
 from functools import partial
 
 from .._admin.workers import DEAD_AFTER, HEARTBEAT_SECONDS, delete_dead_worker
-from .._consumer.leases import has_leases
+from .._consumer.held_leases import has_leases
 from .._database import DATABASE_ERRORS, database_of, first_line, is_temporary
 from .._database.dialects.server_sessions import end_session, sessions_of
 from .._database.heartbeats import overdue_workers

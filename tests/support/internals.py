@@ -32,12 +32,12 @@ from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.finding import fairness, finder, search
 from sqlqueue._consumer.finding.fairness import FairLane
 from sqlqueue._consumer.finding.shares import Contender, QueueShares, share_out
+from sqlqueue._consumer.held_leases import renew_leases
 from sqlqueue._consumer.job_source import JobSource
 from sqlqueue._consumer.judging import Quarantine, judge, quarantine_of
 from sqlqueue._consumer.lanes import Lane
 from sqlqueue._consumer.leases import ClaimedRow, Lease
 from sqlqueue._consumer.outcome_writer import OutcomeWriter
-from sqlqueue._consumer.renewals import renew_leases
 from sqlqueue._consumer.repairs import Repairs
 from sqlqueue._consumer.requests import ClaimRequest
 from sqlqueue._consumer.settlements import Results, Settlement
