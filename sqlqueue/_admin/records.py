@@ -23,6 +23,7 @@ from .._jobs.registry import Registry
 from .._jobs.stored_keys import fair_key_in
 from .._jobs.workflows import jobs_in, unpack
 from .._runs.held_job import Progress
+from .._waiting.gates import WAIT_MARKS
 from .._workflows.nesting import RETRIED
 from ..errors import ArgumentError, SqlQueueError
 from .states import FINISHED, is_kept, state_of
@@ -30,8 +31,6 @@ from .states import FINISHED, is_kept, state_of
 __all__ = ["JobRecord", "job_tables", "read_job", "record_of", "select_records", "start_of", "visible_arguments"]
 
 SHOWN_AS_STORED = ("id", "state", "priority", "attempts", "max_attempts", "created_at", "due_at", "expires_at", "deadline")
-WAIT_MARKS = ("limit:", "overlap:", "wait:")
-"""While a job waits, `reserved_by` may say what for instead of naming a worker."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

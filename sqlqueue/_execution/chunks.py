@@ -8,7 +8,7 @@ and the search ends however many items are bad.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 from typing import Any
@@ -23,6 +23,7 @@ from .._jobs.outcomes import RETURNED, Outcome, Status, fail_if_too_late
 from .._jobs.registry import Registry
 from .._runs.handler_run import HandlerRun, Host
 from .._runs.held_job import HeldJob
+from .._waiting.gate import Key, lines_of
 
 __all__ = ["into_runs", "run_chunk"]
 
@@ -48,13 +49,14 @@ def run_chunk(registry: Registry, jobs: Sequence[HeldJob], host: Host, call: Cal
     Args:
         call: runs the handler once, for the `members` of the run that it is given.
     """
-    run = _ChunkRun(registry, host, call)
-    for part in _into_calls(registry, jobs):
+    lines = lines_of([job.delivery for job in jobs])
+    run = _ChunkRun(registry, host, call, lines)
+    for part in _into_calls(registry, jobs, is_ordered=bool(lines)):
         run.resolve(part)
     return [run.outcomes.get(job, RETURNED) for job in jobs]
 
 
-def _into_calls(registry: Registry, jobs: Sequence[HeldJob]) -> Iterator[Sequence[HeldJob]]:
+def _into_calls(registry: Registry, jobs: Sequence[HeldJob], *, is_ordered: bool) -> Iterator[Sequence[HeldJob]]:
     """
     Split a chunk as far as earlier claims have narrowed it. And the context is that of a call's first job: if any code gets it, no item
     must run under another's tenant or batch. An item that cannot be decrypted stands alone.
@@ -67,27 +69,27 @@ def _into_calls(registry: Registry, jobs: Sequence[HeldJob]) -> Iterator[Sequenc
         return
 
     def kind_of(job: HeldJob) -> tuple[Any, ...]:
-        one = job.delivery
-        context = (significant_headers(one.headers), one.batch or 0, one.callback_of or 0, one.failure_of or 0) if has_context else ()
-        return 1 if job in unreadable else one.findings.max_call, *context
+        item = job.delivery
+        context = (significant_headers(item.headers), item.batch or 0, item.callback_of or 0, item.failure_of or 0) if has_context else ()
+        return 1 if job in unreadable else item.findings.max_call, *context
 
-    is_ordered = any(job.delivery.ordered_by is not None for job in jobs)
     for (max_call, *_), group in groupby(jobs if is_ordered else sorted(jobs, key=kind_of), kind_of):
         part, size = list(group), max_call or len(jobs)
         yield from (part[start : start + size] for start in range(0, len(part), size))
 
 
 class _ChunkRun:
-    def __init__(self, registry: Registry, host: Host, call: Callable[[HandlerRun], Outcome]) -> None:
+    def __init__(self, registry: Registry, host: Host, call: Callable[[HandlerRun], Outcome], lines: Mapping[int, Key]) -> None:
         self.outcomes: dict[HeldJob, Outcome] = {}
         """A job that gets none is returned to the queue."""
         self._registry = registry
         self._host = host
         self._call = call
+        self._lines = lines
         self._failures_left = 0
         """How many more calls may fail before an outage is suspected."""
-        self._held_up: set[str] = set()
-        """Order keys whose remaining jobs must not run."""
+        self._held_up: set[Key] = set()
+        """Lines whose remaining jobs must not run."""
 
     def resolve(self, jobs: Sequence[HeldJob]) -> None:
         if (error := self._try(jobs)) is not None:
@@ -137,7 +139,7 @@ class _ChunkRun:
         if outcome.status is Status.DONE:
             self.outcomes.update(dict.fromkeys(members, outcome))
             if outcome.committed:  # the jobs that had the turns are gone, so the rest of their keys has to be claimed again
-                self._held_up.update(key for job in members if (key := job.delivery.ordered_by) is not None)
+                self._held_up.update(self._lines[job.delivery.id] for job in members if job.delivery.id in self._lines)
             for index, own in (run.item_outcomes or {}).items():
                 self._end(members[index], own)
         else:
@@ -179,7 +181,7 @@ class _ChunkRun:
         """
         runs: dict[Hashable, list[HeldJob]] = {}
         for job in self._runnable(jobs):
-            runs.setdefault(job.delivery.ordered_by or job, []).append(job)
+            runs.setdefault(self._lines.get(job.delivery.id, job), []).append(job)
         return list(runs.values())
 
     def _runnable(self, jobs: Sequence[HeldJob]) -> list[HeldJob]:
@@ -187,7 +189,7 @@ class _ChunkRun:
         for job in jobs:
             if job in self.outcomes:
                 continue
-            if job.delivery.ordered_by not in self._held_up and job.may_start:
+            if self._lines.get(job.delivery.id) not in self._held_up and job.may_start:
                 found.append(job)
             else:
                 self._end(job, RETURNED)
@@ -195,8 +197,8 @@ class _ChunkRun:
 
     def _end(self, job: HeldJob, outcome: Outcome) -> None:
         self.outcomes[job] = outcome
-        if outcome.status is not Status.DISCARDED and job.delivery.ordered_by is not None:
-            self._held_up.add(job.delivery.ordered_by)
+        if outcome.status is not Status.DISCARDED and job.delivery.id in self._lines:
+            self._held_up.add(self._lines[job.delivery.id])
 
 
 def _probes(jobs: Sequence[HeldJob]) -> list[HeldJob]:

@@ -18,7 +18,7 @@ from .._jobs.endings import Ending
 from .journal import Journal
 from .snapshots import SnapshotWatch
 
-__all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "gated", "keys_of"]
+__all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "gated", "keys_of", "lines_of"]
 
 TURN, LIMIT = "turn", "limit"
 Key: TypeAlias = tuple[str, Any]
@@ -35,6 +35,13 @@ def gated(deliveries: Iterable[Delivery]) -> list[Delivery]:
     Those that have keys. It takes many, so that a plain job costs no call.
     """
     return [job for job in deliveries if job.ordered_by is not None or job.limits]
+
+
+def lines_of(deliveries: Iterable[Delivery]) -> dict[int, Key]:
+    """
+    By job id, the key of each job that must not overtake the earlier jobs of that key.
+    """
+    return {job.id: (TURN, job.ordered_by) for job in deliveries if job.ordered_by is not None}
 
 
 class Blocker(NamedTuple):

@@ -11,14 +11,17 @@ import sqlalchemy as sa
 from .._database.schema import Tables
 from .cancelled import cancelled_leases
 from .gate import Blocker, Gate, Key
+from .limit_rows import PREFIXES
 from .limits import Limits
 from .snapshots import SnapshotWatch
 from .turns import Turns
 
-__all__ = ["GATES", "find_blockers", "stalled_keys"]
+__all__ = ["GATES", "WAIT_MARKS", "find_blockers", "stalled_keys"]
 
 GATES: dict[str, type[Gate]] = {Turns.kind: Turns, Limits.kind: Limits}
 """In the order in which they are locked."""
+WAIT_MARKS = (*PREFIXES, "wait:")
+"""While a job waits, `reserved_by` may say what for instead of naming a worker."""
 
 
 def stalled_keys(connection: sa.Connection, tables: Tables, watch: SnapshotWatch, in_use: Sequence[bool]) -> dict[Key, int]:

@@ -25,6 +25,7 @@ from .parking import is_parked
 __all__ = [
     "HAS_WAITING",
     "LOCK",
+    "PREFIXES",
     "SUFFIX_LENGTH",
     "has_lease",
     "has_lease_ended",
