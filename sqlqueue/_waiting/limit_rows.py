@@ -3,7 +3,7 @@ The rows of a concurrency limit in the table of keys, and the statements about t
 
 - `<key>/lock` exists while the limit is in use. `count` is its size, and `owner` says whether jobs wait.
 - `<key>/0`, `<key>/1`, … are its taken slots, each with the id and token of a lease.
-- `<key>/wait/<rank>` is a parked job.
+- `<key>/wait/<rank>` is a parked job. See `waiters.py`.
 
 While a limit is forwarded, the journal has its slots, and for its lock a rank below which no job waits.
 
@@ -12,7 +12,7 @@ Release 0.2 uses the same slots and wakes the same waiters, so a limit holds dur
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any, TypeGuard
 
 import sqlalchemy as sa
@@ -20,22 +20,8 @@ import sqlalchemy as sa
 from .._database import Database, database_of, in_groups, now
 from .._database.schema import Query, Tables, built_once
 from .journal import lease_runs
-from .parking import is_parked
 
-__all__ = [
-    "HAS_WAITING",
-    "LOCK",
-    "PREFIXES",
-    "SUFFIX_LENGTH",
-    "has_lease",
-    "has_lease_ended",
-    "is_limit",
-    "locking_limits",
-    "rank_of",
-    "read_slots",
-    "read_waiters",
-    "waiter_key",
-]
+__all__ = ["HAS_WAITING", "LOCK", "PREFIXES", "SUFFIX_LENGTH", "has_lease", "has_lease_ended", "is_limit", "locking_limits", "read_slots"]
 
 LOCK, HAS_WAITING = "/lock", "has-waiting"
 SUFFIX_LENGTH = 26  # the most characters that follow the key of a limit
@@ -48,18 +34,6 @@ def is_limit(reserved_by: object) -> TypeGuard[str]:
     Whether a row without a lease is parked for a limit, or was woken for one. This is its key then.
     """
     return isinstance(reserved_by, str) and reserved_by.startswith(PREFIXES)
-
-
-def waiter_key(limit: str, priority: object, id: int) -> str:
-    """
-    These sort by priority, then by id.
-    """
-    rank = min(max(100 - priority, 0), 200) if isinstance(priority, int) else 200
-    return f"{limit}/wait/{rank * 10**17 + id:020d}"
-
-
-def rank_of(waiter: str) -> int:
-    return int(waiter[-20:])
 
 
 def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool) -> Iterator[sa.Row[Any]]:
@@ -96,18 +70,6 @@ def has_lease_ended(connection: sa.Connection, tables: Tables, id: int) -> bool:
     return connection.execute(database_of(connection.dialect).lock(query)).first() is not None
 
 
-def read_waiters(
-    connection: sa.Connection, tables: Tables, limit: str, count: int, *, floor: int, after: str | None = None
-) -> Sequence[sa.Row[Any]]:
-    """
-    The first waiters of a limit from this rank on. `waits_for` is the limit that the job is really parked for: it may have been replaced or
-    deleted.
-    """
-    prefix = f"{limit}/wait/"
-    values = {"prefix": prefix, "after": after or f"{prefix}{max(floor - 1, 0):020d}", "last": prefix + "9" * 20, "count": count}
-    return connection.execute(_waiters(tables), values).all()
-
-
 @built_once
 def locking_limits(tables: Tables, database: Database) -> Query:
     keys = tables.keys.c
@@ -120,16 +82,3 @@ def _slots(tables: Tables, database: Database, lock: bool) -> Query:
     keys = tables.keys.c
     query = sa.select(keys.key, keys.job_id, keys.owner, (keys.expires_at <= now()).label("has_expired"), lease_runs(tables, tables.keys))
     return database.lock_by_key(query, tables.keys, wait=True) if lock else query.where(database.among(keys.key))
-
-
-@built_once
-def _waiters(tables: Tables) -> Query:
-    jobs, keys = tables.jobs.c, tables.keys.c
-    prefix: sa.BindParameter[str] = sa.bindparam("prefix", type_=sa.String())
-    waits_for = sa.select(jobs.reserved_by).where(jobs.id == keys.job_id, is_parked(tables)).scalar_subquery()
-    priority = sa.select(jobs.priority).where(jobs.id == keys.job_id).scalar_subquery()
-    in_range = (keys.key > sa.bindparam("after"), keys.key <= sa.bindparam("last"))
-    # Some collations sort other keys into the range, and so may a user's key that contains "/wait/".
-    is_waiter = (sa.func.substr(keys.key, 1, sa.func.length(prefix)) == prefix, sa.func.length(keys.key) == sa.func.length(prefix) + 20)
-    query = sa.select(keys.key, keys.job_id, waits_for.label("waits_for"), priority.label("priority")).where(*in_range, *is_waiter)
-    return query.order_by(keys.key).limit(sa.bindparam("count", type_=sa.Integer()))

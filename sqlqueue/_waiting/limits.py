@@ -18,23 +18,12 @@ from .._database.schema import FAR, Query, Tables
 from .._jobs.delivery import Delivery, Limit
 from .._jobs.endings import Ending
 from .cancelled import cancelled_leases
-from .fair_waiters import waiters_in_turn
 from .gate import LIMIT, Blocker, Gate
 from .journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
-from .limit_rows import (
-    HAS_WAITING,
-    LOCK,
-    has_lease,
-    has_lease_ended,
-    is_limit,
-    locking_limits,
-    rank_of,
-    read_slots,
-    read_waiters,
-    waiter_key,
-)
+from .limit_rows import HAS_WAITING, LOCK, has_lease, has_lease_ended, is_limit, locking_limits, read_slots
 from .parking import PARKED
 from .snapshots import SnapshotWatch
+from .waiters import rank_of, read_waiters, waiter_key, waiters_in_turn
 
 __all__ = ["Limits"]
 
