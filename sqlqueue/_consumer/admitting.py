@@ -80,7 +80,7 @@ def _choose(transition: Transition, request: ClaimRequest, candidates: list[Cand
         candidates.extend(found)
         return found
 
-    chunker = Chunker(transition, request, candidates, take_followers)
+    chunker = Chunker(transition, request, {job.id: job for job in candidates}, take_followers)
     max_jobs = min(request.max_jobs, max(MAX_JOBS_PER_CLAIM, request.limit + request.prefetch))
     runs = 0  # single jobs and chunks
     left_out: set[int] = set()

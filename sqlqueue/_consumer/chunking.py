@@ -66,29 +66,23 @@ class _Chunk:
         job.delivery.chunk, job.delivery.payload_text = self.ids[0], job.row.payload
 
 
+@dataclass(eq=False)
 class Chunker:
     """
     Groups one claim's jobs into chunks.
 
     Args:
-        candidates: what it has leased so far.
-        lease: leases more jobs of a lane by their ids.
+        _leased: the claim's candidates by id.
+        _lease: leases more jobs of a lane by their ids.
     """
 
-    def __init__(
-        self,
-        transition: Transition,
-        request: ClaimRequest,
-        candidates: Sequence[Candidate],
-        lease: Callable[[Lane, list[int]], list[Candidate]],
-    ) -> None:
-        self.joined: set[int] = set()
-        """The ids of all jobs in chunks."""
-        self._transition = transition
-        self._request = request
-        self._leased = {job.id: job for job in candidates}
-        self._lease = lease
-        self._open: dict[tuple[str, str], _Chunk] = {}
+    _transition: Transition
+    _request: ClaimRequest
+    _leased: dict[int, Candidate]
+    _lease: Callable[[Lane, list[int]], list[Candidate]]
+    joined: set[int] = field(default_factory=set)
+    """The ids of all jobs in chunks."""
+    _open: dict[tuple[str, str], _Chunk] = field(default_factory=dict)
 
     def has_room_for(self, job: Candidate) -> bool:
         """
@@ -108,9 +102,8 @@ class Chunker:
         """
         delivery = job.delivery
         if not self.has_room_for(job):
-            self._open[delivery.name, delivery.queue] = _Chunk(
-                1 if _runs_alone(job) else self._request.chunk_sizes[delivery.name], starts_at_once
-            )
+            size = 1 if _runs_alone(job) else self._request.chunk_sizes[delivery.name]
+            self._open[delivery.name, delivery.queue] = _Chunk(size, starts_at_once)
         chunk = self._open[delivery.name, delivery.queue]
         chunk.add(job)
         added = [job]

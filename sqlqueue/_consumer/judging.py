@@ -50,13 +50,7 @@ def quarantine_of(deliveries: Iterable[Delivery]) -> Quarantine:
 
 
 def judge(
-    row: ClaimedRow,
-    lane: Lane,
-    lease: Lease,
-    *,
-    now: datetime,
-    quarantine: Quarantine = Quarantine.NONE,
-    never_rerun: Collection[str] = (),
+    row: ClaimedRow, lane: Lane, lease: Lease, *, now: datetime, quarantine: Quarantine = Quarantine.NONE, never_rerun: Collection[str] = ()
 ) -> Delivery | Failure | None:
     """
     Decide what becomes of a leased row: a delivery that runs, the reason why the job fails, or None if it has to wait.

@@ -38,6 +38,7 @@ from .requests import ClaimRequest
 __all__ = ["Candidate", "Screening"]
 
 
+Failures = list[tuple[ClaimedRow, Failure]]
 Rejected = list[tuple[str, ClaimedRow, Failure]]
 """Jobs that were moved to the failed table: queue, row and reason."""
 
@@ -95,7 +96,7 @@ class Screening:
         rows = self._skip_stopped(lane, self._renew_own(rows, now), now)
         candidates, failures, quarantined = self._judge(lane, rows, lease, now)
         if len(candidates) < len(rows) or self._quarantine:
-            self._set_aside(lane, rows, lease, failures, quarantined)
+            self._set_aside(lane, rows, failures, quarantined)
         candidates = self._postpone_locked_keys(candidates, now)
         if self._transition.admission.locked_keys:
             candidates = self._postpone_blocked(candidates, now)
@@ -126,18 +127,15 @@ class Screening:
         batches = {row.batch_id for row in rows if type(row.batch_id) is int}  # anything else is damage
         if not (batches and (stops := stopped_batches(self._connection, self._tables, batches))):
             return rows
-        members = {
-            row.id: row
-            for row in rows
-            if row.batch_id in stops and stops[row.batch_id].skips_row(row.attempts, row.last_error, row.headers)
-        }
+        stopped = [(row, stops[row.batch_id]) for row in rows if row.batch_id in stops]
+        members = {row.id: row for row, stop in stopped if stop.skips_row(row.attempts, row.last_error, row.headers)}
         staying = self._remove([ending_of(row, lane.priority) for row in members.values()], rows, now)
         self._skipped += [row for row in members.values() if row.id not in staying]
         return [row for row in rows if row.id not in members]
 
     def _judge(
         self, lane: Lane, rows: Sequence[ClaimedRow], lease: Lease, now: datetime
-    ) -> tuple[list[Candidate], list[tuple[ClaimedRow, Failure]], list[ClaimedRow]]:
+    ) -> tuple[list[Candidate], Failures, list[ClaimedRow]]:
         """
         Sort rows into those that may run, those that fail, and abandoned ones that must not run beside another.
         """
@@ -155,14 +153,7 @@ class Screening:
         self.takes_no_abandoned |= bool(quarantined) or self._quarantine is Quarantine.LAST_ATTEMPT
         return candidates, failures, quarantined
 
-    def _set_aside(
-        self,
-        lane: Lane,
-        rows: Sequence[ClaimedRow],
-        lease: Lease,
-        failures: Sequence[tuple[ClaimedRow, Failure]],
-        quarantined: list[ClaimedRow],
-    ) -> None:
+    def _set_aside(self, lane: Lane, rows: Sequence[ClaimedRow], failures: Failures, quarantined: list[ClaimedRow]) -> None:
         """
         Put back the quarantined rows, record the deaths of the other rows' workers, and fail jobs.
         """
@@ -173,7 +164,7 @@ class Screening:
         intact = (row for row in abandoned if type(row.attempts) is int and type(row.reserved_by) is str)
         append_errors(self._connection, self._tables, {row.id: (row.attempts, row.reserved_by, WORKER_LOST) for row in intact})
         endings = [
-            ending_of(row, lane.priority, failure, row.reserved_by if failure.reason is Reason.WORKER_LOST else lease.worker)
+            ending_of(row, lane.priority, failure, row.reserved_by if failure.reason is Reason.WORKER_LOST else self._request.worker)
             for row, failure in failures
         ]
         staying = self._remove(endings, rows, in_utc(rows[0].now))

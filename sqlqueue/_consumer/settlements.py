@@ -27,6 +27,7 @@ from .._runs.report import NO_REPORT, RunReport
 from .._waiting.admission import Admission
 from .._waiting.cancelled import end_cancelled_leases
 from .._waiting.gate import gated, keys_of
+from .._waiting.parking import old_position
 from .held_leases import lock_leases, look_at_leases
 
 __all__ = ["Results", "Settlement", "settle"]
@@ -127,11 +128,8 @@ def _end_leases(connection: sa.Connection, tables: Tables, staying: Sequence[Set
         if outcome.failure is None:  # it was no attempt
             values |= {"unused": 1, "error": None, "reason": report.wait_reason and f"wait:{report.wait_reason}"}
         else:
-            values |= {
-                "unused": 0,
-                "error": database_of(connection.dialect).storable(connection, outcome.failure.last_error),
-                "reason": None,
-            }
+            error = database_of(connection.dialect).storable(connection, outcome.failure.last_error)
+            values |= {"unused": 0, "error": error, "reason": None}
             errors[delivery.id] = delivery.attempt, worker, outcome.failure.last_error
         released.append(values)
     append_errors(connection, tables, errors)
@@ -233,7 +231,7 @@ def _returning(tables: Tables) -> sa.Update:
             reserved_until=sa.case((by.is_(None), None), else_=now()),
             reserved_by=by,
             reserved_token=sa.bindparam("proof"),
-            available_at=sa.case((jobs.due_at < now(), jobs.due_at), else_=now()),
+            available_at=old_position(tables),
             attempts=sa.case((jobs.attempts > 0, jobs.attempts - 1), else_=jobs.attempts),
         )
     )

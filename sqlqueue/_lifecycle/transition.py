@@ -20,7 +20,7 @@ from .._jobs.failure import Failure, Reason
 from .._jobs.outcomes import DONE, Status
 from .._jobs.registry import Registry
 from .._jobs.workflows import Workflow
-from .._unique.freeing import FreedKeys, free_keys
+from .._unique.freeing import free_keys
 from .._waiting.admission import Admission
 from .._waiting.gate import Key, gated
 from .._waiting.locked_keys import LockedKeys
@@ -97,7 +97,7 @@ class Transition:
         """
         staying: set[int] = set()
         for group in in_groups(endings):
-            keys = self._free_keys([ending for ending in group if ending.has_key])
+            keys = free_keys(self.connection, self.tables, [ending.id for ending in group if ending.has_key])
             staying |= set() if ignore_locked_keys else keys.locked
             leaving, links = self._read_links([ending for ending in group if ending.id not in staying])
             if not leaving:
@@ -149,9 +149,8 @@ class Transition:
             return endings, {}
         links = read_chains(self.connection, self.tables, continuing, self.place)
         damaged = continuing - links.keys()
-        return [
-            ending._replace(status=Status.FAILED, failure=DAMAGED_CHAIN) if ending.id in damaged else ending for ending in endings
-        ], links
+        checked = [ending._replace(status=Status.FAILED, failure=DAMAGED_CHAIN) if ending.id in damaged else ending for ending in endings]
+        return checked, links
 
     def _account_for(self, removed: Sequence[Ending], links: Mapping[int, Workflow]) -> None:
         if links:
@@ -159,18 +158,14 @@ class Transition:
         # On SQLite a damaged job can have anything in `batch_id`.
         if members := [(ending.batch, ending) for ending in removed if isinstance(ending.batch, int)]:
             # The next link of a chain is still the same member.
-            count_endings(
-                self.connection, self.tables, Counter((batch, ending.status) for batch, ending in members if ending.id not in links)
-            )
+            counts = Counter((batch, ending.status) for batch, ending in members if ending.id not in links)
+            count_endings(self.connection, self.tables, counts)
             self._batches.update(batch for batch, _ in members)
         for ending in removed:
             if ending.delivery is None:
                 self.admission.removed(ending)
         for delivery in gated([ending.delivery for ending in removed if ending.delivery is not None]):
             self.admission.settled(delivery, stays=False)
-
-    def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
-        return free_keys(self.connection, self.tables, [ending.id for ending in endings])
 
     def _delete(self, endings: Sequence[Ending]) -> None:
         statement = database_of(self.connection.dialect).delete_by_key(self.tables.jobs)

@@ -86,11 +86,11 @@ class Journal:
     def flush(self) -> None:
         self.read(self._changes)  # of a row that is forwarded only now, release 0.3 may have left an entry behind
         table = self._tables.keys
-        for names in in_groups([self._name(key, self._numbers[key]) for key in self._changes.keys() & self._numbers.keys()]):
+        for names in in_groups([name_of(self._kind, key, self._numbers[key]) for key in self._changes.keys() & self._numbers.keys()]):
             self._connection.execute(self._database.delete_by_key(table), {"ids": names})
         rows = [
             {
-                "key": self._name(key, max(self._microseconds, self._numbers.get(key, 0) + 1)),
+                "key": name_of(self._kind, key, max(self._microseconds, self._numbers.get(key, 0) + 1)),
                 "job_id": entry.job_id,
                 "owner": entry.owner,
                 "expires_at": entry.expires_at or self._now + KEPT_FOR,
@@ -104,9 +104,6 @@ class Journal:
     @property
     def _microseconds(self) -> int:
         return (self._now - EARLIEST) // timedelta.resolution
-
-    def _name(self, key: str, number: int) -> str:
-        return name_of(self._kind, key, number)
 
 
 def name_of(kind: str, key: str, number: int) -> str:

@@ -244,9 +244,8 @@ class Limits(Gate):
         The lock rows, found through the index: no other key expires as late.
         """
         keys = tables.keys.c
-        return sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id).where(
-            keys.expires_at > FAR, keys.key.like(f"%{LOCK}")
-        )
+        is_lock = keys.expires_at > FAR, keys.key.like(f"%{LOCK}")
+        return sa.select(keys.key, keys["count"].label("size"), keys.owner, keys.job_id).where(*is_lock)
 
     @staticmethod
     def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
@@ -280,9 +279,8 @@ class Limits(Gate):
         size = self._connection.scalar(sa.select(self._tables.keys.c["count"]).where(self._tables.keys.c.key == limit + LOCK)) or 0
         holders = sorted(slot.job_id for slot in self._read_holders({limit: size}) if slot.lease_runs)
         key = limit.partition("/")[2]
-        details = (
-            [f"{size} at once" + (f" for the key {key}" if shows_keys and key and not key.startswith("sha256:") else "")] if size else []
-        )
+        for_key = f" for the key {key}" if shows_keys and key and not key.startswith("sha256:") else ""
+        details = [f"{size} at once{for_key}"] if size else []
         if holders:
             more = f" and {len(holders) - MAX_NAMED_HOLDERS} more" if len(holders) > MAX_NAMED_HOLDERS else ""
             details.append(f"held by job{'s' * (len(holders) > 1)} {', '.join(map(str, holders[:MAX_NAMED_HOLDERS]))}{more}")

@@ -32,9 +32,8 @@ def from_floor(query: Query, tables: Tables, key: sa.ColumnElement[str], floor: 
     The jobs of a key from this id on, in order. With `ordered_by = key` PostgreSQL may walk the primary key, through all keys' jobs.
     """
     jobs = tables.jobs.c
-    return query.where(sa.tuple_(jobs.ordered_by, jobs.id) >= sa.tuple_(key, floor), jobs.ordered_by <= key).order_by(
-        jobs.ordered_by, jobs.id
-    )
+    position = jobs.ordered_by, jobs.id
+    return query.where(sa.tuple_(*position) >= sa.tuple_(key, floor), jobs.ordered_by <= key).order_by(*position)
 
 
 def read_line(connection: sa.Connection, tables: Tables, key: str, floor: int, count: int) -> Sequence[sa.Row[Any]]:
@@ -68,9 +67,8 @@ def lock_backlog(connection: sa.Connection, tables: Tables, keys: Set[str], firs
 def _followers(tables: Tables) -> Query:
     jobs = tables.jobs.c
     size = sa.func.length(jobs.payload).label("size")
-    return sa.select(jobs.id, jobs.ordered_by, jobs.name, jobs.queue, jobs.priority, size, jobs.headers, jobs.batch_id).where(
-        in_line(tables)
-    )
+    query = sa.select(jobs.id, jobs.ordered_by, jobs.name, jobs.queue, jobs.priority, size, jobs.headers, jobs.batch_id)
+    return query.where(in_line(tables))
 
 
 @built_once

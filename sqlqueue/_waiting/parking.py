@@ -14,7 +14,7 @@ from .._database import Database, database_of, in_groups, now, wake_workers
 from .._database.dialects.claim_filter import ABANDONED
 from .._database.schema import FAR, Query, Tables, built_once
 
-__all__ = ["PARKED", "is_parked", "mark_abandoned", "park", "unpark"]
+__all__ = ["PARKED", "is_parked", "mark_abandoned", "old_position", "park", "unpark"]
 
 PARKED = datetime(9900, 1, 1, tzinfo=UTC)
 """When parked jobs are due. No push can choose such a time."""
@@ -22,6 +22,13 @@ PARKED = datetime(9900, 1, 1, tzinfo=UTC)
 
 def is_parked(tables: Tables) -> sa.ColumnElement[bool]:
     return tables.jobs.c.available_at > FAR
+
+
+def old_position(tables: Tables) -> sa.ColumnElement[datetime]:
+    """
+    The `available_at` of a job that returns to the queue without having run.
+    """
+    return sa.case((tables.jobs.c.due_at < now(), tables.jobs.c.due_at), else_=now())
 
 
 def park(connection: sa.Connection, tables: Tables, blocked: Mapping[str | None, Iterable[int]]) -> None:
@@ -82,9 +89,8 @@ def _parking(tables: Tables, database: Database) -> sa.Update:
 @built_once
 def _locking(tables: Tables, database: Database) -> Query:
     jobs = tables.jobs.c
-    return database.lock_by_key(
-        sa.select(jobs.id, jobs.queue, jobs.priority, jobs.due_at, is_parked(tables).label("is_parked")), tables.jobs
-    )
+    query = sa.select(jobs.id, jobs.queue, jobs.priority, jobs.due_at, is_parked(tables).label("is_parked"))
+    return database.lock_by_key(query, tables.jobs)
 
 
 @built_once
@@ -92,7 +98,4 @@ def _unparking(tables: Tables, database: Database) -> sa.Update:
     """
     `reserved_by` stays: if the job ends without taking its slot, that limit has to wake another one.
     """
-    jobs = tables.jobs.c
-    return (
-        sa.update(tables.jobs).where(database.among(jobs.id)).values(available_at=sa.case((jobs.due_at < now(), jobs.due_at), else_=now()))
-    )
+    return sa.update(tables.jobs).where(database.among(tables.jobs.c.id)).values(available_at=old_position(tables))
