@@ -258,15 +258,8 @@ class Timeouts:
         stack, delivery = watch.stack(), watch.delivery
         if watch not in self._running:  # it has ended meanwhile, and this is the stack of another job
             return
-        log.error(
-            "job %d (%s) is stuck: its timeout of %g s ended %g s ago, and it has not reacted; it is at %s",
-            delivery.id,
-            delivery.name,
-            watch.seconds,
-            STUCK_AFTER,
-            stack,
-            job=delivery,
-        )
+        text = "job %d (%s) is stuck: its timeout of %g s ended %g s ago, and it has not reacted; it is at %s"
+        log.error(text, delivery.id, delivery.name, watch.seconds, STUCK_AFTER, stack, job=delivery)
         if self._on_stuck is not None:
             self._on_stuck(delivery)
 

@@ -51,7 +51,7 @@ from .late_pushes import refuse_if_ended
 if TYPE_CHECKING:
     from .._jobs.session_types import AnyAsyncSession
 
-__all__ = ["Interceptor", "Pusher", "Recipient"]
+__all__ = ["Interceptor", "Pusher", "Recipient", "writing_arguments"]
 
 T = TypeVar("T")
 
@@ -230,7 +230,7 @@ class Pusher:
             wakes = database_of(connection.dialect).wakes_by_push(connection)
         if self._listeners.kinds:
             self._emit(JobPushing, job)
-        with _writing(connection):
+        with writing_arguments(connection):
             self.check_tables(connection, [job])
             pushed = enqueue(connection, self._tables, [(job, None)], wakes).pushed
         assert pushed is not None
@@ -256,7 +256,7 @@ class Pusher:
         if self._listeners.kinds:
             for job in jobs:
                 self._emit(JobPushing, job)
-        with _writing(connection):
+        with writing_arguments(connection):
             self.check_tables(connection, jobs)
             created = enqueue(connection, self._tables, [(job, None) for job in jobs], wakes).created
         if created or any(job.options.on_conflict == "replace" for job in jobs):
@@ -282,7 +282,7 @@ class Pusher:
         if JobPushing in self._listeners.kinds:
             for job in (job for workflow in workflows for job in starting(workflow)):
                 self._emit(JobPushing, job)
-        with _writing(connection):
+        with writing_arguments(connection):
             check_stored_size(connection, workflows)
             self.check_tables(connection, (job for workflow in workflows for job in jobs_in(workflow)))
             if batch is not None:
@@ -318,7 +318,7 @@ class Pusher:
         if (recipient := self.recipient(session)) is not None:
             return recipient.delete(session, wanted, self.shard)
         connection = self.connection(session, "delete")
-        with _writing(connection):
+        with writing_arguments(connection):
             return delete_job(connection, self._tables, self.registry, wanted)
 
     def once(self, session: AnySession, key: str, expire_after: float | timedelta | None) -> bool:
@@ -332,7 +332,7 @@ class Pusher:
         if self._interceptors:
             return self._interceptors[-1].once(session, key, None if kept_for is None else kept_for / 1e6, self.shard)
         connection = self.connection(session, "once")  # the keys are where the jobs are
-        with _writing(connection):
+        with writing_arguments(connection):
             if (former := former_once_key(key)) is not None and taken_among(connection, self._tables, [former]):
                 return False
             return take_once(connection, self._tables, stored, kept_for)
@@ -415,7 +415,7 @@ class Pusher:
 
 
 @contextmanager
-def _writing(connection: sa.Connection) -> Iterator[None]:
+def writing_arguments(connection: sa.Connection) -> Iterator[None]:
     """
     Write on the caller's connection in this block. An error of the database is raised as it is, but SQLAlchemy does not print the
     arguments of the job in its text.

@@ -6,15 +6,14 @@ from __future__ import annotations
 
 import asyncio
 import builtins
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta, tzinfo
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 
-from .._database import database_of
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Query
 from .._database.versions import has_v2, require_v2
@@ -35,6 +34,7 @@ from .values import ScheduleInfo, ScheduleRecorder, make_schedule
 
 if TYPE_CHECKING:
     from .._jobs.session_types import AnyAsyncSession
+from .._producer.pusher import writing_arguments
 
 __all__ = ["Schedules"]
 
@@ -90,7 +90,7 @@ class Schedules:
         schedule = replace(schedule, work=lambda: work)
         definition = encode(schedule)
         if (recipient := pusher.recipient(session)) is None:
-            with self._writing(pusher.connection(session, "set")) as connection:
+            with writing_arguments(connection := pusher.connection(session, "set")):
                 require_v2(connection, self._tables, "queue.schedules.set")
                 self._pusher.check_tables(connection, jobs_in(work))
                 store(connection, self._tables, schedule, definition)
@@ -124,7 +124,7 @@ class Schedules:
         pusher = self._pusher.routed(session, "delete")
         if (recipient := pusher.recipient(session)) is not None:
             return isinstance(recipient, ScheduleRecorder) and recipient.delete_schedule(name)
-        with self._writing(pusher.connection(session, "delete")) as connection:
+        with writing_arguments(connection := pusher.connection(session, "delete")):
             return remove(connection, self._tables, name)
 
     async def delete_async(self, session: AnyAsyncSession, name: str, /) -> bool:
@@ -270,15 +270,6 @@ class Schedules:
             return change(connection, tables.schedules) | (has_v2(connection, tables) and change(connection, tables.stored_schedules))
 
         return _is_name(name) and self._database.write(change_both)
-
-    @contextmanager
-    def _writing(self, connection: sa.Connection) -> Iterator[sa.Connection]:
-        try:
-            with database_of(connection.dialect).writing(connection):
-                yield connection
-        except sa.exc.StatementError as error:
-            error.hide_parameters = True  # they hold the job's arguments
-            raise
 
 
 def _is_name(name: object) -> bool:

@@ -64,9 +64,7 @@ class WorkerHost(Host):
         self._renew = renew
         self._timeouts = Timeouts(on_stuck)
         self._loop, self._owns_loop = loop or HandlerLoop(task, lifespan=parts.registry.lifespan, on_death=fail), loop is None
-        self._children = (
-            None if find_loader is None else ChildPool(settings, app=parts, listeners=parts.listeners, find_loader=find_loader, fail=fail)
-        )
+        self._children = None if find_loader is None else ChildPool(settings, parts, find_loader, fail)
         self._async = AsyncJobs(settings, parts, self._timeouts, self._loop, fail)
 
     def has_isolated_jobs(self) -> bool:

@@ -94,9 +94,8 @@ class Intake:
             return
         if not self.is_open:  # returned here, as the settler may have ended
             with contextlib.suppress(*DATABASE_ERRORS):  # then they come back when their leases end
-                results = self._consumer.writer.settle(
-                    [Settlement(delivery, RETURNED) for delivery in deliveries], worker=self._settings.name
-                )
+                returns = [Settlement(delivery, RETURNED) for delivery in deliveries]
+                results = self._consumer.writer.settle(returns, worker=self._settings.name)
                 self._in_flight.count(Status.RETURNED, len(results.settled))
             return
         claimed: list[HeldJob] = []

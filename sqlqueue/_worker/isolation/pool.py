@@ -13,12 +13,11 @@ from functools import cache, partial
 
 from ..._database import database_of, first_line
 from ..._database.dialects.orphans import end_marked
-from ..._execution.runner import Application
 from ..._jobs.faults import SETUP_RETRY_DELAY
 from ..._jobs.outcomes import RETURNED, Outcome, Status
+from ..._queue import QueueParts
 from ..._runs.handler_run import Host
 from ..._runs.held_job import HeldJob
-from ..._telemetry.event_bus import Listeners
 from ..._telemetry.logs import log
 from ...errors import OptionError, RegistrationError
 from ...events import JobProgressed
@@ -45,18 +44,12 @@ class ChildPool:
     """
 
     def __init__(
-        self,
-        settings: Settings,
-        *,
-        app: Application,
-        listeners: Listeners,
-        find_loader: Callable[[], QueueLoader],
-        fail: Callable[[BaseException], None],
+        self, settings: Settings, app: QueueParts, find_loader: Callable[[], QueueLoader], fail: Callable[[BaseException], None]
     ) -> None:
         self._app = app
         self._worker = settings.name
         self._registry = app.registry
-        self._listeners = listeners
+        self._listeners = app.listeners
         self._find_loader = cache(find_loader)
         self._fail = fail
         self._isolates_all = settings.isolated
