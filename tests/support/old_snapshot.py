@@ -5,10 +5,14 @@ An old snapshot on PostgreSQL, under which busy order keys and limits move into 
 from __future__ import annotations
 
 from contextlib import contextmanager
+from unittest.mock import patch
 
 import sqlalchemy as sa
 
-from tests.support.internals import consumer_of, journal, snapshots, tables_of
+from tests.support.internals import consumer_of, journal, postgresql, snapshots, tables_of
+
+NO_SNAPSHOT = postgresql.PostgreSQL, "oldest_snapshot", lambda *arguments: (2**62, 2**62)
+"""A patch. On a shared server any other test's open write counts as a snapshot. `test_journal_rules.py` lets a real one end."""
 
 
 @contextmanager
@@ -28,6 +32,11 @@ def look(queue, worker=None):
     consumer = consumer_of(queue) if worker is None else worker.services.consumer
     consumer.watch.has_seen_keys = True
     return consumer.repairs.watch()
+
+
+def look_without_snapshot(queue):
+    with patch.object(*NO_SNAPSHOT):
+        return look(queue)
 
 
 def forwarded(observer, queue):

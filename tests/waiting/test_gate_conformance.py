@@ -15,7 +15,7 @@ from sqlqueue import Discard, Fail, JobContext, StaleDelivery
 from sqlqueue.middleware import WithoutOverlapping
 from sqlqueue.testing import Clock
 from tests.support.internals import GATES, claim_as_worker, consumer_of, find_limits, registry_of, tables_of
-from tests.support.old_snapshot import forwarded, look, old_snapshot
+from tests.support.old_snapshot import forwarded, look, look_without_snapshot, old_snapshot
 from tests.support.rows import jobs_in, keys_in
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import expire
@@ -133,7 +133,7 @@ class ForwardedLine(Line):
 
     def assert_nothing_is_left(self):
         self.snapshot.close()
-        look(self.queue)
+        look_without_snapshot(self.queue)
         consumer_of(self.queue).repairs.repair()
         super().assert_nothing_is_left()
 

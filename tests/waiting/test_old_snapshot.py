@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlqueue import Queue
 from sqlqueue.testing import Clock
 from tests.support.internals import claim_as_worker, consumer_of, database_of, find_limits, journal, own_database, registry_of, tables_of
-from tests.support.old_snapshot import forwarded, look, old_snapshot
+from tests.support.old_snapshot import NO_SNAPSHOT, forwarded, look, look_without_snapshot, old_snapshot
 from tests.support.rows import keys_in
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import expire, push
@@ -211,6 +211,7 @@ def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, b
     with SteppedWorker(queue) as worker:
         if reason == "the snapshot ends":
             snapshot.close()
+            monkeypatch.setattr(*NO_SNAPSHOT)
         elif reason == "the key is idle":
             monkeypatch.setattr(journal, "IDLE_SECONDS", 0)
         elif reason == "it is switched off":
@@ -220,7 +221,7 @@ def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, b
                 connection.execute(sa.update(tables_of(queue).workers).values(version="0.3.0"))
         worker.run_until(lambda: not forwarded(observer, queue), within=4)
         snapshot.close()
-        look(queue)
+        look_without_snapshot(queue)
         assert not [key for key in keys_in(observer, queue) if key.startswith("journal:")]
     assert worker.counts == {}
     assert finish(queue, running) == pushed
