@@ -8,9 +8,8 @@ from tests.support.clocks import ManualClock
 from tests.support.internals import claim_as_worker, own_database
 from tests.support.rows import listening
 
-pytestmark = pytest.mark.databases("sqlite")
 
-
+@pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("chunk_sizes", [{}, {"other": 10}], ids=["no chunked handler", "a chunked handler"])
 def test_the_job_for_a_free_slot_precedes_the_prefetched_keys_of_another_queue(queue, chunk_sizes):
     """Behind them, a job with one attempt would wait in memory, or be put back by every claim."""
@@ -23,6 +22,25 @@ def test_the_job_for_a_free_slot_precedes_the_prefetched_keys_of_another_queue(q
     assert [job.payload["who"] for job in claimed] == ["once", "a", "b", "a"]
 
 
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+def test_prefetched_jobs_do_not_take_the_turns_that_their_weighted_queue_has_left(queue):
+    """The known lane of "a" is empty, so "b" gets the free slots. Then the same claim finds the new lane of "a"."""
+    job = queue.job(name="job")(lambda: None)
+
+    def claim(limit, prefetch):
+        found = claim_as_worker(queue, ("a", "b"), limit, 600, prefetch=prefetch, weights={"a": 3, "b": 1}, best_effort=True)
+        return "".join(job.queue for job in found)
+
+    ManualClock(queue)
+    with queue.begin() as session:
+        queue.push_many(session, [job.options(queue="a").bind(), *[job.options(queue="b", max_attempts=1).bind()] * 5])
+    assert claim(1, 0) == "a"
+    with queue.begin() as session:
+        queue.push_many(session, [job.options(queue="a", priority=1).bind()] * 5)
+    assert claim(2, 4) == "bbaaaa"
+
+
+@pytest.mark.databases("sqlite")
 @pytest.mark.parametrize("between", ["another lane", "an empty claim"])
 def test_a_slow_check_for_keys_is_throttled_although_quick_ones_come_between(queue, between):
     """Under an old snapshot it is slow only where jobs had keys, and only in a statement that finds a row."""

@@ -109,12 +109,14 @@ class Search:
             taken = Counter(job.delivery.queue for job in candidates)
             left = [queue._replace(load=queue.load + taken[queue.name]) for queue in contenders if queue.name in queues]
             turns = share_out((limit if start < limit else self._wanted) - start, left)
-            self._queue_turns += turns
             for queue, count in Counter(turns).items():
                 before = len(candidates)
                 yield from self._by_precedence(known, [lane for lane in lanes if lane.queue == queue], min(before + count, self._wanted))
-                if len(candidates) - before < count:
+                if (got := len(candidates) - before) < count:
                     queues.remove(queue)
+                    # Or jobs that a later selection prefetches would take these turns, and start before those for the free slots.
+                    turns = _without_turns(turns, queue, keep=got)
+            self._queue_turns += turns
 
     def _from_lane(self, known: KnownLanes, lane: Lane, total: int) -> Steps[bool]:
         """
@@ -171,3 +173,11 @@ class Search:
     @cached_property
     def _key_load(self) -> KeyLoad:
         return self._request.key_load()
+
+
+def _without_turns(turns: list[str], queue: str, *, keep: int) -> list[str]:
+    """
+    The turns without those of one queue, except for its first `keep`.
+    """
+    seen = itertools.count()
+    return [name for name in turns if name != queue or next(seen) < keep]
