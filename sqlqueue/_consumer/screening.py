@@ -17,6 +17,7 @@ from .._finished.attempts import WORKER_LOST, append_errors
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
 from .._jobs.failure import Failure, Reason, one_line
+from .._jobs.faults import RETRY_DELAY
 from .._jobs.outcomes import Outcome, Status
 from .._jobs.own_headers import without_own_headers
 from .._lifecycle.cancelling import ending_of
@@ -200,7 +201,7 @@ class Screening:
         Returns the ids of the jobs that stay for a moment, because a duplicate push holds their key.
         """
         staying = self._transition.remove(endings)
-        self._postpone([row for row in rows if row.id in staying], now + timedelta(seconds=LOCKED_KEY_PAUSE))
+        self._postpone([row for row in rows if row.id in staying], now + timedelta(seconds=RETRY_DELAY))
         return staying
 
     def _postpone(self, rows: Sequence[ClaimedRow], until: datetime) -> None:

@@ -5,6 +5,7 @@ A key that is held until the job starts is free when the handler starts, and not
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from datetime import timedelta
 from functools import partial
 from typing import Any
 
@@ -15,10 +16,11 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, JobContext, Pushed, Queue, Release
 from sqlqueue.middleware import CallNext, Middleware, RateLimited, SkipIf, WithoutOverlapping, keys
+from sqlqueue.testing import Clock
 from tests.support.callers import until_it_commits
-from tests.support.internals import RETURNED, Settlement, claim_as_worker, consumer_of, own_database, registry_of, tables_of
+from tests.support.internals import RETURNED, Settlement, claim_as_worker, consumer_of, now, own_database, registry_of, tables_of
 from tests.support.producers import ORDERS, job_ids, key_names, make_orders
-from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, can_lock_rows, conflicts, expire, keys_in, raising
+from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, can_lock_rows, conflicts, expire, jobs_in, keys_in, raising
 from tests.support.workers import Gate, eventually, jobs, make_due, work_off, working
 
 servers_only = pytest.mark.databases("postgresql", "mysql", "mariadb")
@@ -319,3 +321,17 @@ def test_the_last_change_is_seen_by_a_run_that_starts_after_it(
         eventually(lambda: not jobs(observer, queue))
     assert max(seen) == changes
     assert not [key for key in key_names(observer, queue) if key.startswith("unique:")]
+
+
+@servers_only
+def test_an_expired_job_whose_key_is_locked_is_not_claimed_again_for_a_second(queue, engine, observer):
+    """Nobody waits for it, and many of them would keep a worker busy."""
+    job = queue.job(name="expiring", unique="key", unique_until="started")(lambda: None)
+    id = job.options(deadline=60).enqueue_now().id
+    Clock(queue).advance(seconds=61)
+    with Session(engine) as session:
+        assert not job.push(session).created
+        with observer.connect() as connection:
+            before = connection.scalar(sa.select(now()))
+        assert queue.claim() == []
+    assert jobs_in(observer, queue)[id]["available_at"] >= before + timedelta(seconds=1)
