@@ -86,7 +86,16 @@ def test_the_wait_for_an_open_connection_ends(fake):
     on_pool_wait(pool, fake.wait_in_vain)
     with pytest.raises(ConnectionError):
         pool.connect()
-    assert (fake.now, fake.connects) == (1002, 3)
+    assert (fake.now, fake.connects) == (1002, 4)
+    held.close()
+
+
+def test_a_caller_that_waits_in_vain_tries_to_connect_after_a_second(fake):
+    pool = fake.pool(1)
+    pool.free_connections()
+    held = pool.connect()
+    on_pool_wait(pool, fake.wait_in_vain)
+    assert (use(pool), fake.now) == (2, 1001)
     held.close()
 
 

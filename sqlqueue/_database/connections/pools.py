@@ -97,7 +97,8 @@ class ShrinkingPool(QueuePool):
         # Without the line, a busy thread would take its connection back before a waiting one has woken up.
         with self._line:
             with self._pool.not_empty:
-                seconds = min(until, self._full_until) - time.monotonic()
+                # Half-way the caller tries to connect: the server may have room again, and a renewal cannot wait long.
+                seconds = min(min(until, self._full_until) - time.monotonic(), FULL_SERVER_WAIT / 2)
                 self._pool.not_empty.wait_for(lambda: _open(self._pool.queue) or not _open(self._used_at), seconds)
             return super().connect() if _open(self._pool.queue) else None
 
