@@ -17,7 +17,7 @@ from .dialects.postgresql import insert_with_key
 from .dialects.sqlite import READS
 from .dialects.urls import OFFLINE_URLS, consumer_url, database_label, database_of, missing_file
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of
-from .expressions import after, before, insert_rows, json_rows, microseconds, now, now_read, rows_as_json
+from .expressions import after, before, json_rows, microseconds, now, now_read, rows_as_json
 from .statements import lock_or_insert, wake_workers
 
 __all__ = [
@@ -46,7 +46,6 @@ __all__ = [
     "first_line",
     "follow_failovers",
     "in_groups",
-    "insert_rows",
     "insert_with_key",
     "is_failover",
     "is_temporary",

@@ -16,9 +16,9 @@ from sqlalchemy.dialects import postgresql, sqlite
 from sqlalchemy.engine import Dialect
 from sqlalchemy.sql.functions import FunctionElement
 
-from .schema import Instant, Tables, built_once
+from .schema import Instant
 
-__all__ = ["JsonRows", "after", "before", "insert_rows", "json_rows", "microseconds", "now", "now_read", "on_conflict", "rows_as_json"]
+__all__ = ["JsonRows", "after", "before", "json_rows", "microseconds", "now", "now_read", "on_conflict", "rows_as_json"]
 
 
 class _Reckoned(Instant):
@@ -75,29 +75,6 @@ class before(FunctionElement[datetime]):
 
     def __init__(self, timestamp: sa.ColumnElement[datetime], microseconds: Any) -> None:
         super().__init__(timestamp, sa.type_coerce(microseconds, sa.BigInteger()))
-
-
-def insert_rows(connection: sa.Connection, tables: Tables, shared: Mapping[str, Any], listed: Mapping[str, Sequence[Any]]) -> None:
-    """
-    Insert many jobs with one statement. Their ids follow the order of the rows.
-
-    One parameter for each value would take SQLAlchemy and the driver longer than the server needs for the row. So values that all rows
-    have in common are bound once, and the rest is one parameter: a JSON array of rows.
-
-    Args:
-        shared: values by the names of the columns in which all rows have the same.
-        listed: of the other columns the values, row by row. All lists have one length, at least 1.
-    """
-    text = rows_as_json(connection.dialect, tables.jobs, listed)
-    connection.execute(_insert_from_rows(tables, tuple(shared), tuple(listed)), {**shared, "rows": text})
-
-
-@built_once
-def _insert_from_rows(tables: Tables, shared: tuple[str, ...], listed: tuple[str, ...]) -> sa.Insert:
-    table = tables.jobs
-    rows = json_rows({name: table.c[name].type for name in listed})
-    values = [sa.bindparam(name, type_=table.c[name].type) for name in shared]
-    return sa.insert(table).from_select([*shared, *listed], sa.select(*values, *rows.c))
 
 
 def json_rows(types: Mapping[str, Any]) -> sa.TableValuedAlias:

@@ -4,7 +4,7 @@ The statements that insert jobs. `enqueue` chooses among them.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from types import NoneType
 from typing import Any, NamedTuple
@@ -12,8 +12,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from .._arguments.serialization import to_json
-from .._database import after, channel_of, insert_rows, now, now_read, wake_row_of, wake_sleepers
-from .._database.expressions import microseconds
+from .._database import after, channel_of, json_rows, microseconds, now, now_read, rows_as_json, wake_row_of, wake_sleepers
 from .._database.schema import Query, Tables, built_once
 from .._database.versions import has_v3
 from .._jobs.job import BoundJob
@@ -43,9 +42,11 @@ def insert_job(
     return int(result.inserted_primary_key[0])
 
 
-def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJob], wakes: bool, memberships: Sequence[Membership]) -> int:
+def insert_jobs(
+    connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJob], wakes: bool, memberships: Sequence[Membership]
+) -> None:
     """
-    Write jobs without keys in as few statements as their size allows. Returns how many were written.
+    Write jobs without keys in as few statements as their size allows.
 
     Args:
         memberships: the chain and the batch of each job.
@@ -53,7 +54,7 @@ def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJ
     The clock is read once and bound: a function in VALUES would make some drivers send a statement for every row.
     """
     if not jobs:
-        return 0
+        return
     queues = {"queues": sorted({str(job.options.queue) for job in jobs}), "channel": channel_of(connection, tables)} if wakes else {}
     pushed_at = connection.execute(_clock(tables, wakes), queues).scalar_one()
     # One dict for all jobs that share their name and options. By identity: to compare them takes longer than to write a row.
@@ -78,8 +79,30 @@ def insert_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[BoundJ
                 alike[name] = values[0]
             else:
                 lists[name] = values
-        insert_rows(connection, tables, alike, lists)
-    return len(jobs)
+        _insert_rows(connection, tables, alike, lists)
+
+
+def _insert_rows(connection: sa.Connection, tables: Tables, shared: Mapping[str, Any], listed: Mapping[str, Sequence[Any]]) -> None:
+    """
+    Insert many jobs with one statement. Their ids follow the order of the rows.
+
+    One parameter for each value would take SQLAlchemy and the driver longer than the server needs for the row. So values that all rows
+    have in common are bound once, and the rest is one parameter: a JSON array of rows.
+
+    Args:
+        shared: values by the names of the columns in which all rows have the same.
+        listed: of the other columns the values, row by row. All lists have one length, at least 1.
+    """
+    text = rows_as_json(connection.dialect, tables.jobs, listed)
+    connection.execute(_insert_from_rows(tables, tuple(shared), tuple(listed)), {**shared, "rows": text})
+
+
+@built_once
+def _insert_from_rows(tables: Tables, shared: tuple[str, ...], listed: tuple[str, ...]) -> sa.Insert:
+    table = tables.jobs
+    rows = json_rows({name: table.c[name].type for name in listed})
+    values = [sa.bindparam(name, type_=table.c[name].type) for name in shared]
+    return sa.insert(table).from_select([*shared, *listed], sa.select(*values, *rows.c))
 
 
 def _chunks(jobs: Sequence[BoundJob], memberships: Sequence[Membership]) -> Iterator[tuple[int, int]]:
