@@ -14,11 +14,12 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 from sqlalchemy.engine import Dialect
+from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 
 from .schema import Instant
 
-__all__ = ["JsonRows", "after", "before", "json_rows", "microseconds", "now", "now_read", "on_conflict", "rows_as_json"]
+__all__ = ["JsonRows", "after", "before", "json_rows", "microseconds", "now", "now_read", "on_conflict", "render_as", "rows_as_json"]
 
 
 class _Reckoned(Instant):
@@ -75,6 +76,16 @@ class before(FunctionElement[datetime]):
 
     def __init__(self, timestamp: sa.ColumnElement[datetime], microseconds: Any) -> None:
         super().__init__(timestamp, sa.type_coerce(microseconds, sa.BigInteger()))
+
+
+def render_as(function: type[FunctionElement[Any]], template: str, *dialects: str) -> None:
+    """
+    Register the SQL of a function for these dialects. In the template, `{0}` and `{1}` stand for its arguments.
+    """
+
+    @compiles(function, *dialects)
+    def render(element: FunctionElement[Any], compiler: Any, **options: Any) -> str:
+        return template.format(*(compiler.process(argument, **options) for argument in element.clauses))
 
 
 def json_rows(types: Mapping[str, Any]) -> sa.TableValuedAlias:

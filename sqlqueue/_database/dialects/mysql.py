@@ -26,7 +26,7 @@ from sqlalchemy.types import TypeDecorator
 
 from ...errors import UnusableDatabase
 from ..errors import ErrorKind, kind_of
-from ..expressions import JsonRows, after, before, now
+from ..expressions import JsonRows, after, before, now, render_as
 from ..listening import listen_once
 from ..schema import INNODB, Query, Tables, built_for
 from ..sockets import SILENCE, enable_keepalive
@@ -509,20 +509,9 @@ def _type_of(key: sa.Column[Any]) -> str:
 
 
 # NOW() and CURRENT_TIMESTAMP follow the session's time zone.
-@compiles(now, *INNODB)
-def _(element: now, compiler: Any, **options: Any) -> str:
-    return "UTC_TIMESTAMP(6)"
-
-
-@compiles(after, *INNODB)
-def _(element: after, compiler: Any, **options: Any) -> str:
-    return f"(UTC_TIMESTAMP(6) + INTERVAL {compiler.process(element.clauses, **options)} MICROSECOND)"
-
-
-@compiles(before, *INNODB)
-def _(element: before, compiler: Any, **options: Any) -> str:
-    timestamp, length = (compiler.process(part, **options) for part in element.clauses)
-    return f"({timestamp} - INTERVAL {length} MICROSECOND)"
+render_as(now, "UTC_TIMESTAMP(6)", *INNODB)
+render_as(after, "(UTC_TIMESTAMP(6) + INTERVAL {0} MICROSECOND)", *INNODB)
+render_as(before, "({0} - INTERVAL {1} MICROSECOND)", *INNODB)
 
 
 @compiles(JsonRows, *INNODB)

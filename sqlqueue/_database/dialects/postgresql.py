@@ -26,7 +26,7 @@ from sqlalchemy.sql.functions import FunctionElement
 
 from ...migrations._create_all import POSTGRESQL_STORAGE
 from ...migrations.v3 import LANES
-from ..expressions import JsonRows, after, before, json_rows, now, now_read, on_conflict, rows_as_json
+from ..expressions import JsonRows, after, before, json_rows, now, now_read, on_conflict, render_as, rows_as_json
 from ..schema import EARLIEST, LATEST, Readable, Tables, built_for
 from ..sockets import SILENCE, enable_keepalive
 from ..versions import has_v3, serves_older_releases
@@ -559,31 +559,12 @@ def _(element: _sequence_of, compiler: Any, **options: Any) -> str:
 
 
 # PostgreSQL's now() stands still in a transaction, and clock_timestamp() cannot bound an index scan.
-@compiles(now, "postgresql")
-def _(element: now, compiler: Any, **options: Any) -> str:
-    return "statement_timestamp()"
-
-
+render_as(now, "statement_timestamp()", "postgresql")
+render_as(after, "(statement_timestamp() + {0} * interval '1 microsecond')", "postgresql")
+render_as(before, "({0} - {1} * interval '1 microsecond')", "postgresql")
 # The driver reads timestamps in one DateStyle only.
-@compiles(now_read, "postgresql")
-def _(element: now_read, compiler: Any, **options: Any) -> str:
-    return "to_char(statement_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')"
-
-
-@compiles(after, "postgresql")
-def _(element: after, compiler: Any, **options: Any) -> str:
-    return f"(statement_timestamp() + {compiler.process(element.clauses, **options)} * interval '1 microsecond')"
-
-
-@compiles(before, "postgresql")
-def _(element: before, compiler: Any, **options: Any) -> str:
-    timestamp, length = (compiler.process(part, **options) for part in element.clauses)
-    return f"({timestamp} - {length} * interval '1 microsecond')"
-
-
-@compiles(Readable, "postgresql")
-def _(element: Readable, compiler: Any, **options: Any) -> str:
-    return _readable(compiler.process(element.clauses, **options))
+render_as(now_read, "to_char(statement_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')", "postgresql")
+render_as(Readable, _readable("{0}"), "postgresql")
 
 
 @compiles(JsonRows, "postgresql")

@@ -21,7 +21,7 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.ext.compiler import compiles
 
 from ...errors import NotTransactional
-from ..expressions import JsonRows, after, before, now, on_conflict
+from ..expressions import JsonRows, after, before, now, on_conflict, render_as
 from ..schema import Query, Tables, built_for
 from .base import (
     LOCK_WAIT,
@@ -223,22 +223,15 @@ def _later(microseconds: str) -> str:
     return f"strftime('%Y-%m-%d %H:%M:%f', 'now', printf('%.3f seconds', ({microseconds} + 999) / 1000 / 1000.0)) || '000'"
 
 
-@compiles(now, "sqlite")
-def _(element: now, compiler: Any, **options: Any) -> str:
-    return f"({NOW})"
-
-
-@compiles(after, "sqlite")
-def _(element: after, compiler: Any, **options: Any) -> str:
-    return f"({_later(compiler.process(element.clauses, **options))})"
-
-
-@compiles(before, "sqlite")
-def _(element: before, compiler: Any, **options: Any) -> str:
+def _earlier(timestamp: str, microseconds: str) -> str:
     # Counts milliseconds and rounds: the last three digits, which a bound datetime may have, stay out of it.
-    timestamp, length = (compiler.process(part, **options) for part in element.clauses)
-    seconds = f"printf('%.3f seconds', {length} / -1000000.0)"
-    return f"(strftime('%Y-%m-%d %H:%M:%f', substr({timestamp}, 1, 23), {seconds}) || substr({timestamp}, 24))"
+    seconds = f"printf('%.3f seconds', {microseconds} / -1000000.0)"
+    return f"strftime('%Y-%m-%d %H:%M:%f', substr({timestamp}, 1, 23), {seconds}) || substr({timestamp}, 24)"
+
+
+render_as(now, f"({NOW})", "sqlite")
+render_as(after, f"({_later('{0}')})", "sqlite")
+render_as(before, f"({_earlier('{0}', '{1}')})", "sqlite")
 
 
 @compiles(JsonRows, "sqlite")
