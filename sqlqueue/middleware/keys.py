@@ -10,10 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TypeAlias
 
-from sqlalchemy.exc import DBAPIError
-from sqlalchemy.exc import TimeoutError as PoolTimeout
-
-from .._database import ErrorKind, kind_of
+from .._database import DATABASE_ERRORS, ErrorKind, kind_of
 from .._jobs.context import JobContext, run_of
 from .._jobs.faults import RETRY_DELAY
 from .._jobs.middleware import Around
@@ -85,8 +82,8 @@ def released_in_trouble(what: str, context: JobContext) -> Iterator[None]:
     """
     try:
         yield
-    except (DBAPIError, PoolTimeout) as error:
-        if isinstance(error, DBAPIError) and kind_of(error) not in TRANSIENT:
+    except DATABASE_ERRORS as error:
+        if kind_of(error) not in TRANSIENT:
             raise
         log.warning("job %d (%s) waits %g s: %s: %s", context.id, context.name, RETRY_DELAY, what, type(error).__name__)
         raise Release(jittered(RETRY_DELAY)) from None
