@@ -554,17 +554,16 @@ def find_lanes_by_recursion(
         now, next_at: the clock, and how `available_at` is read.
         seeks_rows: the server finds `(queue, priority) < (…)` in the index. Otherwise it would read the rest of the queue for it.
     """
+    same_queue = f"FROM {jobs} AS job WHERE job.queue = lane.queue AND job.priority < lane.priority ORDER BY job.priority DESC LIMIT 1"
     if queues:
         last = f"FROM {jobs} WHERE queue = :queue_%d ORDER BY priority DESC LIMIT 1"
         seeds = " UNION ALL ".join(f"SELECT :queue_{n}, (SELECT priority {last % n})" for n in range(len(queues)))
-        before = f"FROM {jobs} AS job WHERE job.queue = lane.queue AND job.priority < lane.priority ORDER BY job.priority DESC LIMIT 1"
-        step = f"lane.queue, (SELECT job.priority {before})"
+        step = f"lane.queue, (SELECT job.priority {same_queue})"
     elif not seeks_rows:
         last = f"FROM {jobs} ORDER BY queue DESC, priority DESC LIMIT 1"
         seeds = f"SELECT (SELECT queue {last}), (SELECT priority {last})"
-        here = f"FROM {jobs} AS job WHERE job.queue = lane.queue AND job.priority < lane.priority ORDER BY job.priority DESC LIMIT 1"
         before = f"FROM {jobs} AS job WHERE job.queue < lane.queue ORDER BY job.queue DESC, job.priority DESC LIMIT 1"
-        step = ", ".join(f"COALESCE((SELECT job.{name} {here}), (SELECT job.{name} {before}))" for name in ("queue", "priority"))
+        step = ", ".join(f"COALESCE((SELECT job.{name} {same_queue}), (SELECT job.{name} {before}))" for name in ("queue", "priority"))
     else:
         # Admits the partial index. PostgreSQL 17 would drop a plain IS NOT NULL, as the column has no NULLs.
         any_queue = "length(job.queue) >= 0"
