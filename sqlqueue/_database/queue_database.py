@@ -447,8 +447,8 @@ def _source(engine: Any) -> URL | Engine:
     raise OptionError(f"engine must be a database URL, an Engine or an AsyncEngine, got {type(engine).__name__}")
 
 
-def _same(one: URL | Engine | None, other: URL | Engine | None) -> bool:
-    return one is other or (isinstance(one, URL) and one == other)
+def _same(source: URL | Engine | None, other: URL | Engine | None) -> bool:
+    return source is other or (isinstance(source, URL) and source == other)
 
 
 class KeyStore:

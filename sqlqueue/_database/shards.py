@@ -57,7 +57,7 @@ def shard_at(database: QueueDatabase, bind: sa.Engine | sa.Connection) -> str | 
     """
     The shard that fits an Engine or a Connection best. None if none fits, or several do equally well.
     """
-    likeness = {name: one.likeness(bind) for name, one in database.shards.items()}
+    likeness = {name: shard.likeness(bind) for name, shard in database.shards.items()}
     best = max(likeness.values())
     found = [name for name, value in likeness.items() if value == best]
     return found[0] if best and len(found) == 1 else None
