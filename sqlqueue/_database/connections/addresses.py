@@ -35,9 +35,8 @@ def likeness(source: sa.URL | sa.Engine | None, engine: sa.Engine) -> Likeness:
         return Likeness.NOTHING
     if isinstance(source, sa.Engine) and source.pool is engine.pool:
         return Likeness.POOL
-    ours, theirs = (
-        (url.username, url.query.get("options")) for url in (source.url if isinstance(source, sa.Engine) else source, engine.url)
-    )
+    urls = source.url if isinstance(source, sa.Engine) else source, engine.url
+    ours, theirs = ((url.username, url.query.get("options")) for url in urls)
     return Likeness.LOGIN if ours == theirs else Likeness.ADDRESS
 
 

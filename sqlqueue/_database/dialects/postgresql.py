@@ -325,10 +325,8 @@ class PostgreSQL(Database):
         return set(connection.scalars(text(statement), {"table": table_name(connection, table)}))
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
-        next_at = _readable("first.available_at")
-        return find_lanes_by_recursion(
-            connection, table_name(connection, tables.jobs), queues, now="statement_timestamp()", next_at=next_at
-        )
+        jobs = table_name(connection, tables.jobs)
+        return find_lanes_by_recursion(connection, jobs, queues, now="statement_timestamp()", next_at=_readable("first.available_at"))
 
     def insert_missing(
         self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
