@@ -99,8 +99,8 @@ async def test_the_application_connects_as_before_while_the_queue_does(queue, en
         for _ in range(10):
             async with application.connect() as connection:
                 assert await connection.scalar(sa.text("SELECT 1")) == 1
-        for one in ours:
-            one.result()
+        for future in ours:
+            future.result()
 
 
 @pytest.mark.parametrize("way", ["async_creator", "async password"])

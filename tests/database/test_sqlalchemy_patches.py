@@ -26,8 +26,8 @@ from sqlqueue import Worker
 
 @pytest.mark.databases("postgresql")
 def test_a_copy_of_the_applications_pool_connects_with_a_timeout(queue, engine):
-    for one, has_timeout in ((own_database(queue).engine, True), (engine, False)):
-        with one.connect() as connection:
+    for tested, has_timeout in ((own_database(queue).engine, True), (engine, False)):
+        with tested.connect() as connection:
             assert ("connect_timeout" in connection.connection.driver_connection.info.get_parameters()) is has_timeout
 
 

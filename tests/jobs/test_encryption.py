@@ -135,8 +135,8 @@ def app(queue, engine, got):
         return made[-1]
 
     yield make
-    for one in made:
-        one.queue.close()
+    for application in made:
+        application.queue.close()
 
 
 @pytest.fixture

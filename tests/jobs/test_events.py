@@ -83,10 +83,10 @@ class Heard:
 
     @property
     def names(self) -> list[str]:
-        return [type(one).__name__ for one in self.all]
+        return [type(event).__name__ for event in self.all]
 
     def of(self, kind: type[Event]) -> list[Any]:
-        return [one for one in self.all if isinstance(one, kind)]
+        return [event for event in self.all if isinstance(event, kind)]
 
     def clear(self) -> list[Any]:
         heard, self.all[:] = self.all[:], []
@@ -238,7 +238,7 @@ def test_each_of_many_is_told(queue: Queue, note: sqlqueue.Job[[], None], engine
         bound = [note.options(unique="one").bind(), note.bind(), note.options(unique="two").bind(), note.bind()]
         assert queue.push_many(session, bound) == 3
     assert heard.names == ["JobPushing"] * 4 + ["JobPushed"] * 3 + ["JobCommitted"] * 4
-    ids = [one.id for one in heard.of(JobPushed)]
+    ids = [event.id for event in heard.of(JobPushed)]
     assert ids == sorted(ids)
     assert ids[0] > first.id
 
@@ -272,7 +272,7 @@ def test_what_is_rolled_back_is_not_told_as_committed(queue: Queue, note: sqlque
         session.commit()
     with Session(engine) as session:
         note.push(session)
-    assert [one.queue for one in heard.all] == ["kept"]
+    assert [event.queue for event in heard.all] == ["kept"]
 
 
 @pytest.fixture
@@ -307,7 +307,7 @@ def test_what_is_rolled_back_to_a_savepoint_is_not_told_as_committed(
             outer.rollback()
         assert heard.all == []
         note.options(queue="after").push(session)
-    assert [one.queue for one in heard.all] == ["released", "after"]
+    assert [event.queue for event in heard.all] == ["released", "after"]
 
 
 @pytest.mark.every_database
@@ -398,7 +398,7 @@ def hand_over(queue: Queue, handler: Callable[[], Any], **options: Any) -> Heard
     (id,) = push(queue, "tested")
     heard = Heard(queue)
     assert Worker(queue).run_once()
-    assert {one.id for one in heard.all} == {id}
+    assert {event.id for event in heard.all} == {id}
     return heard
 
 
@@ -518,8 +518,8 @@ def test_a_timeout_is_told_whatever_the_handler_makes_of_it(queue: Queue, kind: 
     heard = Heard(queue, DeliveryEvent)
     run(queue)
     for id, answer in answers.items():
-        *before, last = (one for one in heard.all if one.id == id)
-        assert [type(one) for one in before] == [JobProcessing, JobTimedOut, JobAttempted], answer
+        *before, last = (event for event in heard.all if event.id == id)
+        assert [type(event) for event in before] == [JobProcessing, JobTimedOut, JobAttempted], answer
         assert isinstance(last, FinalEvent), answer
         assert 0.1 <= before[1].seconds == before[2].seconds
 
@@ -551,7 +551,7 @@ def test_finals_are_told_in_the_order_of_settlement_and_before_the_worker_ends(q
     threads: set[str] = set()
     queue.on(FinalEvent)(lambda event: threads.add(threading.current_thread().name))
     work_off_in_threads(queue, concurrency=1)
-    assert [one.id for one in heard.all] == ids
+    assert [event.id for event in heard.all] == ids
     assert threads == {"sqlqueue-settle"}
 
 
@@ -628,8 +628,8 @@ def test_jobs_that_must_not_run(queue: Queue, observer: Engine, by: str) -> None
         assert queue.claim(limit=10) == []
     else:
         queue.drain()
-    assert [(one.reason, one.headers) for one in heard.all] == [(Reason.DAMAGED, {})] * 2
-    assert {row["id"] for row in failures(observer, queue)} == {one.id for one in heard.all}
+    assert [(event.reason, event.headers) for event in heard.all] == [(Reason.DAMAGED, {})] * 2
+    assert {row["id"] for row in failures(observer, queue)} == {event.id for event in heard.all}
 
 
 # --- by hand, and in tests
@@ -740,13 +740,13 @@ def test_a_worker_that_is_interrupted(queue: Queue, observer: Engine, hangs: boo
     helper.start()
     assert worker.run() == 1
     helper.join()
-    assert {one["attempts"] for one in jobs(observer, queue)} == {0}
+    assert {row["attempts"] for row in jobs(observer, queue)} == {0}
     gate.open()
     [interrupted] = of_worker.of(WorkerInterrupted)
     assert (interrupted.reason, interrupted.running) == ("second signal", (id,))
-    assert [one.reason for one in of_worker.of(WorkerStopping)] == ["SIGTERM"]
+    assert [event.reason for event in of_worker.of(WorkerStopping)] == ["SIGTERM"]
     assert heard.of(FinalEvent) == heard.of(JobReleased)
-    assert [one.delay for one in heard.of(JobReleased)] == [5.0]
+    assert [event.delay for event in heard.of(JobReleased)] == [5.0]
     eventually(lambda: threads.issuperset(threading.enumerate()), "what was left behind lets go of its connections")
 
 
@@ -758,7 +758,7 @@ def test_a_job_that_is_handed_back_before_it_started_is_not_told(queue: Queue, o
     heard = Heard(queue)
     worker = SteppedWorker(queue, concurrency=1)
     assert worker.run() == {"done": 6, "returned": 4}
-    assert {one.id for one in heard.all} == {one.id for one in heard.of(FinalEvent)} == set(ran)
+    assert {event.id for event in heard.all} == {event.id for event in heard.of(FinalEvent)} == set(ran)
     assert len(jobs(observer, queue)) == 4
 
 
@@ -775,4 +775,4 @@ def test_retries_are_told_each(queue: Queue, observer: Engine) -> None:
     heard = Heard(queue, FinalEvent)
     work_off(queue)
     make_due(observer, queue)
-    assert [(type(one), one.attempt) for one in heard.all] == [(JobRetrying, 1), (JobRetrying, 2), (JobFailed, 3)]
+    assert [(type(event), event.attempt) for event in heard.all] == [(JobRetrying, 1), (JobRetrying, 2), (JobFailed, 3)]

@@ -84,8 +84,8 @@ def test_every_way_to_push_fills(queue: Queue, engine: Engine, observer: Engine,
         queue.push_many(session, [look.bind() for _ in range(10)])
     found = headers_of(observer, queue)
     assert len(found) == 13
-    assert all(one["trace"] == "t1" for one in found)
-    assert [one for one in found if "own" in one] == [{"trace": "t1", "own": "1"}]
+    assert all(headers["trace"] == "t1" for headers in found)
+    assert [headers for headers in found if "own" in headers] == [{"trace": "t1", "own": "1"}]
     assert calls == ["look"] * 4  # many with the same options are one call
 
 
@@ -127,7 +127,7 @@ def test_events_and_the_testing_kit_show_filled_headers(queue: Queue, seen: list
     queue.headers.fill(lambda name: {"tenant": "a"})
     push(queue, "look")
     queue.drain()
-    assert [one.headers for one in told] == [{"tenant": "a"}] * 2
+    assert [event.headers for event in told] == [{"tenant": "a"}] * 2
     with queue.fake() as pushed, queue.begin() as session:
         queue.push_named(session, "look", {})
     assert pushed[0].headers == {"tenant": "a"}

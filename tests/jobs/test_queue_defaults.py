@@ -27,7 +27,9 @@ async def endless_async():
 
 def timeouts(queue):
     """Those that have ended the failed jobs, in the order of their ids."""
-    return [float(re.search(r"([\d.]+) s", one.error_message)[1]) for one in sorted(queue.failed.list(), key=lambda one: one.id)]
+    return [
+        float(re.search(r"([\d.]+) s", failed.error_message)[1]) for failed in sorted(queue.failed.list(), key=lambda failed: failed.id)
+    ]
 
 
 @pytest.mark.databases("sqlite")
@@ -54,12 +56,12 @@ def test_a_push_keeps_its_timeout_on_every_way_into_the_table(queue, engine):
         batch([job.bind()], on_finish=job.bind()).push(session)
         job.options(unique="one", timeout=600).push(session)
         job.options(unique="one", on_conflict="replace").push(session)
-    assert [queue.lookup(one.id).headers for one in queue.find(name="endless")] == [{}] * 5
+    assert [queue.lookup(info.id).headers for info in queue.find(name="endless")] == [{}] * 5
     queue.drain()
     queue.failed.retry(all=True)
     queue.drain()
     assert timeouts(queue) == [0.01] * 7
-    assert {one.headers for one in queue.failed.list()} == {None}
+    assert {failed.headers for failed in queue.failed.list()} == {None}
 
 
 @pytest.mark.databases("sqlite")
@@ -97,7 +99,7 @@ def test_schedules_that_name_no_time_zone_have_the_queues(queue, engine):
             own.schedules.set(session, "stored", "0 3 * * *", job)
             own.schedules.set(session, "named", "0 3 * * *", job, timezone="Asia/Tokyo")
         work_off(own)
-        assert {one.name: one.rule.split()[-1] for one in own.schedules.list()} == {
+        assert {schedule.name: schedule.rule.split()[-1] for schedule in own.schedules.list()} == {
             **dict.fromkeys(("decorated", "declared", "stored"), "Europe/Berlin"),
             **dict.fromkeys(("prefixed", "named"), "Asia/Tokyo"),
             "utc": "UTC",

@@ -160,10 +160,10 @@ def test_the_error_of_a_job_with_a_sensitive_argument_is_recorded_without_its_me
     assert failed["error_class"].endswith(("Error", "Group", "Fail"))
     assert f"in {raiser.__name__}\n" in failed["traceback"], "the places in the code are there"
     recorded = [failed["error_class"], failed["error_message"], failed["traceback"]]
-    events = [f"{one!r} {getattr(one, 'message', '')} {getattr(one, 'traceback', '')}" for one in told]
+    events = [f"{event!r} {getattr(event, 'message', '')} {getattr(event, 'traceback', '')}" for event in told]
     for text in (*recorded, *events, caplog.text):
         assert "hunter2" not in (text or "")
-    assert any(isinstance(one, JobFailed) for one in told)
+    assert any(isinstance(event, JobFailed) for event in told)
 
 
 def test_the_places_of_its_causes_are_recorded_as_well(queue: Queue, observer: Engine) -> None:
@@ -224,7 +224,7 @@ def test_what_is_said_of_a_job_that_is_settled_by_hand_is_not_recorded(queue: Qu
     queue.release(four, error="not with hunter2")
     queue.complete(five)
     recorded = [row["error_message"] for row in failures(observer, queue)] + [row["last_error"] for row in jobs(observer, queue)]
-    texts = [*recorded, *(one.message for one in told)]
+    texts = [*recorded, *(event.message for event in told)]
     assert len(texts) == 8
     assert all(text.endswith("not recorded, as the job has a Sensitive argument") for text in texts)
     with pytest.raises(StaleDelivery) as stale:
@@ -274,7 +274,7 @@ def test_reprs(queue: Queue, login: Job[..., None]) -> None:
     with queue.begin() as session:
         bound.push(session)
     (delivery,) = queue.claim()
-    shown = [repr(one) for one in (bound, login, delivery, queue, registry_of(queue))]
+    shown = [repr(value) for value in (bound, login, delivery, queue, registry_of(queue))]
     queue.fail(delivery, "no")
     shown += [repr(queue.failed.list()), repr(queue.failed.get(delivery.id)), repr(bound.options.with_defaults(bound.options).queue)]
     assert "hunter2" not in " ".join(shown)

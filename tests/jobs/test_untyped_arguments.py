@@ -72,9 +72,9 @@ def _subscriber(got: list[Any]) -> Any:
 @pytest.mark.parametrize(
     ("annotation", "value"),
     [
-        *((one, [ID, (1,)]) for one in (Any, object, list, list[Any], list[Any] | None)),
-        *((one, {1: ID}) for one in (dict, dict[Any, Any], dict[Any, UUID], dict[int, Any])),
-        *((one, (ID, (1,))) for one in (tuple, tuple[Any, ...], Any | None)),
+        *((annotation, [ID, (1,)]) for annotation in (Any, object, list, list[Any], list[Any] | None)),
+        *((annotation, {1: ID}) for annotation in (dict, dict[Any, Any], dict[Any, UUID], dict[int, Any])),
+        *((annotation, (ID, (1,))) for annotation in (tuple, tuple[Any, ...], Any | None)),
         (set, {ID}),
         (datetime, NOON.replace(tzinfo=None)),
     ],
@@ -113,7 +113,7 @@ def test_equal_values_have_one_key_and_others_their_own() -> None:
         [{"1": 2, "3": 4}],
     ]
     keys = [{job.bind(value).key for value in group} for group in groups]
-    assert [len(one) for one in keys] == [1] * len(groups)
+    assert [len(distinct) for distinct in keys] == [1] * len(groups)
     assert len(set().union(*keys)) == len(groups)
     assert job.bind(()).key == job.bind().key
 
@@ -201,7 +201,7 @@ def test_people_see_neither_the_table_nor_sensitive_variadic_arguments(queue: Qu
     for _ in ("waiting", "done"):
         assert queue.arguments(id) == {"order": str(ID), "*args": "(sensitive)", "token": "(sensitive)"}
         assert "hunter2" not in repr(queue.drain())
-    assert [one.id for one in queue.finished.list(arguments={"order": ID})] == [id]
+    assert [record.id for record in queue.finished.list(arguments={"order": ID})] == [id]
     with observer.connect() as connection:
         assert "hunter2" not in connection.exec_driver_sql("SELECT payload FROM sqlqueue_finished_jobs").scalar()
 
@@ -249,14 +249,14 @@ def test_a_cursor_keeps_its_types(queue: Queue) -> None:
 @pytest.mark.parametrize(
     ("source", "target", "fits"),
     [
-        *((one, other, True) for one, other in [(int, Any), (int, float), (UUID, UUID | None), (Literal["a"], str), (list[int], list)]),
-        *((one, other, True) for one, other in [(Secret, Secret), (str, Secret), (dict[str, int], dict), (int | str, str | int | None)]),
-        *((one, other, False) for one, other in [(Any, int), (UUID, Any), (UUID, str), (str, UUID), (int | None, int), (Secret, Any)]),
-        *((one, other, False) for one, other in [(list[UUID], list), (dict, dict[str, Any]), (Changed, dict), (float, int)]),
+        *((old, new, True) for old, new in [(int, Any), (int, float), (UUID, UUID | None), (Literal["a"], str), (list[int], list)]),
+        *((old, new, True) for old, new in [(Secret, Secret), (str, Secret), (dict[str, int], dict), (int | str, str | int | None)]),
+        *((old, new, False) for old, new in [(Any, int), (UUID, Any), (UUID, str), (str, UUID), (int | None, int), (Secret, Any)]),
+        *((old, new, False) for old, new in [(list[UUID], list), (dict, dict[str, Any]), (Changed, dict), (float, int)]),
     ],
 )
 def test_a_job_takes_the_arguments_of_another_if_they_come_back_the_same(source: Any, target: Any, fits: bool) -> None:
-    ours, theirs = (job_of(lambda value: None, one).signature for one in (target, source))
+    ours, theirs = (job_of(lambda value: None, annotation).signature for annotation in (target, source))
     if fits:
         ours.check_takes_arguments_of(theirs)
     else:

@@ -118,7 +118,7 @@ def test_an_open_deletion_holds_up_no_push_and_no_other_job(queue, engine, remin
             other.commit()
             other.invalidate()  # with its setting
         queue.complete(delivery)
-        assert [one.id for one in queue.claim(limit=5)] == [pushed.id]
+        assert [delivery.id for delivery in queue.claim(limit=5)] == [pushed.id]
         caller.commit()
 
 
@@ -130,7 +130,7 @@ def test_a_claim_between_the_look_and_the_lock_wins(queue, engine, observer, rem
         with at_statement(engine, Trap(lambda connection: claimed.extend(queue.claim())), "FOR UPDATE"):
             assert not queue.delete(caller, id)
         caller.commit()
-    assert [one.id for one in claimed] == job_ids(observer, queue) == [id]
+    assert [delivery.id for delivery in claimed] == job_ids(observer, queue) == [id]
 
 
 @on_servers
@@ -179,7 +179,7 @@ def test_the_testing_kit_knows_it(ran):
         assert remind.delete(None, unique="one")
         assert not queue.delete(None, 0)
         remind.push(None, 2)
-    assert [[one.arguments.number for one in records] for records in (pushed, pushed.deleted)] == [[2], [1]]
+    assert [[push.arguments.number for push in records] for records in (pushed, pushed.deleted)] == [[2], [1]]
     with queue.inline(), sa.create_engine("sqlite://").begin() as connection:
         assert queue.delete(connection, remind.push(connection, 3).id)
         remind.push(connection, 4)

@@ -61,7 +61,7 @@ def test_the_middleware_of_one_queue_is_around_what_is_delivered_from_there() ->
         assert run_named(queue, "tested", place=name).status is Status.DONE
         middle = [name] if name in layers else []
         inside = ["all", *middle, "own"]
-        assert log == [f"{one} in" for one in inside] + [f"{one} out" for one in reversed(inside)]
+        assert log == [f"{layer} in" for layer in inside] + [f"{layer} out" for layer in reversed(inside)]
         log.clear()
 
 

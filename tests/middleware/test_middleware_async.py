@@ -622,7 +622,7 @@ def test_nothing_is_kept_of_what_a_job_raised(plain: Queue) -> None:
     try:
         for kind in "sa":
             assert run(plain, kind).status is Status.RETRYING
-        alive = [one for one in kept if one() is not None]
+        alive = [reference for reference in kept if reference() is not None]
     finally:
         gc.enable()
     assert alive == []

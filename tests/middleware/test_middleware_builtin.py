@@ -205,13 +205,13 @@ def test_a_place_is_free_when_its_time_is_over(queue: Queue, observer: Engine) -
 def test_threads_that_take_at_once_take_each_place_once(queue: Queue, observer: Engine) -> None:
     deliveries = delivered(queue, observer, 8)
     found = in_threads(8, lambda number: take(queue, deliveries[number], 3))
-    assert sorted(one for one in found if isinstance(one, str)) == ["a/0", "a/1", "a/2"]
-    assert sum(one is None for one in found) == 5
+    assert sorted(slot for slot in found if isinstance(slot, str)) == ["a/0", "a/1", "a/2"]
+    assert sum(slot is None for slot in found) == 5
     for delivery in deliveries:
         queue.complete(delivery)
     late = delivered(queue, observer, 8)
     found = in_threads(8, lambda number: take(queue, late[number], 3))
-    assert sorted(one for one in found if isinstance(one, str)) == ["a/0", "a/1", "a/2"], "left behind by others"
+    assert sorted(slot for slot in found if isinstance(slot, str)) == ["a/0", "a/1", "a/2"], "left behind by others"
 
 
 class Running:

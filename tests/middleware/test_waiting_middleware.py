@@ -61,7 +61,7 @@ def test_the_handler_starts_if_nothing_has_happened(queue, scene):
 
 def test_a_cancelled_job_does_not_start(queue, scene):
     assert scene(lambda worker, id: (queue.cancel(id), worker.services.controls.run())) == 0
-    assert [one.reason for one in queue.failed.list()] == ["cancelled"]
+    assert [failed.reason for failed in queue.failed.list()] == ["cancelled"]
 
 
 @pytest.mark.every_database
@@ -81,7 +81,7 @@ def test_a_job_whose_deadline_has_passed_does_not_start(queue, scene):
     assert scene(linger, deadline=10) == 0
     Clock(queue).advance(11)
     queue.drain()
-    assert [one.reason for one in queue.failed.list()] == ["deadline_exceeded"]
+    assert [failed.reason for failed in queue.failed.list()] == ["deadline_exceeded"]
 
 
 def test_a_job_whose_queue_was_paused_does_not_start(queue, observer, scene):
@@ -96,7 +96,7 @@ def test_a_job_whose_batch_was_cancelled_does_not_start(queue, scene):
 
     assert scene(cancel, in_batch=True) == 0
     queue.drain()
-    assert [one.skipped for one in queue.batches.list()] == [1]
+    assert [info.skipped for info in queue.batches.list()] == [1]
 
 
 @pytest.mark.every_database

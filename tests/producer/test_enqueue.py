@@ -249,7 +249,7 @@ async def test_an_async_transactional_handler_enqueues_in_its_own_transaction(qu
 @pytest.mark.databases("sqlite")
 def test_a_handler_does_not_lend_its_session_to_a_queue_in_another_database(queue, engine, tmp_path, observer):
     with Queue(engine) as beside, Queue(f"sqlite:///{tmp_path}/other.db") as elsewhere:
-        near, far = (one.options(queue="other") for one in (beside.job(name="near")(lambda: None), elsewhere.job(name="far")(lambda: None)))
+        near, far = (job.options(queue="other") for job in (beside.job(name="near")(lambda: None), elsewhere.job(name="far")(lambda: None)))
 
         @queue.job(name="handle")
         def handle(session: Session):
@@ -538,7 +538,7 @@ async def test_fake_records_both_without_a_database_or_a_request():
         mail.enqueue_now(2)
         await mail.enqueue_async(3)
         await mail.enqueue_now_async(4)
-    assert [one.arguments.number for one in pushed] == [1, 2, 3, 4]
+    assert [push.arguments.number for push in pushed] == [1, 2, 3, 4]
 
 
 def test_fake_refuses_an_enqueue_that_could_never_work():

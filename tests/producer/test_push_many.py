@@ -62,8 +62,8 @@ def test_many_jobs_are_the_rows_that_single_pushes_write(engine: Engine, queue: 
         assert queue.push_many(connection, bound) == len(bound)
         together = stored(connection, queue)
         connection.rollback()
-        for one in bound:
-            one.push(connection)
+        for job in bound:
+            job.push(connection)
         assert together == stored(connection, queue)
         connection.rollback()
 

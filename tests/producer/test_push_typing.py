@@ -42,7 +42,7 @@ def ask_pyright(folder: Path) -> list[tuple[str, int, str]]:
     ran = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     assert ran.stdout, ran.stderr
     found = json.loads(ran.stdout)["generalDiagnostics"]
-    return [(Path(one["file"]).name, one["range"]["start"]["line"] + 1, one["message"]) for one in found]
+    return [(Path(error["file"]).name, error["range"]["start"]["line"] + 1, error["message"]) for error in found]
 
 
 def ask_ty(path: Path) -> set[int]:
@@ -76,7 +76,7 @@ def test_pyright_accepts_what_is_right_and_rejects_what_is_wrong_and_nothing_els
         (tmp_path / path.name).write_text(path.read_text())
     (tmp_path / "wrong_uses.py").write_text(WRONG)
     found = ask_pyright(tmp_path)
-    assert [one for one in found if one[0] != "wrong_uses.py"] == []
+    assert [error for error in found if error[0] != "wrong_uses.py"] == []
     assert {line for _, line, _ in found} == set(MARKS)
 
 

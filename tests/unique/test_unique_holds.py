@@ -347,7 +347,7 @@ def test_a_job_that_comes_back_behind_its_successor_holds_no_key(engine: Engine,
     assert replace(engine, job, 3) == Pushed(second.id, created=False)
     make_due(observer, queue)
     found = {delivery.id: delivery for delivery in queue.claim(limit=2)}
-    assert {id: one.payload for id, one in found.items()} == {first.id: {"number": 1}, second.id: {"number": 3}}
+    assert {id: claimed.payload for id, claimed in found.items()} == {first.id: {"number": 1}, second.id: {"number": 3}}
     queue.fail(found[first.id], "no")
     assert queue.failed.retry(all=True) == 1
     assert failed_in(observer, queue) == {}

@@ -149,14 +149,16 @@ def test_the_job_that_runs_is_settled_after_its_successor_is_committed(
     for callers in at_each_level():
         held = committed(engine, replacing)
         stranger = committed(engine, replacing.options(unique="another"))
-        group = [Settlement(one, DONE) for one in queue.claim(limit=2)]
+        group = [Settlement(delivery, DONE) for delivery in queue.claim(limit=2)]
         caller = callers.new()
         successor = replacing.push(caller, 2)
         assert successor.created
         results = consumer_of(queue).writer.settle(group, worker="worker")
         assert (results.settled, results.blocked) == ({stranger.id}, {held.id})
         caller.commit()
-        assert consumer_of(queue).writer.settle([one for one in group if one.delivery.id == held.id], worker="worker").settled == {held.id}
+        assert consumer_of(queue).writer.settle([done for done in group if done.delivery.id == held.id], worker="worker").settled == {
+            held.id
+        }
         assert keys_in(observer, queue) == {"unique:index.build/one": successor.id}
         assert claimed(queue) == {successor.id: 2}
 

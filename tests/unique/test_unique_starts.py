@@ -154,7 +154,7 @@ def test_what_is_pushed_while_the_handler_reads_makes_another_run(queue: Queue, 
     register(queue, read, kind)
     push(queue)
     assert work_off(queue).counts == {"done": 2}
-    assert [one.created for one in pushed] == [True]
+    assert [push.created for push in pushed] == [True]
     assert key_names(observer, queue) == []
 
 
@@ -201,7 +201,7 @@ def test_a_worker_that_has_lost_the_job_frees_nobodys_key(queue: Queue, observer
     held = push(queue)
     assert queue.drain(limit=1).counts == {"lost": 1}
     assert ran == []
-    assert [one.id for one in others] == [held.id]
+    assert [other.id for other in others] == [held.id]
     assert push(queue) == Pushed(held.id, created=False)
     queue.complete(others[0])
     assert key_names(observer, queue) == []
@@ -242,7 +242,7 @@ def test_a_key_that_is_kept_for_a_time_is_taken_for_the_rest_of_it(queue: Queue,
     register(queue, read, unique_for=3600)
     first = push(queue)
     assert queue.drain(limit=1).counts == {"done": 1}
-    assert [one.created for one in pushed] == [False, True]
+    assert [push.created for push in pushed] == [False, True]
     assert pushed[0].id == first.id
     assert job_ids(observer, queue) == [pushed[1].id]
 
@@ -267,7 +267,7 @@ def test_trouble_at_the_start_passes(queue: Queue, engine: Engine, observer: Eng
         assert queue.drain(limit=1).counts == {"released": 1}
         make_due(observer, queue)
     assert queue.drain(limit=1).counts == {"done": 1}
-    assert [one.created for one in pushed] == [True]
+    assert [push.created for push in pushed] == [True]
     assert traps[0].sprung == 1
 
 

@@ -35,8 +35,8 @@ def test_last_members_that_end_at_the_same_moment_call_back_once(queue: Queue, d
         running = [pool.submit(complete_together, database.url, start, PACE, ROUNDS) for _ in range(PROCESSES)]
         assert [future.result() for future in running] == [ROUNDS] * PROCESSES
     callbacks = queue.claim("default", limit=1000)
-    assert sorted(one.payload["number"] for one in callbacks) == [-1] * ROUNDS + list(range(ROUNDS))
-    states = [queue.batches.get(one.id) for one in pushed]
+    assert sorted(callback.payload["number"] for callback in callbacks) == [-1] * ROUNDS + list(range(ROUNDS))
+    states = [queue.batches.get(push.id) for push in pushed]
     assert all(state is not None and state.succeeded and state.pending == 0 for state in states)
 
 

@@ -274,7 +274,7 @@ def test_a_batch_that_cannot_be_read_keeps_no_other_waiting(queue: Queue, step: 
         batches = tables_of(queue).batches
         connection.execute(batches.update().where(batches.c.id == bad).values(on_success="damaged"))
     queue.drain()
-    assert [one.succeeded for one in map(queue.batches.get, (bad, good)) if one is not None] == [False, True]
+    assert [info.succeeded for info in map(queue.batches.get, (bad, good)) if info is not None] == [False, True]
 
 
 def test_members_of_a_cancelled_batch_are_skipped(queue: Queue, step: Job[[str], None], seen: list[str]) -> None:
