@@ -62,3 +62,21 @@ def test_a_slow_check_for_keys_is_throttled_although_quick_ones_come_between(que
             if between == "an empty claim":
                 assert claim_as_worker(queue, ("slow", "quick"), 2, 600, best_effort=True) == []
     assert len(checks) <= 5
+
+
+@pytest.mark.databases("sqlite")
+def test_a_check_for_keys_that_takes_a_few_milliseconds_is_not_throttled(queue):
+    """The network alone takes that long, and a tenant's backlog would go unnoticed by most claims."""
+    job, clock, checks = queue.job(name="job")(lambda: None), ManualClock(queue), []
+
+    def check(connection, cursor, statement, *rest):
+        if "(SELECT '' FROM" in statement:
+            checks.append(statement)
+            clock.now += 0.005
+
+    with queue.begin() as session:
+        queue.push_many(session, [job.bind()] * 20)
+    with listening(own_database(queue).engine, "before_cursor_execute", check):
+        for _ in range(10):
+            assert claim_as_worker(queue, (), 1, 600, best_effort=True)
+    assert len(checks) == 10
