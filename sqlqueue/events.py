@@ -20,7 +20,7 @@ Events, which `queue.on` passes to listeners. No event carries values of argumen
     │           └── JobSettlementLost  its end could not be written: somebody else has it, or it is gone
     └── WorkerEvent                  worker, queues
         ├── WorkerStarting           is about to take its first job
-        ├── WorkerLooping            looks for jobs
+        ├── WorkerLooping            polls for jobs
         ├── SettlementFailed         could not write how jobs have ended
         ├── WorkerStopping           takes no more jobs
         └── WorkerInterrupted        hands back what runs, and ends at once
