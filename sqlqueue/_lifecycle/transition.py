@@ -20,7 +20,7 @@ from .._jobs.failure import Failure, Reason
 from .._jobs.outcomes import DONE, Status
 from .._jobs.registry import Registry
 from .._jobs.workflows import Workflow
-from .._unique.freeing import free_keys
+from .._unique.freeing import FreedKeys, free_keys
 from .._waiting.admission import Admission
 from .._waiting.gate import Key, gated
 from .._waiting.locked_keys import LockedKeys
@@ -97,7 +97,7 @@ class Transition:
         """
         staying: set[int] = set()
         for group in in_groups(endings):
-            keys = free_keys(self.connection, self.tables, [ending.id for ending in group if ending.has_key])
+            keys = self._free_keys([ending for ending in group if ending.has_key])
             staying |= set() if ignore_locked_keys else keys.locked
             leaving, links = self._read_links([ending for ending in group if ending.id not in staying])
             if not leaving:
@@ -166,6 +166,12 @@ class Transition:
                 self.admission.removed(ending)
         for delivery in gated([ending.delivery for ending in removed if ending.delivery is not None]):
             self.admission.settled(delivery, stays=False)
+
+    def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
+        """
+        `deleting.py` overrides this.
+        """
+        return free_keys(self.connection, self.tables, [ending.id for ending in endings])
 
     def _delete(self, endings: Sequence[Ending]) -> None:
         statement = database_of(self.connection.dialect).delete_by_key(self.tables.jobs)
