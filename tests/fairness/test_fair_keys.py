@@ -2,7 +2,9 @@
 Keys take turns among the due jobs of a queue and priority.
 """
 
+import time
 from collections import Counter
+from datetime import UTC, datetime
 from string import ascii_lowercase
 
 import pytest
@@ -32,11 +34,12 @@ def job(queue, ran):
 
 
 def push(queue, job, backlogs, /, **options):
-    """The key "-" stands for none."""
+    """The key "-" stands for none. Each backlog is due later than the one before, although SQLite's clock only counts milliseconds."""
     with queue.begin() as session:
         for who, count in backlogs.items():
             keyed = job.options(fair_by=None if who == "-" else who, **options)
             queue.push_many(session, [keyed.bind(who, number) for number in range(count)])
+            time.sleep(0.002)
 
 
 def claim(queue, limit):
@@ -48,6 +51,11 @@ def test_keys_take_turns_and_each_keeps_its_order(queue, job):
     runs = queue.drain()
     assert "".join(run.arguments.who for run in runs) == "ca-bca-c-c"
     assert [run.arguments.number for run in runs if run.arguments.who == "c"] == [0, 1, 2, 3]
+
+
+def test_keys_whose_jobs_are_due_at_the_same_time_take_turns_too(queue, job):
+    push(queue, job, {"c": 4, "a": 2, "-": 3, "b": 1}, available_at=datetime(2020, 1, 1, tzinfo=UTC))
+    assert "".join(run.arguments.who for run in queue.drain()) == "cab-ca-c-c"
 
 
 @pytest.mark.parametrize(("backlog", "newcomer"), ["ab", "a-", "-b"])
