@@ -97,7 +97,7 @@ class Screening:
         rows = self._skip_stopped(lane, self._renew_own(rows, now), now)
         candidates, failures, quarantined = self._judge(lane, rows, lease, now)
         if len(candidates) < len(rows) or self._quarantine:
-            self._set_aside(lane, rows, failures, quarantined)
+            self._set_aside(lane, rows, failures, quarantined, now)
         candidates = self._postpone_locked_keys(candidates, now)
         if self._transition.admission.locked_keys:
             candidates = self._postpone_blocked(candidates, now)
@@ -154,7 +154,7 @@ class Screening:
         self.takes_no_abandoned |= bool(quarantined) or self._quarantine is Quarantine.LAST_ATTEMPT
         return candidates, failures, quarantined
 
-    def _set_aside(self, lane: Lane, rows: Sequence[ClaimedRow], failures: Failures, quarantined: list[ClaimedRow]) -> None:
+    def _set_aside(self, lane: Lane, rows: Sequence[ClaimedRow], failures: Failures, quarantined: list[ClaimedRow], now: datetime) -> None:
         """
         Put back the quarantined rows, record the deaths of the other rows' workers, and fail jobs.
         """
@@ -168,7 +168,7 @@ class Screening:
             ending_of(row, lane.priority, failure, row.reserved_by if failure.reason is Reason.WORKER_LOST else self._request.worker)
             for row, failure in failures
         ]
-        staying = self._remove(endings, rows, in_utc(rows[0].now))
+        staying = self._remove(endings, rows, now)
         self._rejected += [(lane.queue, row, failure) for row, failure in failures if row.id not in staying]
 
     def _postpone_locked_keys(self, candidates: list[Candidate], now: datetime) -> list[Candidate]:

@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 from sqlalchemy import Engine
 
-from sqlqueue import Delivery, Queue
+from sqlqueue import Delivery, Queue, batch
 from tests.support.clocks import ManualClock
 from tests.support.internals import (
     DONE,
@@ -213,3 +213,24 @@ def test_what_a_claim_costs_does_not_grow_with_the_jobs_that_came_back(queue: Qu
         assert ids(found) == fresh[:10]
         fresh = fresh[10:]
         assert len(seen) <= 4
+
+
+@pytest.mark.parametrize("quarantine", list(Quarantine))
+def test_the_jobs_of_a_cancelled_batch_are_skipped_beside_an_abandoned_job(queue, observer, quarantine):
+    job = queue.job(name="job")(lambda: None)
+    with queue.begin() as session:
+        pushed = batch([job.bind()]).push(session)
+    (member,) = claim(queue)
+    queue.batches.cancel(pushed.id)
+    consumer_of(queue).writer.settle([Settlement(member, RETURNED)], worker="worker")
+    assert claim(queue, quarantine=quarantine) == []
+    assert jobs_in(observer, queue) == {}
+
+
+def test_a_claim_that_finds_only_its_own_abandoned_job_renews_the_lease(queue, observer, caplog):
+    put_reclaimed(observer, queue, MID)
+    (running,) = claim(queue)
+    expire(observer, queue)
+    assert claim_as_worker(queue, ("default",), 10, 60.0, "worker", Quarantine.ABANDONED, held={(running.id, running.token)}) == []
+    assert "cannot be claimed" not in caplog.text
+    assert claim_as_worker(queue, ("default",), 10, 60.0, "other") == []
