@@ -38,17 +38,18 @@ class Admitted:
 
 
 def admit(
-    transition: Transition, request: ClaimRequest, candidates: list[Candidate], take_by_id: TakeById, *, has_lookahead: bool = False
+    transition: Transition, request: ClaimRequest, candidates: list[Candidate], take_by_id: TakeById, *, has_surplus: bool = False
 ) -> Admitted:
     """
     Args:
         take_by_id: leases and screens more jobs, which join a chunk.
+        has_surplus: the search has asked for more rows than the claim wants.
     """
     admitted, admission = Admitted([job.delivery for job in candidates]), transition.admission
     if request.find_limits is not None:
         request.find_limits(admitted.deliveries)
     admission.lock(waiting := gated(admitted.deliveries))
-    if waiting or has_lookahead or request.chunk_sizes:
+    if waiting or has_surplus or request.chunk_sizes:
         admitted = _choose(transition, request, candidates, take_by_id)
     if admitted.surplus:
         undo_lease(transition.connection, transition.tables, [job.row for job in admitted.surplus])

@@ -45,7 +45,7 @@ class Claim:
         """
         Whether jobs were found that do not run, so that there may be others behind them.
         """
-        return self.screening.has_removed or bool(self.admitted.parked)
+        return bool(self.screening.removed or self.admitted.parked)
 
     def take_due(self, search: Search) -> None:
         for step in search.steps():
@@ -54,7 +54,7 @@ class Claim:
                 self.screening.screen(step.lane, rows, lease)
             else:
                 undo_lease(self._transition.connection, self._transition.tables, rows)
-        self.admitted = admit(self._transition, self._request, search.in_order(), self._take_by_id, has_lookahead=search.lookahead > 0)
+        self.admitted = admit(self._transition, self._request, search.in_order(), self._take_by_id, has_surplus=search.has_surplus)
 
     def take_successors(self, lanes: Iterable[Lane]) -> None:
         """

@@ -102,7 +102,7 @@ class JobSource:
         claim = claims[-1]
         try:
             self._finder.note_claim(plan, search, claim.screening, claim.admitted)
-            if claim.screening.has_removed:
+            if claim.screening.removed:
                 claim.screening.report(self._listeners)
             self._repairs.follow_up(work)
         except BaseException:

@@ -77,8 +77,11 @@ class Screening:
         self._request = request
 
     @property
-    def has_removed(self) -> bool:
-        return bool(self._rejected or self._skipped)
+    def removed(self) -> int:
+        """
+        How many jobs were failed or skipped.
+        """
+        return len(self._rejected) + len(self._skipped)
 
     def narrow(self, wanted: ClaimFilter) -> ClaimFilter:
         """

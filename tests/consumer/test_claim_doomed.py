@@ -14,7 +14,7 @@ from sqlalchemy import Engine
 
 from sqlqueue import Queue
 from sqlqueue.errors import StaleDelivery
-from tests.support.internals import own_database, search, tables_of
+from tests.support.internals import claim_as_worker, own_database, search, tables_of
 from tests.support.rows import (
     can_lock_rows,
     change,
@@ -204,6 +204,17 @@ def test_a_thousand_jobs_past_their_deadline_are_moved_by_one_claim(queue: Queue
     good = put(observer, queue)
     assert [delivery.id for delivery in queue.claim(limit=1000)] == good
     assert queue.failed.count() == 1000
+
+
+@pytest.mark.parametrize("best_effort", [True, False])
+@pytest.mark.parametrize("expired", [20, 1000])
+def test_expired_jobs_do_not_let_a_lower_priority_overtake_the_job_behind_them(queue, observer, expired, best_effort):
+    put(observer, queue, expired, priority=5, due_in=-60, deadline=moment_of(observer) - timedelta(hours=1))
+    urgent, *behind = put(observer, queue, 30, priority=5)
+    behind += put(observer, queue)
+    (delivery,) = claim_as_worker(queue, (), 1, 60, best_effort=best_effort)
+    assert (delivery.id, queue.failed.count()) == (urgent, expired)
+    assert [(delivery.id, delivery.attempt) for delivery in queue.claim(limit=100)] == [(id, 1) for id in behind]
 
 
 def test_jobs_that_must_not_run_do_not_starve_the_lanes_below(queue: Queue, observer: Engine, monkeypatch: pytest.MonkeyPatch) -> None:

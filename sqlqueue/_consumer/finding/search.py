@@ -30,6 +30,7 @@ from .steps import Step, Steps
 __all__ = ["Search"]
 
 MAX_STATEMENTS_PER_LANE = 20  # a lane full of jobs that must not run does not keep a claim from the other lanes
+MAX_CLEARED_AHEAD = 100  # rows that a statement leases in addition, because they probably must not run either
 
 
 @dataclass(eq=False)
@@ -54,6 +55,8 @@ class Search:
     def __post_init__(self) -> None:
         self.passed: list[tuple[KnownLanes, tuple[Lane, bool], tuple[Any, int]]] = []
         """Low-water marks to raise once the transaction is committed."""
+        self.has_surplus = self.lookahead > 0
+        """It may have leased more rows than the claim wants."""
         self._candidates = self._screening.candidates
         self._wanted = self._request.limit + self._request.prefetch + self.lookahead
         self._took_turns = False
@@ -93,10 +96,14 @@ class Search:
         Take from one lane after the other, until the claim has `total` jobs.
         """
         for lane in lanes:
+            before = self._screening.removed
             for statements in itertools.count():
-                if statements >= MAX_STATEMENTS_PER_LANE and (self._request.best_effort or self._candidates or self._screening.has_removed):
+                removed = self._screening.removed
+                if statements >= MAX_STATEMENTS_PER_LANE and (self._request.best_effort or self._candidates or removed):
                     break  # in any other case the caller would conclude that nothing is due
-                if len(self._candidates) >= total or not (yield from self._from_lane(known, lane, total)):
+                # With one free slot and one row a statement, twenty expired jobs would let the next lane overtake this one.
+                ahead = min((removed - before) // 2, MAX_CLEARED_AHEAD)
+                if len(self._candidates) >= total or not (yield from self._from_lane(known, lane, total, ahead)):
                     break
 
     def _by_weight(self, known: KnownLanes, lanes: Sequence[Lane]) -> Steps[None]:
@@ -118,9 +125,12 @@ class Search:
                     turns = _without_turns(turns, queue, keep=got)
             self._queue_turns += turns
 
-    def _from_lane(self, known: KnownLanes, lane: Lane, total: int) -> Steps[bool]:
+    def _from_lane(self, known: KnownLanes, lane: Lane, total: int, ahead: int) -> Steps[bool]:
         """
         First jobs that start at once, then those that wait in memory or look ahead. Returns whether the lane may have more.
+
+        Args:
+            ahead: how many more rows to lease, in place of those that are expected to fail or to be skipped.
         """
         request, taken = self._request, len(self._candidates)
         is_extra = taken >= request.limit
@@ -128,7 +138,8 @@ class Search:
         # Where few jobs may wait in memory, a prefetch reads the whole lane.
         if prefetch and self._budget.pause(("prefetch", lane.queue, lane.priority), free=CHEAP_CLAIM):
             return False
-        count = min((total if is_extra else min(total, request.limit)) - taken, MAX_ROWS_PER_STATEMENT)
+        count = min((total if is_extra else min(total, request.limit)) - taken + ahead, MAX_ROWS_PER_STATEMENT)
+        self.has_surplus |= ahead > 0
         mark = known.mark(lane, prefetch)
         wanted = ClaimFilter(lane.queue, lane.priority, count, mark, prefetch=prefetch, max_bytes=SMALL if looks_ahead else None)
         plain = yield from self._fairly(lane, wanted)
