@@ -70,7 +70,8 @@ class Commit:
             self._leave(job, self.failed.get(job.id))
         for job in changed:
             self._change(job, rows[job.id])
-        for id in new:
+        # A retry first folds its batch, which may finish it. So those callbacks come before the jobs that reopen it.
+        for id in sorted(new, key=lambda id: id in history.failed):
             self._enter(history.job_of(rows[id]), rows[id], left)
         for job in left:
             assert job.state != "done" or not job.next_link or job.next_link.state != "planned", f"B1 {job} is done without its next link"
@@ -223,6 +224,8 @@ class Commit:
         # Between two searches a claim may miss a job that was due earlier. Among those of one due time the order is exact.
         last = {_position(job): job for job in sorted(singles, key=lambda job: job.id) if not (job.gates or len(job.leases) > 1)}
         for job in self.history.queued.values():
+            if self.thread.is_in_autocommit and (job.row.unique_key or job.row.batch_id):  # a claim on a notification leaves these
+                continue
             if not (job.leases or job.gates or job.is_chunked) and job.may_wait and (later := last.get(_position(job))):
                 assert job.id > later.id, f"C2 {later} is claimed before {job}"
 
