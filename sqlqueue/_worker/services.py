@@ -31,7 +31,7 @@ from .outages import LONGEST_OUTAGE, OutageMonitor
 from .outcome_reporter import OutcomeReporter
 from .periodic import Periodic, Task
 from .policy.claiming import REACHED_MAX_JOBS
-from .repairer import Repairer
+from .repairer import REPAIR_EVERY, Repairer
 from .settings import Environment, Settings
 from .settler import Settler
 from .slots import Slots
@@ -100,7 +100,9 @@ class Services:
         self.heartbeat = Periodic(environment, [Task("heartbeat", HEARTBEAT_SECONDS, self._row.beat)])
         self.vanished = VanishedWorkers(settings.name, database, clock)
         repairer = Repairer(consumer.repairs, clock, wakeup.set)
-        self.maintenance = Periodic(environment, self.chores.tasks(repairer, self.vanished, parts.keep_failed))
+        # Each claim does this first, but a worker whose slots are busy may not claim before those leases end.
+        lost_claims = Task("lost claims", REPAIR_EVERY, consumer.writer.return_lost_claims)
+        self.maintenance = Periodic(environment, [*self.chores.tasks(repairer, self.vanished, parts.keep_failed), lost_claims])
 
     @property
     def is_claiming(self) -> bool:
