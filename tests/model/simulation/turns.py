@@ -37,7 +37,13 @@ def _check(world: World, worker: Worker, job: Job, kind: str, contest_of, party_
             history.reached[kind] += 1
             leases = [lease for one in history.jobs.values() if party_of(one) == party for lease in one.leases[-1:]]
             served = [now if lease is lease.job.lease else lease.claimed_at for lease in leases]
+            served += [one.changed_at for one in history.jobs.values() if party_of(one) == party and _was_cleared(one)]
             since = max(*served, min(max(one.changed_at, one.row.available_at) for one in jobs), history.open_since(jobs[0].queue))
             passed = sum(at > since and contest_of(one) == contest_of(job) for at, one in worker.starts)
             is_starved = passed > MAX_PASSED and since < now - TWO_SECONDS
             assert not is_starved, f"C2 the {kind} {party} has had no turn since {since:.3f}, while {worker} started {passed} other jobs"
+
+
+def _was_cleared(job: Job) -> bool:
+    """A claim has removed it in its key's turn."""
+    return job.state == "skipped" or (job.failure is not None and job.failure.reason in ("deadline_exceeded", "worker_lost", "damaged"))
