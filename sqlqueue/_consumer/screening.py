@@ -66,6 +66,8 @@ class Screening:
         self.skip = list(request.skip)
         """The ids of jobs to leave. Those that were put back for a moment may be due again before this claim ends."""
         self.has_locked_keys = False
+        self.removed = 0
+        """How many jobs were failed or skipped."""
         self._rejected: Rejected = []
         self._skipped: list[ClaimedRow] = []
         """Jobs whose batch has been cancelled or stopped."""
@@ -75,13 +77,6 @@ class Screening:
         self._transition = transition
         self._connection, self._tables = transition.connection, transition.tables
         self._request = request
-
-    @property
-    def removed(self) -> int:
-        """
-        How many jobs were failed or skipped.
-        """
-        return len(self._rejected) + len(self._skipped)
 
     def narrow(self, wanted: ClaimFilter) -> ClaimFilter:
         """
@@ -204,6 +199,7 @@ class Screening:
         Returns the ids of the jobs that stay for a moment, because a duplicate push holds their key.
         """
         staying = self._transition.remove(endings)
+        self.removed += len(endings) - len(staying)
         self._postpone([row for row in rows if row.id in staying], now + timedelta(seconds=RETRY_DELAY))
         return staying
 
