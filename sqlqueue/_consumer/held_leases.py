@@ -19,7 +19,7 @@ from .._database.expressions import microseconds
 from .._database.queue_database import QueueDatabase
 from .._database.schema import FAR, Query, Tables, built_once
 from .._runs.held_job import Progress
-from .._waiting.cancelled import renew_cancelled_leases
+from .._waiting.holds import renew_holds
 from .lanes import find_lanes, in_lane
 
 __all__ = ["Notes", "has_leases", "lease_end", "lock_leases", "look_at_leases", "renew_leases"]
@@ -64,7 +64,7 @@ def renew_leases(
     try:
         lost = database.read(lambda connection: _lost_leases(connection, database.tables, rest)) if rest else set()
         if gone := [lease for lease in rest if lease[0] in lost]:
-            database.write(lambda connection: renew_cancelled_leases(connection, database.tables, gone, seconds))
+            database.write(lambda connection: renew_holds(connection, database.tables, gone, seconds))
     except DBAPIError:
         if not renewed:
             raise

@@ -25,8 +25,8 @@ from .._lifecycle.findings import store_findings
 from .._lifecycle.transition import Transition, needs_row
 from .._runs.report import NO_REPORT, RunReport
 from .._waiting.admission import Admission
-from .._waiting.cancelled import end_cancelled_leases
 from .._waiting.gate import gated, keys_of
+from .._waiting.holds import end_holds
 from .._waiting.parking import old_position
 from .held_leases import lock_leases, look_at_leases
 
@@ -158,7 +158,7 @@ def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> No
     These deliveries have no row any more. If they were cancelled, they have kept their turns and slots until now.
     """
     if holders := gated(deliveries):
-        end_cancelled_leases(transition.connection, transition.tables, [(job.id, job.token) for job in holders])
+        end_holds(transition.connection, transition.tables, [(job.id, job.token) for job in holders])
         transition.admission.recheck(key for job in holders for key in keys_of(job))
 
 

@@ -16,7 +16,7 @@ from .._jobs.endings import Ending
 from .._jobs.failure import Failure, Reason
 from .._jobs.outcomes import Status
 from .._runs.held_job import CANCELLED
-from .._waiting.cancelled import keep_lease
+from .._waiting.holds import start_hold
 from ..errors import LockTimeout
 from .transition import Transition
 
@@ -64,7 +64,7 @@ def cancel_job(transition: Transition, id: int) -> bool:
     if is_leased:
         set_control(connection, tables, f"{CANCEL}{id}", row.reserved_token)
         if row.available_at > row.now:
-            keep_lease(connection, tables, (id, row.reserved_token), (row.available_at - row.now).total_seconds())
+            start_hold(connection, tables, (id, row.reserved_token), (row.available_at - row.now).total_seconds())
     return True
 
 

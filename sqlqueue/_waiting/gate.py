@@ -155,9 +155,9 @@ class Gate(ABC):
         """
 
     @abstractmethod
-    def stalls(self, cancelled: Set[tuple[int, str]]) -> dict[str, int]:
+    def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
-        The keys that need a repair, each with a number that changes when it makes progress. `cancelled` leases still hold their keys.
+        The keys that need a repair, each with a number that changes when it makes progress. Keys with `holds` need none.
         """
 
     @abstractmethod

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 import sqlalchemy as sa
 
 from .._database.schema import Tables
-from .cancelled import cancelled_leases
 from .gate import Blocker, Gate, Key
+from .holds import current_holds
 from .limit_rows import PREFIXES
 from .limits import Limits
 from .snapshots import SnapshotWatch
@@ -29,8 +29,8 @@ def stalled_keys(connection: sa.Connection, tables: Tables, watch: SnapshotWatch
     The `stalls` of the gates that are in use, which is said for each of `GATES`.
     """
     gates = [gate(connection, tables, watch) for gate, is_used in zip(GATES.values(), in_use, strict=True) if is_used]
-    cancelled = cancelled_leases(connection, tables) if gates else set()
-    return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(cancelled).items()}
+    holds = current_holds(connection, tables) if gates else set()
+    return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(holds).items()}
 
 
 def find_blockers(connection: sa.Connection, tables: Tables, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> list[Blocker]:

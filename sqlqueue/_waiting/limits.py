@@ -17,8 +17,8 @@ from .._database import MAX_IDS_PER_STATEMENT, in_groups, lock_or_insert
 from .._database.schema import FAR, Query, Tables
 from .._jobs.delivery import Delivery, Limit
 from .._jobs.endings import Ending
-from .cancelled import cancelled_leases
 from .gate import LIMIT, Blocker, Gate
+from .holds import current_holds
 from .journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
 from .limit_rows import HAS_WAITING, LOCK, has_lease, has_lease_ended, is_limit, locking_limits, read_slots
 from .parking import PARKED
@@ -85,7 +85,7 @@ class Limits(Gate):
             key = row.key.removesuffix(LOCK)
             self._usage[key] = _Usage(row, sizes[key] or row.size, 0 if row.owner == HAS_WAITING else None)
             widths[key] = max(sizes[key], row.size)  # a deploy may have lowered it
-        cancelled = cache(partial(cancelled_leases, self._connection, self._tables))  # read after the jobs, whose absence they explain
+        holds = cache(partial(current_holds, self._connection, self._tables))  # read after the jobs, whose absence they explain
         # Locked as well, because release 0.2 takes slots without locking the limit.
         slots = list(read_slots(self._connection, self._tables, widths, lock=True))
         self._journal.read(row.key for row in (*slots, *(self._usage[key].stored for key in widths)) if row.job_id == FORWARDED)
@@ -95,7 +95,7 @@ class Limits(Gate):
             if row.job_id == FORWARDED:
                 slot = self._journal[row.key]
                 self._usage[key].forwarded.add(int(number))
-            if (slot.job_id, slot.owner) not in settled and self._is_held(slot, cancelled):
+            if (slot.job_id, slot.owner) not in settled and self._is_held(slot, holds):
                 self._usage[key].holders[int(number)] = slot.job_id, slot.owner
             elif slot is row:
                 self._obsolete.add(slot.key)
@@ -109,11 +109,11 @@ class Limits(Gate):
         if entry is not None and usage.forwards:
             usage.floor = None if entry.owner is None else int(entry.owner)
 
-    def _is_held(self, slot: Any, cancelled: Callable[[], Set[tuple[int, str]]]) -> bool:
+    def _is_held(self, slot: Any, holds: Callable[[], Set[tuple[int, str]]]) -> bool:
         if slot.has_expired or slot.job_id is None:
             return False
         if slot.lease_runs is None:
-            return (slot.job_id, slot.owner) in cancelled()
+            return (slot.job_id, slot.owner) in holds()
         return bool(slot.lease_runs) or not has_lease_ended(self._connection, self._tables, slot.job_id)
 
     def blocks(self, delivery: Delivery) -> bool:
@@ -251,7 +251,7 @@ class Limits(Gate):
     def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
         return tables.keys, [{"key": key + LOCK} for key in sorted(keys)]
 
-    def stalls(self, cancelled: Set[tuple[int, str]]) -> dict[str, int]:
+    def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
         The limits that have waiters and a free slot, or nobody at all, and forwarded ones that are due to be restored.
         """
@@ -265,7 +265,7 @@ class Limits(Gate):
         held = Counter(
             slot.key.rpartition("/")[0]
             for slot in self._read_holders({key: row.size for key, row in limits.items()})
-            if not slot.has_expired and (slot.lease_runs or (slot.job_id, slot.owner) in cancelled)
+            if not slot.has_expired and (slot.lease_runs or (slot.job_id, slot.owner) in holds)
         )
         stalled = [key for key, row in limits.items() if held[key] < (row.size if row.owner == HAS_WAITING else 1)]
         found = dict.fromkeys(idle[:MAX_IDS_PER_STATEMENT], FORWARDED)

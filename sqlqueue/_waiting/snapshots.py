@@ -2,8 +2,8 @@
 Notices an old snapshot on PostgreSQL, and decides which keys use the journal meanwhile.
 
 Release 0.3 cannot read the journal, and its producers do not lower floors. So upgraded tables use it only once an operator has said that
-such processes are gone. If a worker of 0.3 comes back all the same, the journal ends. Until that is noticed, the *fence* stops it: leases
-of cancelled jobs, under the id that forwarded rows name. It parks its jobs until the rows are restored or the fence ends.
+such processes are gone. If a worker of 0.3 comes back all the same, the journal ends. Until that is noticed, the *fence* stops it: holds
+under the id that forwarded rows name. It parks its jobs until the rows are restored or the fence ends.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from .._database import after, database_of
 from .._database.connections.transactions import Run
 from .._database.schema import Tables
 from .._database.versions import serves_older_releases
-from .cancelled import keep_lease
+from .holds import start_hold
 from .journal import FORWARDED, OWNER, Entry
 
 __all__ = ["SnapshotWatch"]
@@ -106,4 +106,4 @@ def _has_earlier_release(connection: sa.Connection, tables: Tables) -> bool:
 
 def _renew_fence(connection: sa.Connection, tables: Tables) -> None:
     for id in (FORWARDED, -FORWARDED):  # a slot names its holder as it is, a turn negated
-        keep_lease(connection, tables, (id, OWNER), FENCE_SECONDS)
+        start_hold(connection, tables, (id, OWNER), FENCE_SECONDS)

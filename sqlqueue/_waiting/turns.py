@@ -3,7 +3,7 @@ Whose turn it is among the jobs with one `ordered_by`.
 
 A row of `sqlqueue_turns` names that job, from its first claim through all its retries. The next one is the due job with the lowest id.
 
-While a cancelled job may still run, the row has its id negated. So if the job is retried meanwhile, it does not inherit the turn.
+While only a hold keeps the turn, the row has the id negated. So if a cancelled job is retried meanwhile, it does not inherit the turn.
 
 The journal's entry of a forwarded key has the holder, and a *floor*: no job of the key has a lower id, or will get one. The search for the
 next job starts there, past the rows of finished jobs.
@@ -25,8 +25,8 @@ from .._database import MAX_IDS_PER_STATEMENT, Database, after, by_ordered_index
 from .._database.schema import Query, Tables, built_once
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
-from .cancelled import cancelled_leases
 from .gate import TURN, Blocker, Gate
+from .holds import current_holds
 from .journal import FORWARDED, ONE, Entry, has_prefix, name_of, prefix_of
 from .lines import from_floor, in_line, lock_backlog, read_line, read_lines
 from .parking import is_parked
@@ -51,8 +51,8 @@ class _Turn:
     """It is to be forwarded."""
     floor: int
     needs_wakeup: bool = False
-    is_cancelled: bool = False
-    """The holder was cancelled and may still run."""
+    has_hold: bool = False
+    """A hold keeps the turn."""
     is_taken: bool = False
     """This transaction has claimed the holder."""
     has_blocked: bool = False
@@ -119,11 +119,11 @@ class Turns(Gate):
             states = list(self._read(keys))
             # Read after the jobs, whose absence they explain.
             holders = {abs(self._turns[state.key].holder) for state in states} - ended - {NOBODY}
-            cancelled = {id for id, _ in cancelled_leases(self._connection, self._tables)} if holders else set()
+            holds = {id for id, _ in current_holds(self._connection, self._tables)} if holders else set()
             for state in states:
                 turn = self._turns[state.key]
-                if (holder := abs(turn.holder)) in holders and holder in cancelled:
-                    turn.is_cancelled = True
+                if (holder := abs(turn.holder)) in holders and holder in holds:
+                    turn.has_hold = True
                     if state.holder_is_parked is None:  # it has left the line
                         turn.holder = -holder
                 elif not turn.is_taken:
@@ -154,7 +154,7 @@ class Turns(Gate):
 
     def blocks(self, delivery: Delivery) -> bool:
         turn = self._turns[str(delivery.ordered_by)]
-        if turn.holder == delivery.id and not turn.is_cancelled:
+        if turn.holder == delivery.id and not turn.has_hold:
             turn.needs_wakeup, turn.is_taken = False, True
             return False
         turn.has_waiting = turn.has_blocked = True
@@ -213,13 +213,13 @@ class Turns(Gate):
     def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
         return tables.turns, [{"key": key, "job_id": NOBODY, "has_waiting": False} for key in sorted(keys)]
 
-    def stalls(self, cancelled: Set[tuple[int, str]]) -> dict[str, int]:
+    def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """
         The keys whose turn is with a job that is gone, delayed or still parked, and forwarded ones that are due to be restored.
         """
         turns = self._tables.turns.c
         is_stalled = sa.func.coalesce(_holder_is_parked(self._tables, self._tables.turns), 1) == 1
-        running = {id for id, _ in cancelled} - {abs(FORWARDED)}
+        running = {id for id, _ in holds} - {abs(FORWARDED)}
         query = sa.select(turns.key, turns.job_id).where(is_stalled).limit(MAX_IDS_PER_STATEMENT + len(running))
         found: dict[str, int] = {}
         if self._watch.is_on:

@@ -16,7 +16,7 @@ from .._database.queue_database import QueueDatabase
 from .._finished.statistics import write_tallies
 from .._schedules.declared_rows import delete_old_schedules
 from .._unique.freeing import LONGEST_AGO
-from .._waiting.cancelled import delete_ended_leases
+from .._waiting.holds import delete_expired_holds
 from .._workflows.batches import delete_old_batches
 from .in_flight import InFlight
 from .periodic import Task
@@ -45,7 +45,7 @@ class Maintenance:
             Task("expired keys", CLEAN_EVERY, _in_steps(self._delete_expired_keys)),
             Task("dead workers", HEARTBEAT_SECONDS, vanished.run),
             Task("repair", REPAIR_EVERY, repairer.run),
-            Task("leases of cancelled jobs", CLEAN_EVERY, partial(self._write, delete_ended_leases)),
+            Task("expired holds", CLEAN_EVERY, partial(self._write, delete_expired_holds)),
             Task("history", HEARTBEAT_SECONDS, self.write_history),  # as fresh as the counts in the worker's row
             Task("old history", CLEAN_EVERY, _in_steps(partial(prune_statistics, database))),
             Task("old finished jobs", PRUNE_EVERY, _in_steps(partial(prune_finished, database))),

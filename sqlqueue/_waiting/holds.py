@@ -1,0 +1,80 @@
+"""
+Holds: leases that keep their turn and their slots although their job has left the table.
+
+A cancelled job has one while its handler may still run, and the first job of a series has one for as long as the series lasts. A hold is a
+control, whose value is its length in seconds. Releases since 0.3 respect it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import sqlalchemy as sa
+
+from .._database import Database, database_of, in_groups, now
+from .._database.controls import set_control
+from .._database.schema import Query, Tables, built_once
+from .journal import OWNER
+
+__all__ = ["current_holds", "delete_expired_holds", "end_holds", "renew_holds", "start_hold"]
+
+PREFIX = "stopping:"
+
+
+def start_hold(connection: sa.Connection, tables: Tables, lease: tuple[int, str], seconds: float) -> None:
+    """
+    Let a lease (id, token) last for another `seconds`, whatever becomes of its job.
+    """
+    set_control(connection, tables, _name(lease), str(seconds))
+
+
+def renew_holds(connection: sa.Connection, tables: Tables, leases: Iterable[tuple[int, str]], seconds: float) -> set[tuple[int, str]]:
+    """
+    Returns those that exist and were not locked. To wait for one would delay all other renewals.
+    """
+    database, by_name = database_of(connection.dialect), {_name(lease): lease for lease in leases}
+    locking, renewing = _renewal(tables, database)
+    if names := connection.scalars(locking, {"ids": sorted(by_name)}).all():
+        connection.execute(renewing, [{"hold": name, "seconds": str(seconds)} for name in names])
+    return {by_name[name] for name in names}
+
+
+def end_holds(connection: sa.Connection, tables: Tables, leases: Iterable[tuple[int, str]]) -> None:
+    for names in in_groups(sorted(map(_name, leases))):
+        connection.execute(database_of(connection.dialect).delete_by_key(tables.controls), {"ids": names})
+
+
+def current_holds(connection: sa.Connection, tables: Tables) -> set[tuple[int, str]]:
+    return {lease for lease, left in _seconds_left(connection, tables).items() if left > 0}
+
+
+def delete_expired_holds(connection: sa.Connection, tables: Tables) -> None:
+    """
+    Not the journal's fence, which a worker may be renewing at this moment.
+    """
+    expired = [(id, token) for (id, token), left in _seconds_left(connection, tables).items() if left <= 0 and token != OWNER]
+    end_holds(connection, tables, expired)
+
+
+def _seconds_left(connection: sa.Connection, tables: Tables) -> dict[tuple[int, str], float]:
+    found = {}
+    for row in connection.execute(_reading(tables)):
+        _, id, token = row.name.split(":", 2)
+        found[int(id), token] = float(row.value) - (row.now - row.created_at).total_seconds()
+    return found
+
+
+def _name(lease: tuple[int, str]) -> str:
+    return f"{PREFIX}{lease[0]}:{lease[1]}"
+
+
+@built_once
+def _reading(tables: Tables) -> Query:
+    return sa.select(tables.controls, now().label("now")).where(tables.controls.c.name.like(f"{PREFIX}%"))
+
+
+@built_once
+def _renewal(tables: Tables, database: Database) -> tuple[Query, sa.Update]:
+    name = tables.controls.c.name
+    renewing = sa.update(tables.controls).where(name == sa.bindparam("hold")).values(value=sa.bindparam("seconds"), created_at=now())
+    return database.lock_by_key(sa.select(name), tables.controls), renewing
