@@ -23,6 +23,7 @@ from .lanes import Lane
 from .leases import ClaimedRow, Lease, lease_due, undo_lease
 from .requests import ClaimRequest
 from .screening import Candidate, Screening
+from .series import lease_followers
 
 __all__ = ["Claim"]
 
@@ -58,15 +59,15 @@ class Claim:
 
     def take_successors(self, lanes: Iterable[Lane]) -> None:
         """
-        Take the jobs in these lanes for which a settlement has made room. That saves them being unparked and claimed.
+        Take the jobs in these lanes for which a settlement has made room, with their followers. That saves them being unparked and claimed.
         """
-        admission = self._transition.admission
-        ids = admission.successors()[: self._request.limit + self._request.prefetch]
+        transition, request = self._transition, self._request
+        ids = transition.admission.successors()[: request.limit + request.prefetch]
         for lane in lanes if ids else ():
-            rows, lease = self._lease(ClaimFilter(lane.queue, lane.priority, len(ids), ids=ids, prefetch=True))
-            admission.leased([row.id for row in rows])
-            self.screening.screen(lane, rows, lease)
-        self.admitted = admit(self._transition, self._request, sorted(self.screening.candidates), self._take_by_id)
+            self._take_waiting(lane, ids)
+        self.admitted = admit(transition, request, sorted(self.screening.candidates), self._take_by_id)
+        if len(leads := self.admitted.deliveries) <= request.max_series:
+            leads += [job for lead in leads for job in lease_followers(transition, request, lead, self._take_waiting)]
 
     def take_announced(self, lane: Lane, wanted: ClaimFilter) -> tuple[list[Delivery], list[ClaimedRow]]:
         """
@@ -76,6 +77,11 @@ class Claim:
         deliveries = admit_ungated(self._request, self.screening.runnable(lane, rows, lease), is_full=len(rows) == wanted.limit)
         taken = {job.id for job in deliveries}
         return deliveries, [row for row in rows if row.id not in taken]
+
+    def _take_waiting(self, lane: Lane, ids: list[int]) -> list[Candidate]:
+        rows, lease = self._lease(ClaimFilter(lane.queue, lane.priority, len(ids), ids=ids, prefetch=True))
+        self._transition.admission.leased([row.id for row in rows])
+        return self.screening.screen(lane, rows, lease)
 
     def _take_by_id(self, lane: Lane, ids: list[int]) -> list[Candidate]:
         return self.screening.screen(lane, *self._lease(ClaimFilter(lane.queue, lane.priority, len(ids), ids=ids)))

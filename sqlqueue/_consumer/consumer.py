@@ -41,7 +41,7 @@ class Consumer:
         self.watch = watch = SnapshotWatch()
         transition = partial(Transition, tables=database.tables, registry=registry, locked=locked, watch=watch)
         self.repairs = repairs = Repairs(database, finder, locked, watch)
-        self.writer = OutcomeWriter(database, transition, listeners, clock, finder, locked, repairs)
+        self.writer = OutcomeWriter(database, registry, transition, listeners, clock, finder, locked, repairs)
         self.source = JobSource(database, transition, listeners, clock, finder, locked, repairs, self.writer)
 
 

@@ -54,12 +54,24 @@ NO_NOTES = Notes({}, {})
 
 
 def renew_leases(
-    database: QueueDatabase, leases: Sequence[tuple[int, str]], seconds: float, notes: Notes = NO_NOTES
+    database: QueueDatabase, leases: Sequence[tuple[int, str]], seconds: float, notes: Notes = NO_NOTES, leads: Mapping[int, int] = {}
 ) -> tuple[set[int], set[int]]:
     """
     Extend at most 500 leases, and write their notes. Returns the ids that were extended, and those whose lease is certainly lost.
+
+    Args:
+        leads: by the ids of the members of series. Such a lease counts as extended only together with the hold of its lead.
     """
-    renewed = database.write(lambda connection: _renew(connection, database.tables, leases, seconds, notes))
+
+    def renew(connection: sa.Connection) -> set[int]:
+        ids = _renew(connection, database.tables, leases, seconds, notes)
+        if holds := {id: (leads[id], token) for id, token in leases if id in leads}:
+            reach = seconds * (1 + database_of(connection.dialect).lease_grace)
+            extended = renew_holds(connection, database.tables, holds.values(), reach)
+            ids -= {id for id, hold in holds.items() if hold not in extended}
+        return ids
+
+    renewed = database.write(renew)
     rest = [lease for lease in leases if lease[0] not in renewed]
     try:
         lost = database.read(lambda connection: _lost_leases(connection, database.tables, rest)) if rest else set()

@@ -7,14 +7,16 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 
 import sqlalchemy as sa
 
 from .._database import MAX_IDS_PER_STATEMENT
 from .._database.errors import may_be_of_one_row
 from .._database.queue_database import QueueDatabase
-from .._jobs.outcomes import RETURNED
-from .._lifecycle.transition import FollowUp, Transition
+from .._jobs.delivery import Delivery
+from .._jobs.registry import Registry
+from .._lifecycle.transition import FollowUp, Transition, needs_row
 from .._telemetry.event_bus import Listeners
 from .._waiting.gate import gated
 from .._waiting.locked_keys import LockedKeys
@@ -23,7 +25,8 @@ from .finding.finder import Finder
 from .lanes import Lane
 from .repairs import Repairs
 from .requests import ClaimRequest
-from .settlements import Results, Settlement, settle
+from .series import complete_member, has_rivals
+from .settlements import Results, Settlement, returns_of, settle
 
 __all__ = ["OutcomeWriter"]
 
@@ -38,6 +41,7 @@ class OutcomeWriter:
     """
 
     _database: QueueDatabase
+    _registry: Registry
     _transition: Callable[[sa.Connection], Transition]
     _listeners: Listeners
     _clock: Callable[[], float]
@@ -73,6 +77,26 @@ class OutcomeWriter:
                 break
             results.add(found)
         return results
+
+    def complete_member(self, member: Delivery) -> bool:
+        """
+        A shortcut of `settle` for a done job whose series continues: one statement, which commits by itself. Returns False if `settle` has
+        to find out what to do.
+        """
+        lease, tables = (member.id, member.token), self._database.tables
+        if member.batch is not None or needs_row(self._registry, member):
+            return False
+        note = partial(self._maybe_applied.setdefault, lease)
+        if is_done := self._database.write(lambda connection: complete_member(connection, tables, member), maybe_applied=note, alone=True):
+            self._maybe_applied.pop(lease, None)
+        return is_done
+
+    def has_rivals(self, member: Delivery) -> bool:
+        """
+        Whether another job may have a better right to the slot of a series.
+        """
+        ask = partial(has_rivals, tables=self._database.tables, member=member)
+        return bool(member.limits) and self._database.write(ask, maybe_applied=lambda: None, alone=True)
 
     def _settle(self, group: Sequence[Settlement], worker: str, *, is_last_try: bool, handover: ClaimRequest | None) -> Results:
         maybe_applied = self._maybe_applied
@@ -116,8 +140,7 @@ class OutcomeWriter:
         """
         A claim may have been committed. Nobody would run its jobs, and when their leases end they would count as abandoned.
         """
-        returns = [Settlement(delivery, RETURNED) for delivery in claim.admitted.deliveries]
-        self._lost_claims.append((self._clock() + LOST_CLAIM_TIME, returns))
+        self._lost_claims.append((self._clock() + LOST_CLAIM_TIME, returns_of(claim.admitted.deliveries)))
 
     def return_lost_claims(self) -> None:
         """

@@ -71,3 +71,7 @@ class ClaimRequest:
     weights: Mapping[str, int] = field(default_factory=dict)
     """Of `queues`. With them the queues take turns, and their order does not count."""
     key_load: Callable[[], KeyLoad] = lambda: KeyLoad(Counter())
+    max_series: int = 0
+    """If a settlement has at most so many successors, each may lead a series."""
+    series_length: Callable[[Sequence[str]], int] = len
+    """How many consecutive jobs with these names may form one."""

@@ -8,7 +8,7 @@ group never waits for others, and two groups never wait for each other.
 from __future__ import annotations
 
 from collections.abc import Sequence, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -19,18 +19,18 @@ from .._database.schema import Tables, built_once
 from .._finished.attempts import append_errors
 from .._jobs.delivery import Delivery
 from .._jobs.endings import LEAVING, Ending
-from .._jobs.outcomes import Outcome, Status
+from .._jobs.outcomes import RETURNED, Outcome, Status
 from .._lifecycle.failed_rows import failed_tokens
 from .._lifecycle.findings import store_findings
 from .._lifecycle.transition import Transition, needs_row
 from .._runs.report import NO_REPORT, RunReport
 from .._waiting.admission import Admission
-from .._waiting.gate import gated, keys_of
+from .._waiting.gate import keys_of
 from .._waiting.holds import end_holds
 from .._waiting.parking import old_position
 from .held_leases import lock_leases, look_at_leases
 
-__all__ = ["Results", "Settlement", "settle"]
+__all__ = ["Results", "Settlement", "returns_of", "settle"]
 
 
 class Settlement(NamedTuple):
@@ -41,6 +41,23 @@ class Settlement(NamedTuple):
     delivery: Delivery
     outcome: Outcome
     report: RunReport = NO_REPORT
+
+    def within_series(self) -> Settlement:
+        """
+        For a member that does not end its series. It frees nothing, and if it is returned, it waits for its limit again.
+        """
+        delivery, outcome, report = self
+        if delivery.limits and outcome.status is Status.RETURNED:
+            report = report._replace(blocked_by=delivery.limits[0])
+        return Settlement(replace(delivery, ordered_by=None, limits=()), outcome, report)
+
+
+def returns_of(deliveries: Sequence[Delivery]) -> list[Settlement]:
+    """
+    For the jobs of a claim that is undone. Only its lead ends a series.
+    """
+    returns = [Settlement(job, RETURNED) for job in deliveries]
+    return [one if one.delivery.lead in (None, one.delivery.id) else one.within_series() for one in returns]
 
 
 @dataclass(slots=True)
@@ -108,6 +125,8 @@ def settle(
     results.has_released = any(settlement.outcome.status is not Status.RETURNED for settlement in staying)
     if len(results.settled) < len(group):
         _end_cancelled(transition, _sort_out_rest(connection, tables, group, results, repeated))
+    if series := [(job.lead, job.token) for job, _, _ in group if job.lead is not None and job.is_gated and job.id not in results.blocked]:
+        end_holds(connection, tables, series)
     if staying:
         _give_up_slots(admission, staying)
     return results
@@ -149,7 +168,7 @@ def _give_up_slots(admission: Admission, staying: Sequence[Settlement]) -> None:
     """
     for job in staying:
         admission.settled(job.delivery, stays=True)
-    at_once = [job for job in staying if job.outcome.status is Status.RELEASED and not job.outcome.delay]
+    at_once = [job for job in staying if job.outcome.status in (Status.RELEASED, Status.RETURNED) and not job.outcome.delay]
     admission.park_refused([(job.delivery, job.report.blocked_by) for job in at_once if job.report.blocked_by is not None])
 
 
@@ -157,9 +176,9 @@ def _end_cancelled(transition: Transition, deliveries: Sequence[Delivery]) -> No
     """
     These deliveries have no row any more. If they were cancelled, they have kept their turns and slots until now.
     """
-    if holders := gated(deliveries):
-        end_holds(transition.connection, transition.tables, [(job.id, job.token) for job in holders])
-        transition.admission.recheck(key for job in holders for key in keys_of(job))
+    holders = [job for job in deliveries if job.is_gated or job.lead not in (None, job.id)]  # the hold of a lead ends with its series
+    end_holds(transition.connection, transition.tables, [(job.id, job.token) for job in holders])
+    transition.admission.recheck(key for job in holders for key in keys_of(job))
 
 
 def _sort_out_rest(

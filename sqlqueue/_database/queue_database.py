@@ -26,7 +26,7 @@ from .connections.addresses import Likeness, likeness
 from .connections.async_engines import OwnAsyncEngines, pool_capacity
 from .connections.forks import OwnEngine
 from .connections.sessions import fixed_bind, is_sharded, jobs_bind, pinned, sync_session
-from .connections.transactions import TRIES, Run, Transactions
+from .connections.transactions import Run, Transactions
 from .connections.watching import watch_jobs
 from .expressions import now
 from .schema import Tables
@@ -266,13 +266,11 @@ class QueueDatabase:
         """
         return self._configured().read(operation)
 
-    def write(
-        self, operation: Callable[[sa.Connection], T], /, *, maybe_applied: Callable[[], None] | None = None, tries: int = TRIES
-    ) -> T:
+    def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
         """
         Run a function in a short transaction on the queue's own connections. See `Transactions.write`.
         """
-        return self._configured().write(operation, maybe_applied=maybe_applied, tries=tries)
+        return self._configured().write(operation, **options)
 
     def now(self) -> datetime:
         """

@@ -104,6 +104,8 @@ class Delivery:
     """Its row's ctid, on PostgreSQL."""
     fair_key: str | None = field(default=None, repr=False, compare=False)
     """As the claim has read it."""
+    lead: int | None = field(default=None, repr=False, compare=False)
+    """The id of the first job of its series, whose turn or slot it uses."""
 
     @property
     def is_gated(self) -> bool:

@@ -144,11 +144,11 @@ class HeldJob:
         """
         Note a renewal that was sent at the time `asked`.
         """
-        if self.has_slot and asked > self.confirmed + self.delivery.lease_seconds:
-            self.mark_lost("its lease had ended, and another job may have taken its slot of a limit")
+        stays_lost = self.has_slot or self.delivery.lead is not None  # its row alone does not keep other jobs out
+        if stays_lost and asked > self.confirmed + self.delivery.lease_seconds:
+            self.mark_lost(f"its lease had ended, and another job may have taken its {'slot of a limit' if self.has_slot else 'turn'}")
         self.confirmed = asked
-        # A job that had a slot of a concurrency limit stays lost: another job may have taken the slot.
-        if self.lost and self.outcome is None and not self.has_slot and self.lost_because != CANCELLED:
+        if self.lost and self.outcome is None and not stays_lost and self.lost_because != CANCELLED:
             self.lost, self.lost_because = False, None
             log.warning("job %d (%s) is still ours, and goes on: its lease is renewed", *self.label, job=self.delivery)
 

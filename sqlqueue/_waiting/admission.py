@@ -58,10 +58,10 @@ class Admission:
 
     def settled(self, delivery: Delivery, *, stays: bool) -> None:
         """
-        A delivery has ended, and its own worker says so.
+        A delivery has ended, and its own worker says so. If it has keys and a lead, its series has ended too.
         """
-        self._settled.add((delivery.id, delivery.token))
         for kind in dict(keys_of(delivery)):
+            self._settled |= {(delivery.id, delivery.token), (delivery.lead or delivery.id, delivery.token)}
             self._left.update([(kind, key) for key in self._gate(kind).release(delivery, stays=stays)])
 
     def removed(self, ending: Ending) -> None:

@@ -116,7 +116,8 @@ class Gate(ABC):
 
     def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
         """
-        Up to so many jobs that may run directly after an admitted one, in its stead. The rows are those of `read_line`.
+        Up to so many jobs that may run directly after an admitted one, in its stead. The rows have `id`, `name`, `queue` and
+        `priority`, and those of a turn all columns of `read_line`.
         """
         return ()
 
@@ -153,6 +154,13 @@ class Gate(ABC):
         """
         The rows that `lock` locks or inserts for these keys.
         """
+
+    @staticmethod
+    def rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:
+        """
+        Scalar queries with their parameters. If one finds a row, a job may wait that goes before the rest of this job's series.
+        """
+        return [], {}
 
     @abstractmethod
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:

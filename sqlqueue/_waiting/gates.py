@@ -5,18 +5,20 @@ The kinds of gates, and the questions that are put to all of them without a lock
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 import sqlalchemy as sa
 
 from .._database.schema import Tables
-from .gate import Blocker, Gate, Key
+from .._jobs.delivery import Delivery
+from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds
 from .limit_rows import PREFIXES
 from .limits import Limits
 from .snapshots import SnapshotWatch
 from .turns import Turns
 
-__all__ = ["GATES", "WAIT_MARKS", "find_blockers", "stalled_keys"]
+__all__ = ["GATES", "WAIT_MARKS", "find_blockers", "rivals_of", "stalled_keys"]
 
 GATES: dict[str, type[Gate]] = {Turns.kind: Turns, Limits.kind: Limits}
 """In the order in which they are locked."""
@@ -31,6 +33,11 @@ def stalled_keys(connection: sa.Connection, tables: Tables, watch: SnapshotWatch
     gates = [gate(connection, tables, watch) for gate, is_used in zip(GATES.values(), in_use, strict=True) if is_used]
     holds = current_holds(connection, tables) if gates else set()
     return {(gate.kind, key): state for gate in gates for key, state in gate.stalls(holds).items()}
+
+
+def rivals_of(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:
+    ((kind, _),) = keys_of(member)
+    return GATES[kind].rivals(connection, tables, member)
 
 
 def find_blockers(connection: sa.Connection, tables: Tables, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> list[Blocker]:

@@ -9,12 +9,14 @@ from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import cache, partial
+from itertools import takewhile
 from typing import Any
 
 import sqlalchemy as sa
 
 from .._database import MAX_IDS_PER_STATEMENT, in_groups, lock_or_insert
 from .._database.schema import FAR, Query, Tables
+from .._jobs.backoff import MAX_DELAY
 from .._jobs.delivery import Delivery, Limit
 from .._jobs.endings import Ending
 from .gate import LIMIT, Blocker, Gate
@@ -23,7 +25,7 @@ from .journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
 from .limit_rows import HAS_WAITING, LOCK, has_lease, has_lease_ended, is_limit, locking_limits, read_slots
 from .parking import PARKED
 from .snapshots import SnapshotWatch
-from .waiters import rank_of, read_waiters, waiter_key, waiters_in_turn
+from .waiters import rank_of, read_waiters, rival_queries, waiter_key, waiter_prefix, waiters_in_turn
 
 __all__ = ["Limits"]
 
@@ -132,6 +134,20 @@ class Limits(Gate):
             usage.size = max(usage.size, limit.size)
             expires_at = usage.stored.now + timedelta(seconds=limit.expire_after)
             usage.new_slots[number] = Entry(f"{limit.key}/{number}", delivery.id, delivery.token, expires_at)
+
+    def followers(self, delivery: Delivery, count: int) -> Sequence[sa.Row[Any]]:
+        """
+        The waiters behind all that were offered. None where the slot expires early, or where fair keys take turns at it.
+        """
+        (limit,) = delivery.limits
+        floor, prefix = self._usage[limit.key].floor, waiter_prefix(limit.key)
+        if floor is None or limit.expire_after < MAX_DELAY or (limit.is_shared and delivery.fair_key is not None):
+            return ()
+        after = max((key for key in self._offered.values() if key.startswith(prefix)), default=None)
+        rows = read_waiters(self._connection, self._tables, limit.key, count, floor=floor, after=after, with_names=True)
+        waiters = list(takewhile(lambda row: row.key == waiter_key(row.waits_for, row.priority, row.id), rows))
+        self._offered |= {row.id: row.key for row in waiters}
+        return waiters
 
     def acquire(self, delivery: Delivery, limit: Limit) -> bool:
         """
@@ -250,6 +266,10 @@ class Limits(Gate):
     @staticmethod
     def lock_rows(tables: Tables, keys: Collection[str]) -> tuple[sa.Table, list[dict[str, Any]]]:
         return tables.keys, [{"key": key + LOCK} for key in sorted(keys)]
+
+    @staticmethod
+    def rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> tuple[list[str], dict[str, Any]]:
+        return rival_queries(connection, tables, member.limits[0], member.queue, member.priority)
 
     def stalls(self, holds: Set[tuple[int, str]]) -> dict[str, int]:
         """

@@ -54,7 +54,7 @@ class _Turn:
     has_hold: bool = False
     """A hold keeps the turn."""
     is_taken: bool = False
-    """This transaction has claimed the holder."""
+    """This transaction has claimed the holder, or made it that."""
     has_blocked: bool = False
     """This transaction parks a job of the key."""
 
@@ -81,9 +81,15 @@ class Turns(Gate):
         self._turns: dict[str, _Turn] = {}
         self._present: dict[int, str] = {}
         """The keys of claimed and retried jobs, by id. Such an id may lie below the floor."""
+        self._heirs: dict[str, Delivery] = {}
+        """The jobs that end a series and stay. Each keeps the turn that it has used."""
 
     def release(self, delivery: Delivery, *, stays: bool) -> Iterable[str]:
-        return () if stays or delivery.ordered_by is None else (delivery.ordered_by,)
+        if delivery.ordered_by is None or (stays and delivery.lead is None):
+            return ()
+        if stays:
+            self._heirs[delivery.ordered_by] = delivery
+        return (delivery.ordered_by,)
 
     def remove(self, ending: Ending) -> Iterable[str]:
         return (ending.ordered_by,) if isinstance(ending.ordered_by, str) else ()  # on SQLite a damaged row can hold anything
@@ -111,8 +117,12 @@ class Turns(Gate):
             self._watch.note_claimed(max(self._present))
         # The usual settlement has read the successor along with the lock. If that one is gone by now, its wakeup fails and is repeated.
         passed = {row.key for row in rows if exist and row.job_id in ended and (row.first is not None or not row.has_waiting)}
+        for key in self._heirs.keys() & left:
+            if abs((turn := self._turns[key]).holder) == self._heirs[key].lead:
+                turn.holder, turn.is_taken = self._heirs[key].id, True
         for key in passed:
-            self._turns[key].update(self._turns[key].stored, is_wanted=False)
+            if not (turn := self._turns[key]).is_taken:
+                turn.update(turn.stored, is_wanted=False)
         vacant = {key for key in wanted if self._turns[key].holder == NOBODY}
         # The others are read in a statement of their own, which sees what was committed while we waited for the lock.
         for keys in in_groups(sorted(({row.key for row in rows} | left | vacant) - passed)):
@@ -243,8 +253,11 @@ class Turns(Gate):
         if first == FORWARDED:
             self._journal.read([key])
             first = self._journal[key].job_id
+        lowest = sa.select(sa.func.min(jobs.id)).where(jobs.ordered_by == key)
         if not first:  # no worker has given out the turn yet
-            first = self._connection.scalar(sa.select(sa.func.min(jobs.id)).where(jobs.ordered_by == key))
+            first = self._connection.scalar(lowest)
+        elif self._connection.scalar(sa.select(jobs.id).where(jobs.id == abs(first))) is None:  # the lead of a series is done
+            first = self._connection.scalar(lowest.where(jobs.reserved_until.is_not(None))) or first
         if first and abs(first) != row["id"]:
             return Blocker(f"it is behind job {abs(first)}, which has the same ordered_by key", abs(first))
         is_next = is_parked and row["reserved_by"] is None

@@ -11,13 +11,18 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import by_fair_index
+from .._database import by_fair_index, database_of, table_name
 from .._database.dialects.claim_filter import key_range
 from .._database.schema import Query, Tables, built_once
-from .._jobs.delivery import Delivery
+from .._database.versions import has_fair_keys
+from .._jobs.delivery import Delivery, Limit
 from .parking import is_parked
 
-__all__ = ["rank_of", "read_waiters", "waiter_key", "waiters_in_turn"]
+__all__ = ["rank_of", "read_waiters", "rival_queries", "waiter_key", "waiter_prefix", "waiters_in_turn"]
+
+
+def waiter_prefix(limit: str) -> str:
+    return f"{limit}/wait/"
 
 
 def waiter_key(limit: str, priority: object, id: int) -> str:
@@ -33,15 +38,33 @@ def rank_of(waiter: str) -> int:
 
 
 def read_waiters(
-    connection: sa.Connection, tables: Tables, limit: str, count: int, *, floor: int, after: str | None = None
+    connection: sa.Connection, tables: Tables, limit: str, count: int, *, floor: int, after: str | None = None, with_names: bool = False
 ) -> Sequence[sa.Row[Any]]:
     """
     The first waiters of a limit from this rank on. `waits_for` is the limit that the job is really parked for: it may have been replaced or
     deleted.
     """
-    prefix = f"{limit}/wait/"
+    prefix = waiter_prefix(limit)
     values = {"prefix": prefix, "after": after or f"{prefix}{max(floor - 1, 0):020d}", "last": prefix + "9" * 20, "count": count}
-    return connection.execute(_waiters(tables), values).all()
+    return connection.execute(_waiters(tables, with_names), values).all()
+
+
+def rival_queries(connection: sa.Connection, tables: Tables, limit: Limit, queue: str, priority: int) -> tuple[list[str], dict[str, Any]]:
+    """
+    Queries for a waiter with a higher priority, and at a shared limit for a job with a fair key in this lane.
+    """
+    prefix, (low, high) = waiter_prefix(limit.key), key_range(queue, priority)
+    hint = database_of(connection.dialect).index_hint
+    queries = [
+        f"SELECT 1 FROM {table_name(connection, tables.keys)} AS waiter{hint('PRIMARY')} WHERE waiter.key > :prefix AND waiter.key < :own"
+        " AND substr(waiter.key, 1, length(:prefix)) = :prefix ORDER BY waiter.key LIMIT 1"
+    ]
+    if limit.is_shared and has_fair_keys(connection, tables):
+        queries.append(
+            f"SELECT 1 FROM {table_name(connection, tables.jobs)} AS keyed{hint(tables.fair_index)}"
+            " WHERE keyed.fair_key > :low AND keyed.fair_key < :high ORDER BY keyed.fair_key LIMIT 1"
+        )
+    return queries, {"prefix": prefix, "own": waiter_key(limit.key, priority, 0), "low": low, "high": high}
 
 
 def waiters_in_turn(connection: sa.Connection, tables: Tables, limit: str, ended: Delivery, oldest: Sequence[int]) -> list[int]:
@@ -74,7 +97,7 @@ def waiters_in_turn(connection: sa.Connection, tables: Tables, limit: str, ended
 
 
 @built_once
-def _waiters(tables: Tables) -> Query:
+def _waiters(tables: Tables, with_names: bool) -> Query:
     jobs, keys = tables.jobs.c, tables.keys.c
     prefix: sa.BindParameter[str] = sa.bindparam("prefix", type_=sa.String())
     waits_for = sa.select(jobs.reserved_by).where(jobs.id == keys.job_id, is_parked(tables)).scalar_subquery()
@@ -83,6 +106,11 @@ def _waiters(tables: Tables) -> Query:
     # Some collations sort other keys into the range, and so may a user's key that contains "/wait/".
     is_waiter = (sa.func.substr(keys.key, 1, sa.func.length(prefix)) == prefix, sa.func.length(keys.key) == sa.func.length(prefix) + 20)
     query = sa.select(keys.key, keys.job_id, waits_for.label("waits_for"), priority.label("priority")).where(*in_range, *is_waiter)
+    if with_names:
+        described = (
+            sa.select(column).where(jobs.id == keys.job_id).scalar_subquery().label(column.name) for column in (jobs.name, jobs.queue)
+        )
+        query = query.add_columns(keys.job_id.label("id"), *described)
     return query.order_by(keys.key).limit(sa.bindparam("count", type_=sa.Integer()))
 
 

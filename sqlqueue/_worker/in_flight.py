@@ -87,7 +87,9 @@ class InFlight:
         known[key] = max(min(held.took, 2 * known.get(key, held.took)), MIN_KEY_SECONDS)
 
     def key_load(self, slots: int) -> KeyLoad:
-        return KeyLoad(Counter(map(_key_of, list(self._unended))), self._key_seconds, slots)
+        # A series needs one slot, however many of its jobs wait.
+        held = [job for job in list(self._unended) if job.started is not None or job.delivery.lead in (None, job.delivery.id)]
+        return KeyLoad(Counter(map(_key_of, held)), self._key_seconds, slots)
 
     def remove(self, settled: Iterable[tuple[HeldJob, str]]) -> None:
         """

@@ -12,7 +12,7 @@ from typing import Any
 
 from .._consumer.consumer import Consumer
 from .._consumer.requests import ClaimRequest
-from .._consumer.settlements import Settlement
+from .._consumer.settlements import returns_of
 from .._database import DATABASE_ERRORS
 from .._execution.limit_keys import find_limits
 from .._jobs.delivery import Delivery
@@ -24,6 +24,7 @@ from ..events import WorkerLooping
 from .ended_jobs import EndedJobs
 from .in_flight import InFlight
 from .policy.claiming import MAX_GATED_PREFETCH
+from .series import OpenSeries
 from .settings import Emit, Settings
 from .slots import Slots
 
@@ -46,13 +47,15 @@ class Intake:
     _in_flight: InFlight
     _ended: EndedJobs
     _slots: Slots
+    _series: OpenSeries
     is_open: bool = True
 
     def close(self) -> None:
         """
-        Take no more jobs. Those of a claim that is under way are returned.
+        Take no more jobs. Those of a claim that is under way are returned, and so are the followers in series.
         """
         self.is_open = False
+        self._ended.wakeup.set()
 
     def begin_claim(self, free: int, prefetch: int = 0, **options: Any) -> ClaimRequest:
         """
@@ -61,13 +64,18 @@ class Intake:
         self._emit(WorkerLooping, free=free)
         return self.request(free, prefetch=prefetch, quarantine=self._in_flight.quarantine(), **options)
 
-    def successor_request(self, count: int) -> ClaimRequest | None:
+    def successor_request(self, count: int, ending: int) -> ClaimRequest | None:
         """
         What a settlement may lease in place of so many jobs. They may have to wait for a slot. Nothing if queues have weights: one would
         keep the slots that it has.
+
+        Args:
+            ending: how many series end with it.
         """
-        may_lease = self.is_open and self._settings.max_jobs is None and not self._settings.weights
-        return self.request(0, prefetch=min(count, MAX_GATED_PREFETCH)) if may_lease else None
+        if not self.is_open or self._settings.max_jobs is not None or self._settings.weights:
+            return None
+        room = 0 if self._consumer.watch.is_on else self._series.room + ending  # an old snapshot would keep the row of every hold
+        return self.request(0, prefetch=min(count, MAX_GATED_PREFETCH), max_series=room, series_length=self._series.policy.length)
 
     def request(self, limit: int, **options: Any) -> ClaimRequest:
         settings = self._settings
@@ -94,14 +102,15 @@ class Intake:
             return
         if not self.is_open:  # returned here, as the settler may have ended
             with contextlib.suppress(*DATABASE_ERRORS):  # then they come back when their leases end
-                returns = [Settlement(delivery, RETURNED) for delivery in deliveries]
-                results = self._consumer.writer.settle(returns, worker=self._settings.name)
+                results = self._consumer.writer.settle(returns_of(deliveries), worker=self._settings.name)
                 self._in_flight.count(Status.RETURNED, len(results.settled))
             return
+        jobs = [HeldJob(delivery, delivery.claimed_at) for delivery in deliveries]
+        if members := [held for held in jobs if held.delivery.lead is not None]:
+            self._series.add(members)
         claimed: list[HeldJob] = []
         held_up: set[Key] = set()
-        for delivery in deliveries:
-            held = HeldJob(delivery, delivery.claimed_at)
+        for delivery, held in zip(deliveries, jobs, strict=True):
             earlier = self._in_flight.get(delivery.id)
             # It was lost, but its handler goes on. The jobs behind it in its chunk must not overtake it.
             if (earlier is not None and earlier.outcome is None) or (held_up and not held_up.isdisjoint(keys_of(delivery))):
@@ -114,4 +123,13 @@ class Intake:
         if paused := self._consumer.finder.paused:  # read last: steering has marked only the jobs that were in flight
             for held in claimed:
                 held.is_withdrawn |= held.delivery.queue in paused
-        self._slots.put(claimed)
+        self._slots.put([held for held in claimed if held.delivery.lead in (None, held.delivery.id)] if members else claimed)
+
+    def start_next(self, held: HeldJob, *, may_run: bool) -> None:
+        """
+        A follower has become the current member of its series. If it does not run, its return ends the series.
+        """
+        if may_run and self.is_open and held.outcome is None:
+            self._slots.put([held])
+        elif self._in_flight.end(held, RETURNED):
+            self._ended.put(held)

@@ -82,8 +82,9 @@ class LeaseRenewer:
             progress = {id: said for id, held in noted.items() if (said := held.progress) is not None}
             started = {id: held.started for id, held in noted.items() if held.started is not None and held.outcome is None}
             asked, notes = self._clock(), Notes(progress, started, self._clock)
+            leads = {id: held.delivery.lead for id, held in group.items() if held.delivery.lead is not None}
             with self._outages.asking("renew"):
-                renewed, lost = renew_leases(self._database, [held.lease for held in part], self._lease, notes)
+                renewed, lost = renew_leases(self._database, [held.lease for held in part], self._lease, notes, leads)
             for id in renewed:
                 group[id].confirm(asked)
                 group[id].written_progress = progress.get(id, group[id].written_progress)

@@ -32,6 +32,7 @@ from .outcome_reporter import OutcomeReporter
 from .periodic import Periodic, Task
 from .policy.claiming import REACHED_MAX_JOBS
 from .repairer import REPAIR_EVERY, Repairer
+from .series import OpenSeries
 from .settings import Environment, Settings
 from .settler import Settler
 from .slots import Slots
@@ -85,8 +86,9 @@ class Services:
         self.host = host = make_host(settings, parts, self.renewer.renew_one)
         host.watch = consumer.watch
         self.slots = slots = Slots(settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup)
-        self.intake = intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots)
-        self.settler = settler = Settler(settings.name, clock, consumer, emit, in_flight, intake, reporter, outages, ended, wakeup)
+        series = OpenSeries(clock, in_flight)
+        self.intake = intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots, series)
+        self.settler = settler = Settler(settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, ended, wakeup)
         self.claimer = Claimer(settings, environment, database, consumer, intake, slots, settler, outages, listener, self._finish)
 
         restart = restart or partial(self.stop, "restart")

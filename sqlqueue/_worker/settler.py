@@ -12,8 +12,7 @@ from dataclasses import dataclass
 from .._consumer.consumer import Consumer
 from .._consumer.settlements import Results, Settlement
 from .._database import DATABASE_ERRORS, ErrorKind, first_line, kind_of
-from .._jobs.delivery import Delivery
-from .._jobs.outcomes import RETURNED, Status
+from .._jobs.outcomes import DONE, RETURNED, Status
 from .._lifecycle.transition import FollowUp
 from .._runs.held_job import HeldJob
 from .._waiting.gate import gated
@@ -24,6 +23,7 @@ from .intake import Intake
 from .outages import OutageMonitor
 from .outcome_reporter import OutcomeReporter
 from .policy.settling import Fold, Settle, Settled, SettlePolicy, Wait, may_hand_over
+from .series import OpenSeries
 from .settings import Emit
 from .wakeups import Wakeup
 
@@ -42,6 +42,7 @@ class Settler:
     _emit: Emit
     _in_flight: InFlight
     _intake: Intake
+    _series: OpenSeries
     _reporter: OutcomeReporter
     _outages: OutageMonitor
     _ended: EndedJobs
@@ -95,7 +96,11 @@ class Settler:
         """
         self._ended.wake_at(math.inf)
         self.wakeup.clear()
-        held = len(self._in_flight) - len(self._again)
+        held, start_by = len(self._in_flight) - len(self._again), math.inf
+        if self._series:
+            for follower in self._series.expire(now if self._intake.is_open else math.inf):
+                self._ended.put(follower)
+            held, start_by = held - self._series.waiting, self._series.start_by
         match self._policy.decide(now, ended=len(self._ended), held=held, is_closing=self._is_closing):
             case Settle(count):
                 self._settle_next(count)
@@ -105,7 +110,7 @@ class Settler:
                 self._claim_wakeup.set()
             case Wait(until, wake_at):
                 self._ended.wake_at(wake_at)
-                return now if len(self._ended) >= wake_at or self.is_closed else until  # avoid a lost wakeup
+                return now if len(self._ended) >= wake_at or self.is_closed else min(until, start_by)  # avoid a lost wakeup
         return now
 
     def settle_rest(self) -> None:
@@ -149,40 +154,79 @@ class Settler:
         if len(first) < len(group):  # a job was returned, and the handler that it was taken from has ended too
             again = self._settle(list(first.values()), is_last_try=is_last_try)
             return again + [held for held in group if first[held.delivery.id] is not held]
-        settlements = [
-            Settlement(held.delivery, outcome, held.report)
-            for held in group
-            if (outcome := held.outcome) is not None and (not outcome.committed or held.delivery.has_followers)
-        ]
-        results, holders = Results(), gated([job for job, _, _ in settlements])
+        keyed = [held for held in group if held.delivery.ordered_by is not None or held.delivery.limits]
+        results, settlements = Results(), list[Settlement]()
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
-            if settlements:
+            if keyed and len(group) == 1 and self._complete_member(keyed[0]):
+                results.settled.add(keyed[0].delivery.id)
+            elif settlements := self._settlements(group, is_last_try=is_last_try):
                 with self._outages.asking("settle"):
-                    results = self._write(settlements, holders, is_last_try=is_last_try)
+                    results = self._write(settlements, is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
-            self._emit(SettlementFailed, jobs=len(settlements))
+            self._emit(SettlementFailed, jobs=len(settlements or group))
             if kind_of(error) not in (ErrorKind.OTHER, ErrorKind.DUPLICATE):
                 self._outages.failed(error)
                 return group
             if len(group) > 1:  # something in it cannot be written: find it, so that it does not take the others with it
                 return [again for held in group for again in self._settle([held])]
             problem = f"cannot be written and is given up until its lease ends: {first_line(error)}"
-        self._batches |= results.batches
+        for held in keyed:
+            if held.delivery.id not in results.blocked:
+                is_written = held.delivery.id in results.settled or (held.outcome is not None and held.outcome.committed)
+                if (following := self._series.advance(held, is_written=is_written)) is not None:
+                    self._intake.start_next(following, may_run=is_written)
         self._reporter.finish(group, results, problem)
-        following = len({job.id for job in holders} | {job.id for job, _, _ in settlements if job.is_chained})
-        has_failures = Status.FAILED in [outcome.status for _, outcome, _ in settlements]
-        self._outages.lacks_connections |= True in [outcome.lacked_connection for _, outcome, _ in settlements]
-        self._has_freed_jobs |= following > len(results.successors) or results.has_released or (has_failures and results.has_woken)
-        self._settled = Settled(0, following > 0, bool(results.batches) or self._settled.has_members, has_failures)
+        self._note(settlements, results, has_keys=bool(keyed))
         return [held for held in group if held.delivery.id in results.blocked]
 
-    def _write(self, settlements: list[Settlement], holders: list[Delivery], *, is_last_try: bool) -> Results:
+    def _complete_member(self, held: HeldJob) -> bool:
+        if not self._series.may_continue(held) or held.outcome != DONE:
+            return False
+        with self._outages.asking("settle"):
+            return self._consumer.writer.complete_member(held.delivery)
+
+    def _settlements(self, group: list[HeldJob], *, is_last_try: bool) -> list[Settlement]:
+        """
+        What has to be written. The followers of a series that ends go back first, so that they are in line again when it is handed on.
+        """
+        settlements = []
+        for held in group:
+            if (outcome := held.outcome) is None:
+                continue
+            settlement = Settlement(held.delivery, outcome, held.report)
+            if held.delivery.lead is not None and not self._ends_series(held):
+                settlement = settlement.within_series()
+            elif held.delivery.lead is not None and (followers := self._series.cut_short(held)):
+                for follower in self._settle(followers, is_last_try=is_last_try):
+                    self._ended.put(follower)
+            if not outcome.committed or settlement.delivery.has_followers:
+                settlements.append(settlement)
+        return settlements
+
+    def _ends_series(self, held: HeldJob) -> bool:
+        if not self._series.may_continue(held):
+            return self._series.is_current(held)
+        with self._outages.asking("settle"):
+            return self._consumer.writer.has_rivals(held.delivery)
+
+    def _note(self, settlements: list[Settlement], results: Results, *, has_keys: bool) -> None:
+        self._batches |= results.batches
+        freeing = len([job for job, _, _ in settlements if job.ordered_by is not None or job.limits or job.is_chained])
+        successors = len([job for job in results.successors if job.lead in (None, job.id)])
+        has_failures = Status.FAILED in [outcome.status for _, outcome, _ in settlements]
+        self._outages.lacks_connections |= True in [outcome.lacked_connection for _, outcome, _ in settlements]
+        self._has_freed_jobs |= freeing > successors or results.has_released or (has_failures and results.has_woken)
+        self._settled = Settled(0, has_keys or freeing > 0, bool(results.batches) or self._settled.has_members, has_failures)
+
+    def _write(self, settlements: list[Settlement], *, is_last_try: bool) -> Results:
         """
         Settle, and take the successors of the gated jobs in the same transaction if those were quick.
         """
+        holders = gated([job for job, _, _ in settlements])
         began = min((job.handovers_began or job.claimed_at for job in holders), default=-math.inf)
-        request = self._intake.successor_request(len(holders)) if may_hand_over(self._clock(), began) else None
+        ending = len([job for job in holders if job.lead is not None])
+        request = self._intake.successor_request(len(holders), ending) if may_hand_over(self._clock(), began) else None
         results = self._consumer.writer.settle(settlements, worker=self._worker, is_last_try=is_last_try, handover=request)
         for successor in results.successors:
             successor.handovers_began = began

@@ -15,7 +15,7 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 
 from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
-from ..dialects.urls import has_server
+from ..dialects.urls import database_of, has_server
 from .forks import OwnEngine
 from .pools import ShrinkingPool
 from .silence import SilenceWatch, Wait
@@ -76,6 +76,7 @@ class Transactions:
         reads: bool = False,
         maybe_applied: Callable[[], None] | None = None,
         tries: int = TRIES,
+        alone: bool = False,
     ) -> T:
         """
         Run a function in a transaction. After a conflict, or if the connection is lost before the COMMIT, nothing has happened, and the
@@ -84,6 +85,7 @@ class Transactions:
         Args:
             maybe_applied: called when the connection is lost during the COMMIT, which may have been applied. The function runs again then.
                 Without it the error is raised.
+            alone: the function changes rows with at most one statement, which may commit by itself.
         """
         for left in reversed(range(tries)):
             committing, connection, began = False, None, time.monotonic()
@@ -91,7 +93,10 @@ class Transactions:
                 with self.deadline(), self._own.get().connect() as connection:
                     if reads:
                         connection.execution_options(**{READS: True})
+                    if alone:
+                        database_of(connection.dialect).send_alone(connection)
                     with connection.begin():  # a conflict may first show at the COMMIT
+                        committing = alone
                         result = operation(connection)
                         committing = True
                 return result

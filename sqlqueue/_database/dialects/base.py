@@ -23,7 +23,9 @@ from .claim_filter import ClaimFilter
 from .failover import follow_failovers
 
 __all__ = [
+    "ALONE",
     "CONNECT_TIMEOUT",
+    "IS_OURS",
     "LOCK_WAIT",
     "MAX_IDS_PER_STATEMENT",
     "CannotListen",
@@ -51,6 +53,9 @@ FairShare: TypeAlias = tuple[str, datetime, int]
 
 T = TypeVar("T")
 
+ALONE = "sqlqueue_alone"
+"""The execution option of `send_alone`."""
+IS_OURS = "id = :id AND reserved_token = :token AND reserved_until IS NOT NULL"
 MAX_IDS_PER_STATEMENT = 500
 CONNECT_TIMEOUT = 10
 """Seconds that each host has for accepting a connection, unless the application has set a timeout."""
@@ -220,6 +225,12 @@ class Database(ABC):
         Let the transaction that SQLAlchemy has begun exist for the database, too, so that a savepoint is a part of it.
         """
 
+    def send_alone(self, connection: sa.Connection) -> None:
+        """
+        Let each statement on this connection of the queue's own commit by itself, which saves the round trips of a transaction.
+        """
+        connection.execution_options(**{ALONE: True})
+
     def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
         """
         Open a listener for new jobs. Returns None if the database has nothing like that.
@@ -387,6 +398,12 @@ class Database(ABC):
         """
         return sa.true()
 
+    def index_hint(self, index: str) -> str:
+        """
+        To follow a table in a statement that is written as text, where reading another index would lock other rows.
+        """
+        return ""
+
     def lock(self, query: Query, *, wait: bool = False) -> Query:
         """
         Lock the rows that a query finds. It passes over rows that others have locked, or waits for them.
@@ -446,6 +463,14 @@ class Database(ABC):
         if locked:
             connection.execute(delete, {"ids": locked})
         return locked
+
+    def complete_one(self, connection: sa.Connection, tables: Tables, values: Mapping[str, Any], unless: Sequence[str]) -> bool:
+        """
+        `complete` in one statement, for the parameters `id` and `token`. Deletes nothing if one of these scalar queries finds a row.
+        """
+        jobs, conditions = table_name(connection, tables.jobs), "".join(f" AND ({query}) IS NULL" for query in unless)
+        ours = f"SELECT id FROM {jobs} WHERE {IS_OURS}{conditions}{' FOR UPDATE SKIP LOCKED' if self.locks_rows else ''}"
+        return connection.execute(text(f"DELETE FROM {jobs} WHERE id = ({ours})"), values).rowcount == 1
 
     @abstractmethod
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:

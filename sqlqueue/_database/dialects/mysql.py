@@ -9,9 +9,10 @@ from __future__ import annotations
 import json
 import ssl
 import weakref
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
+from functools import partial
 from operator import itemgetter
 from typing import Any
 
@@ -30,7 +31,7 @@ from ..expressions import JsonRows, after, before, now, render_as
 from ..listening import listen_once
 from ..schema import INNODB, Query, Tables, built_for
 from ..sockets import SILENCE, enable_keepalive
-from .base import CONNECT_TIMEOUT, LOCK_WAIT, Connect, Database, FairShare, not_among, table_name, text
+from .base import ALONE, CONNECT_TIMEOUT, IS_OURS, LOCK_WAIT, Connect, Database, FairShare, not_among, table_name, text
 from .claim_filter import CLAIMED, ClaimFilter
 from .failover import follow_failovers
 from .pymysql_arguments import for_pymysql, query_for_pymysql
@@ -76,6 +77,9 @@ class MySQL(Database):
 
     def prepare(self, engine: Engine) -> None:
         event.listen(engine, "connect", _set_up)
+        event.listen(engine, "begin", _set_autocommit)
+        for name in ("do_commit", "do_rollback"):  # PyMySQL sends them in autocommit, too
+            setattr(engine.dialect, name, partial(_unless_autocommit, getattr(engine.dialect, name)))
 
     @contextmanager
     def writing(self, connection: sa.Connection) -> Iterator[None]:
@@ -126,6 +130,9 @@ class MySQL(Database):
         if version >= oldest:
             return None
         return f"sqlqueue needs {title} {'.'.join(map(str, oldest))} or newer, and this is {'.'.join(map(str, version))}"
+
+    def index_hint(self, index: str) -> str:
+        return f" FORCE INDEX (`{index}`)"
 
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
@@ -211,6 +218,18 @@ class MySQL(Database):
                 dict(lease),
             )
         return rows
+
+    def complete_one(self, connection: sa.Connection, tables: Tables, values: Mapping[str, Any], unless: Sequence[str]) -> bool:
+        """
+        A DELETE cannot pass over locked rows, but a derived table can. Within a DELETE every subquery locks what it reads.
+        """
+        jobs, conditions = (
+            table_name(connection, tables.jobs),
+            "".join(f" AND ({query} FOR UPDATE SKIP LOCKED) IS NULL" for query in unless),
+        )
+        ours = f"SELECT id FROM {jobs} FORCE INDEX (PRIMARY) WHERE {IS_OURS}{conditions} LIMIT 1 FOR UPDATE SKIP LOCKED"
+        statement = f"DELETE job FROM ({ours}) AS ours STRAIGHT_JOIN {jobs} AS job FORCE INDEX (PRIMARY) ON job.id = ours.id"
+        return connection.execute(text(statement), values).rowcount == 1
 
     def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
         statement = f"""
@@ -430,6 +449,21 @@ def _set_up(connection: Any, record: Any) -> None:
         if "MariaDB" in connection.get_server_info() and has_snapshot_isolation(cursor):
             cursor.execute("SET SESSION innodb_snapshot_isolation = OFF")
     connection.commit()
+
+
+def _set_autocommit(connection: sa.Connection) -> None:
+    """
+    A connection stays in autocommit until a transaction needs it, as each change takes a round trip.
+    """
+    options = connection.get_execution_options()
+    wanted = ALONE in options or options.get("isolation_level") == "AUTOCOMMIT"
+    if connection.connection.get_autocommit() != wanted:
+        connection.exec_driver_sql(f"SET autocommit = {wanted:d}")
+
+
+def _unless_autocommit(end_transaction: Callable[[Any], None], connection: Any) -> None:
+    if not connection.get_autocommit():
+        end_transaction(connection)
 
 
 def _is_undone(connection: sa.Connection, error: DBAPIError) -> bool:

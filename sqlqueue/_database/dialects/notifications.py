@@ -106,7 +106,6 @@ class NotificationListener:
             set_up(self.connection)
             self._driver.add_notify_handler(lambda note: self._hear(note.payload))  # what arrives while a statement runs
             self._driver.prepare_threshold = 0  # the few statements on this connection are sent again and again
-            self.connection.exec_driver_sql("SET default_transaction_isolation = 'read committed'")  # autocommit has no BEGIN to say so
             self.connection.exec_driver_sql("SET plan_cache_mode = force_generic_plan")  # planning would add to each wakeup
             channel = engine.dialect.identifier_preparer.quote_identifier(channel_of(self.connection, tables))
             self.connection.exec_driver_sql(f"LISTEN {channel}")

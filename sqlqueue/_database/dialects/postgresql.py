@@ -63,6 +63,7 @@ SETTINGS = {
     # whole backlog for each claim until the next ANALYZE. So: nothing but indexes, row by row.
     **{f"enable_{way}": "off" for way in ("bitmapscan", "seqscan", "hashjoin", "mergejoin")},
     "jit": "off",
+    "default_transaction_isolation": "read committed",  # autocommit has no BEGIN to say so
 }
 POOLED = "sqlqueue_pooled"
 OLD_SNAPSHOT = 10_000  # transactions since
@@ -100,6 +101,10 @@ class PostgreSQL(Database):
     def prepare(self, engine: Engine) -> None:
         event.listen(engine, "connect", _set_up)
         event.listen(engine, "begin", _set_up_transaction)
+
+    def send_alone(self, connection: sa.Connection) -> None:
+        if not connection.info.get(POOLED):  # there the settings come with each transaction
+            connection.execution_options(isolation_level="AUTOCOMMIT")
 
     def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
         return NotificationListener(engine, tables, queues, wakeup, lambda connection: _set_up_listener(connection, force))

@@ -24,6 +24,7 @@ from ...errors import NotTransactional
 from ..expressions import JsonRows, after, before, now, on_conflict, render_as
 from ..schema import Query, Tables, built_for
 from .base import (
+    ALONE,
     LOCK_WAIT,
     Database,
     FairShare,
@@ -263,7 +264,8 @@ def _begin(connection: sa.Connection) -> None:
     if _driver(connection).in_transaction:
         connection.exec_driver_sql("ROLLBACK")  # the BEGIN of a recipe that listens to every engine. Nothing has happened in it.
     # A transaction that reads first and then writes fails at once if another one has written in between, whatever the timeout.
-    connection.exec_driver_sql("BEGIN" if connection.get_execution_options().get(READS) else "BEGIN IMMEDIATE")
+    if ALONE not in (options := connection.get_execution_options()):
+        connection.exec_driver_sql("BEGIN" if options.get(READS) else "BEGIN IMMEDIATE")
 
 
 class FileListener:

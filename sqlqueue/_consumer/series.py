@@ -1,0 +1,81 @@
+"""
+Leases the jobs that follow a successor at its gate, so that they all run under its turn or slot.
+
+The turn or slot names the first job, the *lead*, and a hold keeps it after that job is gone. So the members but the last are settled as if
+they had no key, and a dead worker's series ends with its leases. `_worker/series.py` runs the members.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import takewhile
+
+import sqlalchemy as sa
+
+from .._database import database_of
+from .._database.schema import Tables
+from .._jobs.delivery import Delivery
+from .._lifecycle.transition import Transition
+from .._waiting.gates import rivals_of
+from .._waiting.holds import start_hold
+from .lanes import Lane
+from .leases import undo_lease
+from .requests import ClaimRequest
+from .screening import Candidate
+
+__all__ = ["complete_member", "has_rivals", "lease_followers"]
+
+MAX_FOLLOWERS = 24
+
+
+def lease_followers(
+    transition: Transition, request: ClaimRequest, lead: Delivery, take: Callable[[Lane, list[int]], list[Candidate]]
+) -> list[Delivery]:
+    """
+    Returns the followers of an admitted job, in order. If there are any, it and they have `lead`.
+
+    Args:
+        take: leases and screens jobs that may wait in memory.
+    """
+    connection, tables = transition.connection, transition.tables
+    if (count := request.series_length([lead.name] * (1 + MAX_FOLLOWERS)) - 1) < 1:
+        return []
+    rows = list(
+        takewhile(lambda row: (row.queue, row.priority) == (lead.queue, lead.priority), transition.admission.followers(lead, count))
+    )
+    if not (ids := [row.id for row in rows][: request.series_length([lead.name, *(row.name for row in rows)]) - 1]):
+        return []
+    leased = {job.id: job for job in take(Lane(lead.queue, lead.priority), ids)}
+    if request.find_limits is not None:
+        request.find_limits([job.delivery for job in leased.values()])
+
+    def follows(id: int) -> bool:
+        """
+        Not if the job is locked, must not wait in memory, or has other keys.
+        """
+        return id in leased and (leased[id].delivery.ordered_by, leased[id].delivery.limits) == (lead.ordered_by, lead.limits)
+
+    followers = [leased.pop(id).delivery for id in takewhile(follows, ids)]
+    if leased:
+        undo_lease(connection, tables, [job.row for job in leased.values()])
+    if followers:
+        start_hold(connection, tables, (lead.id, lead.token), request.lease * (1 + database_of(connection.dialect).lease_grace))
+        for member in (lead, *followers):
+            member.lead = lead.id
+    return followers
+
+
+def complete_member(connection: sa.Connection, tables: Tables, member: Delivery) -> bool:
+    """
+    Delete a done job with one statement, unless it is locked, is not ours any more, or has rivals. Returns whether it was deleted.
+    """
+    unless, values = rivals_of(connection, tables, member)
+    return database_of(connection.dialect).complete_one(connection, tables, {"id": member.id, "token": member.token, **values}, unless)
+
+
+def has_rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> bool:
+    """
+    Whether a job may wait that goes before the rest of the series.
+    """
+    queries, values = rivals_of(connection, tables, member)
+    return bool(connection.scalar(sa.text("SELECT " + " OR ".join(f"({query}) IS NOT NULL" for query in queries)), values))

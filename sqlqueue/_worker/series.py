@@ -1,0 +1,122 @@
+"""
+The series that a worker runs. See `_consumer/series.py` for what they are in the database.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+
+from .._jobs.outcomes import RETURNED, Status
+from .._runs.held_job import HeldJob
+from .in_flight import InFlight
+from .policy.claiming import MAX_WAIT
+from .policy.series import MAX_SERIES, SeriesPolicy
+
+__all__ = ["OpenSeries"]
+
+
+@dataclass(slots=True)
+class _Series:
+    current: HeldJob
+    """The member that may run. Only its settlement can end the series."""
+    since: float
+    """When it became that."""
+    start_by: float
+    waiting: deque[HeldJob] = field(default_factory=deque)
+
+
+class OpenSeries:
+    """
+    Lets a follower start only after the job before it is settled. For the settler's thread.
+    """
+
+    def __init__(self, clock: Callable[[], float], in_flight: InFlight) -> None:
+        self.policy = SeriesPolicy()
+        self._clock = clock
+        self._in_flight = in_flight
+        self._open: dict[tuple[int | None, str], _Series] = {}
+        """By the lease of the lead."""
+
+    def __bool__(self) -> bool:
+        return bool(self._open)
+
+    @property
+    def room(self) -> int:
+        return MAX_SERIES - len(self._open)
+
+    @property
+    def waiting(self) -> int:
+        return sum(len(series.waiting) for series in self._open.values())
+
+    @property
+    def start_by(self) -> float:
+        return min((series.start_by for series in self._open.values() if series.waiting), default=math.inf)
+
+    def add(self, members: Iterable[HeldJob]) -> None:
+        """
+        Each lead has to come before its followers.
+        """
+        now = self._clock()
+        for held in members:
+            if held.delivery.lead == held.delivery.id:
+                self._open[held.lease] = _Series(held, now, now + MAX_WAIT)
+            else:
+                self._open[held.delivery.lead, held.delivery.token].waiting.append(held)
+
+    def is_current(self, held: HeldJob) -> bool:
+        return self._led_by(held) is not None
+
+    def may_continue(self, held: HeldJob) -> bool:
+        """
+        Whether the next member may run after this one, which has ended. Not if it has taken a slot of another limit at its start.
+        """
+        series = self._led_by(held)
+        if series is None or not series.waiting or held.outcome is None or held.outcome.status not in (Status.DONE, Status.DISCARDED):
+            return False
+        following = series.waiting[0]
+        return following.outcome is None and following.may_start and following.delivery.limits == held.delivery.limits
+
+    def cut_short(self, held: HeldJob) -> list[HeldJob]:
+        """
+        If this is the current member of a series, make it the last one. Returns the followers, which have to be settled.
+        """
+        return [] if (series := self._led_by(held)) is None else self._recall(series)
+
+    def expire(self, now: float) -> list[HeldJob]:
+        """
+        Returns the followers that have waited for too long, which have to be settled.
+        """
+        return [held for series in self._open.values() if now >= series.start_by for held in self._recall(series)]
+
+    def advance(self, held: HeldJob, *, is_written: bool) -> HeldJob | None:
+        """
+        The settlement of a job with a key is over. Returns the member that has become the current one.
+        """
+        delivery, outcome, series, now = held.delivery, held.outcome, self._led_by(held), self._clock()
+        if held.started is not None and outcome is not None:
+            # A transactional job can keep its slot by locking its row after its lease has ended. A hold would not last that long.
+            is_fit = delivery.may_wait and delivery.chunk is None and not (delivery.limits and outcome.committed)
+            if is_fit and is_written and outcome.status in (Status.DONE, Status.DISCARDED):
+                self.policy.observe(delivery.name, now - (delivery.claimed_at if series is None else series.since))
+            else:
+                self.policy.observe_setback(delivery.name)
+        if series is None:
+            return None
+        if not series.waiting:
+            del self._open[delivery.lead, delivery.token]
+            return None
+        series.current, series.since = series.waiting.popleft(), now
+        return series.current
+
+    def _led_by(self, held: HeldJob) -> _Series | None:
+        series = self._open.get((held.delivery.lead, held.delivery.token))
+        return series if series is not None and series.current is held else None
+
+    def _recall(self, series: _Series) -> list[HeldJob]:
+        followers, series.waiting = series.waiting, deque()
+        for held in followers:
+            self.policy.observe_setback(held.delivery.name)
+        return [held for held in followers if held.outcome is None and self._in_flight.end(held, RETURNED)]
