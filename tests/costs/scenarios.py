@@ -25,7 +25,8 @@ from tests.costs.meters import call_tracer, database_meter, tracing
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE
 
-MANY, FEW = 1000, 100  # a claim takes up to 999 jobs, and a settlement 500. Jobs that commit one by one take much longer.
+# A claim takes up to 999 jobs, a settlement 500, and a series 25. Jobs that commit one by one take much longer.
+MANY, SOME, FEW = 1000, 400, 100
 WARM_UP = [12] * 6  # psycopg prepares a statement when it is sent for the sixth time
 ORDERS = sa.Table("orders", sa.MetaData(), sa.Column("number", sa.Integer))
 
@@ -109,8 +110,9 @@ SCENARIOS = {
     "transactional_url": (FEW, partial(working, handler=write_order)),
     "transactional_engine": (FEW, partial(working, handler=write_order, has_engine=True)),
     "kept": (MANY, partial(working, handler=with_result, keep=3600)),
-    "ordered": (FEW, partial(working, push_options=lambda number: {"ordered_by": "key"})),
-    "limited": (FEW, partial(working, limit=1)),
+    "ordered": (SOME, partial(working, push_options=lambda number: {"ordered_by": "key"})),
+    "transactional_ordered": (SOME, partial(working, handler=write_order, push_options=lambda number: {"ordered_by": "key"})),
+    "limited": (SOME, partial(working, limit=1)),
     "fair": (MANY, partial(working, push_options=lambda number: {"fair_by": f"tenant-{number % 10}"})),
 }
 

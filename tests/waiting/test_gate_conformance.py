@@ -50,7 +50,9 @@ class Line:
         self.kind, options = VARIANTS[variant]
 
         def plain(context: JobContext, key: str, ending: str):
-            self.starts.append((context.id, ids(queue.find(state="running"))))
+            leased = [row for row in jobs_in(observer, queue).values() if row["reserved_until"] is not None]
+            # Of the jobs that one claim has leased, all but the first wait for it in a series.
+            self.starts.append((context.id, sorted({row["reserved_token"]: row["id"] for row in reversed(leased)}.values())))
             if ending in ERRORS:
                 raise ERRORS[ending](ending)
 

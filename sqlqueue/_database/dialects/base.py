@@ -17,7 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
 from ...errors import NotTransactional
-from ..expressions import on_conflict
+from ..expressions import json_rows, on_conflict, rows_as_json
 from ..schema import EARLIEST, Instant, Query, Tables, built_for, built_once
 from .claim_filter import ClaimFilter
 from .failover import follow_failovers
@@ -490,7 +490,6 @@ class Database(ABC):
         statement: sa.Insert = self.insert(table).values(dict(values)).on_conflict_do_nothing().inline()
         return connection.execute(statement, execution_options={"preserve_rowcount": True}).rowcount == 1
 
-    @abstractmethod
     def insert_missing(
         self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
     ) -> None:
@@ -501,6 +500,23 @@ class Database(ABC):
         Args:
             update: the columns to change where the key is there.
         """
+        self._insert_rows(connection, table, rows, update)
+
+    def _insert_rows(
+        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], update: tuple[str, ...] | None
+    ) -> None:
+        """
+        Insert rows with one statement, in their order. With `update=None` a conflict is an error.
+        """
+        names = tuple(rows[0])
+
+        def build() -> sa.Insert:
+            source = sa.select(json_rows({name: table.c[name].type for name in names}))
+            insert = self.insert(table).from_select(names, source.where(sa.true()))  # or SQLite takes ON CONFLICT for a join's ON
+            return insert if update is None else on_conflict(insert, update)
+
+        listed = rows_as_json(connection.dialect, table, {name: [row[name] for row in rows] for name in names})
+        connection.execute(built_for(table, (self, names, update), build), {"rows": listed})
 
     def insert_all(self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]]) -> None:
         """

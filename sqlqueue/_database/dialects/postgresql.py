@@ -26,8 +26,8 @@ from sqlalchemy.sql.functions import FunctionElement
 
 from ...migrations._create_all import POSTGRESQL_STORAGE
 from ...migrations.v3 import LANES
-from ..expressions import JsonRows, after, before, json_rows, now, now_read, on_conflict, render_as, rows_as_json
-from ..schema import EARLIEST, LATEST, Readable, Tables, built_for
+from ..expressions import JsonRows, after, before, now, now_read, render_as
+from ..schema import EARLIEST, LATEST, Readable, Tables
 from ..sockets import SILENCE, enable_keepalive
 from ..versions import has_v3, serves_older_releases
 from .base import (
@@ -333,13 +333,8 @@ class PostgreSQL(Database):
         jobs = table_name(connection, tables.jobs)
         return find_lanes_by_recursion(connection, jobs, queues, now="statement_timestamp()", next_at=_readable("first.available_at"))
 
-    def insert_missing(
-        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
-    ) -> None:
-        _insert_rows(connection, table, rows, update)
-
     def insert_all(self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]]) -> None:
-        _insert_rows(connection, table, rows, None)
+        self._insert_rows(connection, table, rows, None)
 
     def insert_new_keys(self, connection: sa.Connection, table: sa.Table, keys: Sequence[str]) -> set[str]:
         (key,) = table.primary_key.columns
@@ -442,20 +437,6 @@ class _IdArray(sa.TypeDecorator[Iterable[int]]):
 
     def process_bind_param(self, value: Iterable[int] | None, dialect: sa.Dialect) -> str:
         return _id_array(value or ())
-
-
-def _insert_rows(connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], update: tuple[str, ...] | None) -> None:
-    """
-    Insert rows with one statement, in their order. With `update=None` a conflict is an error.
-    """
-    names = tuple(rows[0])
-
-    def build() -> sa.Insert:
-        insert = postgresql.insert(table).from_select(names, sa.select(json_rows({name: table.c[name].type for name in names})))
-        return insert if update is None else on_conflict(insert, update)
-
-    listed = rows_as_json(connection.dialect, table, {name: [row[name] for row in rows] for name in names})
-    connection.execute(built_for(table, (PostgreSQL, names, update), build), {"rows": listed})
 
 
 def _readable(timestamp: str) -> str:

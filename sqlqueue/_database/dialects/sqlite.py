@@ -21,8 +21,8 @@ from sqlalchemy.engine import Engine
 from sqlalchemy.ext.compiler import compiles
 
 from ...errors import NotTransactional
-from ..expressions import JsonRows, after, before, now, on_conflict, render_as
-from ..schema import Query, Tables, built_for
+from ..expressions import JsonRows, after, before, now, render_as
+from ..schema import Query, Tables
 from .base import (
     ALONE,
     LOCK_WAIT,
@@ -184,11 +184,6 @@ class SQLite(Database):
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         jobs = table_name(connection, tables.jobs)
         return find_lanes_by_recursion(connection, jobs, queues, now=NOW, next_at="CAST(first.available_at AS TEXT)", seeks_rows=False)
-
-    def insert_missing(
-        self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]], *, update: tuple[str, ...] = ()
-    ) -> None:
-        connection.execute(built_for(table, (self, update), lambda: on_conflict(sqlite.insert(table), update)), rows)
 
     def id_counter(self, connection: sa.Connection, table: sa.Table) -> int:
         if not sa.inspect(connection).has_table("sqlite_sequence", schema := connection.schema_for_object(table)):

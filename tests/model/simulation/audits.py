@@ -100,6 +100,11 @@ def _check_parked(world: World) -> None:
     gated = [job for job in history.queued.values() if job.row.is_parked or job.gates]
     on_way = {gate for job in gated if not job.row.is_parked for gate in job.gates}
     on_way |= {gate for lease in history.cancelled if lease.may_go_on(now) for gate in lease.job.gates}
+    # The hold of a series lasts until its worker says that it has ended, or as long as a lease.
+    for leases in history.handovers:
+        worker, renewed = leases[0].worker, max(lease.until for lease in leases)
+        if now < renewed + worker.lease / 3 and not (worker.is_alive and worker.is_healthy(leases[0].claimed_at)):
+            on_way |= {gate for lease in leases for gate in lease.job.gates}
     for _ in range(2 * len(LIMITS)):  # a job that waits for a limit may have the turn of its key
         on_way |= {gate for job in gated if on_way & job.gates.keys() for gate in job.gates}
     stalled = {gate for job in gated for gate in job.gates} - on_way if world.has_been_served(now - TWO_SECONDS) else set()
@@ -153,7 +158,11 @@ def _has_committed(job: Job) -> bool:
 
 def _is_retained(world: World, table: str, row: dict[str, object]) -> bool:
     if table == "controls":
-        return not str(row["name"]).startswith("pause")
+        name, history = str(row["name"]), world.history
+        if name.startswith("stopping:") and not name.endswith("journal"):  # a hold. That of a cancelled job without keys just expires
+            leases = [lease for lease in history.by_id[int(name.split(":")[1])].leases if name.endswith(lease.token)]
+            return any(not one.job.gates or one.worker.was_killed or one.worker.troubles or one.worker.has_crashed for one in leases)
+        return not name.startswith("pause")
     if table == "workers":
         return any(worker.name == row["id"] and (worker.was_killed or worker.troubles) for worker in world.workers)
     if table == "jobs":  # fired while the workers were stopping

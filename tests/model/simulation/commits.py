@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from tests.model.simulation.history import (
@@ -49,6 +50,7 @@ class Commit:
         """Its statements have read the clock between then and now."""
         self.rows: dict[int, Row] = world.tables.read(Row)
         self.failed: dict[int, FailedRow] = self.history.failed
+        self.is_announced = self.thread.is_in_autocommit and self.thread.name == "claim"
         self.claimed: list[Lease] = []
         self.parked: dict[Job, tuple[float, int]] = {}
         """With the positions that they had."""
@@ -192,7 +194,7 @@ class Commit:
         assert row.reserved_by == worker.name, f"C1 {worker} has leased {job} for {row.reserved_by}"
         assert job.queue in worker.queues or not worker.queues, f"C2 {worker} has claimed {job} of a queue that it does not serve"
         assert row.attempts <= row.max_attempts, f"C4 {job} is delivered after its last attempt"
-        if is_announced := self.thread.is_in_autocommit:  # one statement, after which the worker puts back what must not run
+        if is_announced := self.is_announced:  # one statement, after which the worker puts back what must not run
             self.history.reached["announced"] += 1
         else:
             assert row.deadline is None or row.deadline > self.began, f"C5 {job} is delivered after its deadline"
@@ -208,6 +210,7 @@ class Commit:
         self._note("handed over" if is_handover else "reclaimed" if is_reclaim else "claimed", job)
 
     def _check_claim(self, worker: Worker) -> None:
+        self._note_series()
         began = self.thread.step_began
         assert began <= worker.stopping_since, f"W4 {worker} claims after it was asked to stop"
         free = worker.concurrency - len({run.call for run in worker.runs() if run.started < began})
@@ -224,10 +227,20 @@ class Commit:
         # Between two searches a claim may miss a job that was due earlier. Among those of one due time the order is exact.
         last = {_position(job): job for job in sorted(singles, key=lambda job: job.id) if not (job.gates or len(job.leases) > 1)}
         for job in self.history.queued.values():
-            if self.thread.is_in_autocommit and (job.row.unique_key or job.row.batch_id):  # a claim on a notification leaves these
+            if self.is_announced and (job.row.unique_key or job.row.batch_id):  # a claim on a notification leaves these
                 continue
             if not (job.leases or job.gates or job.is_chunked) and job.may_wait and (later := last.get(_position(job))):
                 assert job.id > later.id, f"C2 {later} is claimed before {job}"
+
+    def _note_series(self) -> None:
+        """Single jobs that share a turn or the only slot of a limit."""
+        for gate in sorted({gate for lease in self.claimed for gate, size in lease.job.gates.items() if size == 1}):
+            members = sorted((one for one in self.claimed if gate in one.job.gates and not one.job.is_chunked), key=lambda one: one.job.id)
+            for before, lease in pairwise(members):
+                lease.follows = before
+                self.history.reached[f"series of {'an order key' if lease.job.ordered_by else 'a limit'}"] += 1
+        if len(members := [lease for lease in self.claimed if lease.job.gates and lease.is_handover]) > 1:
+            self.history.handovers.append(members)
 
     # --- out of the table
 
@@ -242,6 +255,7 @@ class Commit:
                 self.history.cancelled.append(lease)
         elif lease is not None and self.process is lease.worker and self._settles(lease, failure.reason if failure else "done"):
             lease.settled_as = state
+            self.history.reached["completed alone"] += self.thread.is_in_autocommit
         else:
             if lease is not None:
                 self._take_away(lease, failure.reason if failure else "deleted")
@@ -285,6 +299,7 @@ class Commit:
             lease.settled_as = "queued"
             is_returned = not lease.runs and how == "released" and (due is None or due <= self.now)
             self._note("returned" if is_returned else how, job)
+            self.history.reached["follower returned"] += is_returned and lease.follows is not None
             self.history.reached["missing key"] += lease.worker.application.lacks_keys and not (lease.runs or is_returned)
             job.is_abandoned &= is_returned
             if not is_returned or not lease.worker.is_healthy(lease.claimed_at) or lease.worker.stopping_since < math.inf:

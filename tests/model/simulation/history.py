@@ -157,6 +157,8 @@ class Lease:
     """The state in which its worker has left the job."""
     runs: list[Run] = field(default_factory=list)
     """Only a job in a chunk may have several."""
+    follows: Lease | None = None
+    """The one before it in its series."""
     in_place_of: tuple[float, int] = (math.inf, 0)
     """The position of the first item of its handler that its claim has leased or parked. The chunks were filled for that one."""
 
@@ -265,6 +267,8 @@ class History:
         self.batches: list[Batch] = []
         self.pauses: list[Pause] = []
         self.cancelled: list[Lease] = []
+        self.handovers: list[list[Lease]] = []
+        """Those that have leased several jobs, and so may have begun a series."""
         self.stalled_since: dict[str, float] = {}
         """The order keys and limits all of whose jobs are parked."""
         self.ticks: dict[float, Job] = {}

@@ -98,7 +98,7 @@ class Network:
         # SQLite counts the rows of an INSERT with RETURNING as they are fetched.
         if driver in self._open and _writes_jobs(context.statement) and (cursor.rowcount or context.isinsert):
             self._open[driver] = True
-        if connection.dialect.name == "postgresql" and driver.autocommit:  # a listener's
+        if _commits_by_itself(connection.dialect, driver, statement):
             try:
                 self._commit(connection.dialect, driver, lambda driver: None, is_autocommit=True)
             except connection.dialect.loaded_dbapi.Error as error:
@@ -150,6 +150,13 @@ class Network:
                 return False
             scheduler.sleep(cuts[0].ends - scheduler.now)
         return True
+
+
+def _commits_by_itself(dialect: sa.Dialect, driver: Any, statement: str) -> bool:
+    """A claim on a notification, or the completion of a job within a series."""
+    if dialect.name == "sqlite":
+        return not driver.in_transaction and _writes_jobs(statement)
+    return driver.autocommit if dialect.name == "postgresql" else driver.get_autocommit()
 
 
 def _lost(dialect: sa.Dialect) -> Exception:

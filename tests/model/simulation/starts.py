@@ -34,6 +34,7 @@ def begin(world: World, jobs: list[Job], context: JobContext | None) -> list[Run
         assert began <= (lease.row.deadline or math.inf) + RESOLUTION + 3 * world.preemption, f"W7 {job} starts after its deadline"
         _check_steering(world, lease, began)
         _check_neighbours(world, lease, call)
+        _check_series(world, lease)
         if worker.is_healthy(now - TWO_SECONDS) and not lease.runs and job is jobs[0]:  # a chunk is filled by name
             _check_precedence(world, worker, job)
             turns.check_start(world, worker, job)
@@ -101,6 +102,17 @@ def _check_neighbours(world: World, lease: Lease, call: object) -> None:
             if other.ordered_by == job.ordered_by and other.id < job.id and not other.was_retried:
                 in_same_chunk = other.lease is not None and other.lease.token == lease.token and other.lease.runs
                 assert in_same_chunk, f"O1 {job} starts before {other} has ended"
+
+
+def _check_series(world: World, lease: Lease) -> None:
+    if (before := lease.follows) is None:
+        return
+    job, history = lease.job, world.history
+    assert before.settled_as == "done", f"I3 O1 {job} starts before {before.job}, which it follows in a series, is committed as done"
+    for other in history.queued.values() if job.ordered_by is None else ():
+        waits = other.row.is_parked and other.handler == job.handler and other.row.reserved_by is not None
+        if waits and other.changed_at < before.runs[-1].ended:
+            assert other.priority <= job.priority, f"C2 {job} starts in a series although {other} waits for the same limit"
 
 
 def _counts(lease: Lease, now: float) -> bool:

@@ -161,6 +161,21 @@ def limited(world: World) -> None:
 
 
 @workload
+def series(world: World) -> None:
+    """A long run of quick jobs at one gate, which workers lease together. A few differ, and more urgent ones come later."""
+    random, where = world.random, lane(world)
+    gates = [{"handler": "single"}, *({"handler": handler, "ordered_by": "x"} for handler in ("plain", "transactional"))]
+    for gate in gates[:2] if world.is_opening else [random.choice(gates)]:
+        usual = [{**where, "max_attempts": 3, "script": quick(world)} for _ in range(random.randint(30, 60))]
+        for number in random.sample(range(len(usual)), 3):
+            usual[number] = random.choice((where, {**usual[number], "script": (Act(random.choice((0.7, 2.5))),)}, {}))
+        push(world, *(some_job(world, **gate, **options) for options in usual))
+        for _ in range(3):
+            world.scheduler.sleep(random.uniform(0, 0.15))
+            push(world, some_job(world, **gate, queue=where["queue"], priority=9, script=quick(world)))
+
+
+@workload
 def unique(world: World) -> None:
     random = world.random
     for _ in range(random.randint(3, 12)):
