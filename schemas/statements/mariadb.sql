@@ -513,3 +513,198 @@ FROM JSON_TABLE(
 INSERT INTO sqlqueue_keys (`key`, job_id, owner, expires_at) VALUES (:key, :job_id, :owner, :expires_at);
 
 COMMIT;
+
+
+-- Order key: a completion begins a series -----------------------------------------------------------------------------
+
+-- as in «Complete»: SELECT STRAIGHT_JOIN count(sqlqueue_jobs.id) AS count_1 FROM JSON_TABLE(:ids, '$[*]' ...
+
+-- as in «Complete»: DELETE t FROM JSON_TABLE(:ids, '$[*]' COLUMNS (id BIGINT PATH '$')) AS wanted ...
+
+-- as in «Order key»: SELECT STRAIGHT_JOIN sqlqueue_turns.`key`, sqlqueue_turns.job_id, ...
+
+-- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
+
+-- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, sqlqueue_jobs.queue, sqlqueue_jobs.priority,
+    length(sqlqueue_jobs.payload) AS size, sqlqueue_jobs.headers, sqlqueue_jobs.batch_id
+FROM sqlqueue_jobs FORCE INDEX (`sqlqueue_jobs_ordered`)
+WHERE (
+    sqlqueue_jobs.due_at <= UTC_TIMESTAMP(6) OR sqlqueue_jobs.available_at > :available_at_1
+    OR sqlqueue_jobs.reserved_until IS NOT NULL
+)
+    AND sqlqueue_jobs.ordered_by = :key
+ORDER BY sqlqueue_jobs.id
+LIMIT :count;
+
+-- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
+
+-- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name, :value, UTC_TIMESTAMP(6));
+
+-- as in «Order key»: INSERT INTO sqlqueue_turns (`key`, job_id, has_waiting) VALUES (:key, :job_id, ...
+
+COMMIT;
+
+
+-- Order key: a completion within the series ---------------------------------------------------------------------------
+
+SET autocommit = 1;
+
+DELETE job
+FROM (
+    SELECT id
+    FROM sqlqueue_jobs FORCE INDEX (PRIMARY)
+    WHERE id = :id AND reserved_token = :token AND reserved_until IS NOT NULL
+    LIMIT 1
+    FOR UPDATE SKIP LOCKED
+) AS ours STRAIGHT_JOIN sqlqueue_jobs AS job FORCE INDEX (PRIMARY) ON job.id = ours.id;
+
+COMMIT;
+
+
+-- Order key: the last completion ends the series ----------------------------------------------------------------------
+
+SET autocommit = 0;
+
+-- as in «Complete»: SELECT STRAIGHT_JOIN count(sqlqueue_jobs.id) AS count_1 FROM JSON_TABLE(:ids, '$[*]' ...
+
+-- as in «Complete»: DELETE t FROM JSON_TABLE(:ids, '$[*]' COLUMNS (id BIGINT PATH '$')) AS wanted ...
+
+DELETE t
+FROM JSON_TABLE(
+    :ids, '$[*]' COLUMNS (id VARCHAR(190) CHARACTER SET ascii COLLATE ascii_bin PATH '$')
+) AS wanted STRAIGHT_JOIN sqlqueue_controls AS t FORCE INDEX (PRIMARY) ON t.name = wanted.id;
+
+-- as in «Order key»: SELECT STRAIGHT_JOIN sqlqueue_turns.`key`, sqlqueue_turns.job_id, ...
+
+-- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
+
+-- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+-- as in «Order key»: SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, ...
+
+-- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
+
+-- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name, :value, UTC_TIMESTAMP(6));
+
+-- as in «Order key»: INSERT INTO sqlqueue_turns (`key`, job_id, has_waiting) VALUES (:key, :job_id, ...
+
+COMMIT;
+
+
+-- Limit: a completion begins a series ---------------------------------------------------------------------------------
+
+-- as in «Complete»: SELECT STRAIGHT_JOIN count(sqlqueue_jobs.id) AS count_1 FROM JSON_TABLE(:ids, '$[*]' ...
+
+-- as in «Complete»: DELETE t FROM JSON_TABLE(:ids, '$[*]' COLUMNS (id BIGINT PATH '$')) AS wanted ...
+
+-- as in «Limit»: SELECT STRAIGHT_JOIN sqlqueue_keys.`key`, sqlqueue_keys.count AS size, ...
+
+-- as in «Limit»: SELECT STRAIGHT_JOIN sqlqueue_keys.`key`, sqlqueue_keys.job_id, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.`key`, sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by ...
+
+-- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
+
+-- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+SELECT sqlqueue_keys.`key`, sqlqueue_keys.job_id,
+    (
+        SELECT sqlqueue_jobs.reserved_by
+        FROM sqlqueue_jobs
+        WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id AND sqlqueue_jobs.available_at > :available_at_1
+    ) AS waits_for,
+    (SELECT sqlqueue_jobs.priority FROM sqlqueue_jobs WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id) AS priority,
+    sqlqueue_keys.job_id AS id,
+    (SELECT sqlqueue_jobs.name FROM sqlqueue_jobs WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id) AS name,
+    (SELECT sqlqueue_jobs.queue FROM sqlqueue_jobs WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id) AS queue
+FROM sqlqueue_keys
+WHERE sqlqueue_keys.`key` > :after AND sqlqueue_keys.`key` <= :last
+    AND substr(sqlqueue_keys.`key`, :substr_1, length(:prefix)) = :prefix
+    AND length(sqlqueue_keys.`key`) = length(:prefix) + :length_1
+ORDER BY sqlqueue_keys.`key`
+LIMIT :count;
+
+-- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
+
+-- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name, :value, UTC_TIMESTAMP(6));
+
+-- as in «Limit»: DELETE t FROM JSON_TABLE(:ids, '$[*]' COLUMNS (id VARCHAR(190) CHARACTER SET ascii ...
+
+INSERT INTO sqlqueue_keys (`key`, job_id, owner, expires_at) VALUES (:key, :job_id, :owner, :expires_at);
+
+COMMIT;
+
+
+-- Limit: a completion within the series -------------------------------------------------------------------------------
+
+SET autocommit = 1;
+
+DELETE job
+FROM (
+    SELECT id
+    FROM sqlqueue_jobs FORCE INDEX (PRIMARY)
+    WHERE id = :id AND reserved_token = :token AND reserved_until IS NOT NULL
+        AND (
+            SELECT 1
+            FROM sqlqueue_keys AS waiter FORCE INDEX (`PRIMARY`)
+            WHERE waiter.key > :prefix AND waiter.key < :own AND substr(waiter.key, 1, length(:prefix)) = :prefix
+            ORDER BY waiter.key
+            LIMIT 1
+            FOR UPDATE SKIP LOCKED
+        ) IS NULL
+        AND (
+            SELECT 1
+            FROM sqlqueue_jobs AS keyed FORCE INDEX (`sqlqueue_jobs_fair`)
+            WHERE keyed.fair_key > :low AND keyed.fair_key < :high
+            ORDER BY keyed.fair_key
+            LIMIT 1
+            FOR UPDATE SKIP LOCKED
+        ) IS NULL
+    LIMIT 1
+    FOR UPDATE SKIP LOCKED
+) AS ours STRAIGHT_JOIN sqlqueue_jobs AS job FORCE INDEX (PRIMARY) ON job.id = ours.id;
+
+COMMIT;
+
+
+-- Limit: the last completion ends the series --------------------------------------------------------------------------
+
+SET autocommit = 0;
+
+-- as in «Complete»: SELECT STRAIGHT_JOIN count(sqlqueue_jobs.id) AS count_1 FROM JSON_TABLE(:ids, '$[*]' ...
+
+-- as in «Complete»: DELETE t FROM JSON_TABLE(:ids, '$[*]' COLUMNS (id BIGINT PATH '$')) AS wanted ...
+
+-- as in «Order key»: DELETE t FROM JSON_TABLE(:ids, '$[*]' COLUMNS (id VARCHAR(190) CHARACTER SET ascii ...
+
+-- as in «Limit»: SELECT STRAIGHT_JOIN sqlqueue_keys.`key`, sqlqueue_keys.count AS size, ...
+
+-- as in «Limit»: SELECT STRAIGHT_JOIN sqlqueue_keys.`key`, sqlqueue_keys.job_id, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.`key`, sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by ...
+
+-- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
+
+-- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.`key`, sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by ...
+
+-- as in «Order key»: SELECT payload, JSON_ARRAY(id, name, NULL, attempts, max_attempts, headers, ...
+
+-- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name, :value, UTC_TIMESTAMP(6));
+
+-- as in «Limit»: DELETE t FROM JSON_TABLE(:ids, '$[*]' COLUMNS (id VARCHAR(190) CHARACTER SET ascii ...
+
+INSERT INTO sqlqueue_keys (`key`, job_id, owner, expires_at) VALUES (:key, :job_id, :owner, :expires_at);
+
+COMMIT;

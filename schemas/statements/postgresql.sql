@@ -378,6 +378,7 @@ FROM (
         CAST(value ->> 2 AS BOOLEAN) AS has_waiting
     FROM jsonb_array_elements(CAST(:rows::VARCHAR AS jsonb))
 ) AS listed
+WHERE true
 ON CONFLICT DO NOTHING;
 
 SELECT sqlqueue_turns.key, sqlqueue_turns.job_id, sqlqueue_turns.has_waiting
@@ -431,6 +432,7 @@ FROM (
         CAST(value ->> 2 AS BOOLEAN) AS has_waiting
     FROM jsonb_array_elements(CAST(:rows::VARCHAR AS jsonb))
 ) AS listed
+WHERE true
 ON CONFLICT (key) DO UPDATE
 SET job_id = excluded.job_id, has_waiting = excluded.has_waiting;
 
@@ -522,6 +524,7 @@ FROM (
         CAST(value ->> 2 AS TIMESTAMP WITH TIME ZONE) AS expires_at
     FROM jsonb_array_elements(CAST(:rows::VARCHAR AS jsonb))
 ) AS listed
+WHERE true
 ON CONFLICT DO NOTHING;
 
 SELECT sqlqueue_keys.key, sqlqueue_keys.count AS size, sqlqueue_keys.owner, sqlqueue_keys.job_id,
@@ -553,6 +556,7 @@ FROM (
         CAST(value ->> 2 AS INTEGER) AS count, CAST(value ->> 3 AS BIGINT) AS job_id
     FROM jsonb_array_elements(CAST(:rows::VARCHAR AS jsonb))
 ) AS listed
+WHERE true
 ON CONFLICT (key) DO UPDATE
 SET job_id = excluded.job_id, owner = excluded.owner, count = excluded.count;
 
@@ -562,7 +566,8 @@ FROM (
     SELECT CAST(value ->> 0 AS VARCHAR(190)) AS key, CAST(value ->> 1 AS BIGINT) AS job_id,
         CAST(value ->> 2 AS VARCHAR(64)) AS owner, CAST(value ->> 3 AS TIMESTAMP WITH TIME ZONE) AS expires_at
     FROM jsonb_array_elements(CAST(:rows::VARCHAR AS jsonb))
-) AS listed;
+) AS listed
+WHERE true;
 
 INSERT INTO sqlqueue_keys (key, job_id)
 SELECT listed.key, listed.job_id
@@ -570,6 +575,7 @@ FROM (
     SELECT CAST(value ->> 0 AS VARCHAR(190)) AS key, CAST(value ->> 1 AS BIGINT) AS job_id
     FROM jsonb_array_elements(CAST(:rows::VARCHAR AS jsonb))
 ) AS listed
+WHERE true
 ON CONFLICT DO NOTHING;
 
 COMMIT;
@@ -603,6 +609,172 @@ LIMIT :count::INTEGER;
 DELETE
 FROM sqlqueue_keys
 WHERE sqlqueue_keys.key = ANY (CAST((SELECT CAST(:ids::VARCHAR(190)[] AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[]));
+
+-- as in «Limit»: INSERT INTO sqlqueue_keys (key, job_id, owner, expires_at) SELECT listed.key, ...
+
+COMMIT;
+
+
+-- Order key: a completion begins a series -----------------------------------------------------------------------------
+
+-- as in «Complete»: WITH ours AS MATERIALIZED (SELECT id, ctid AS place FROM sqlqueue_jobs WHERE id = ...
+
+-- as in «Order key»: SELECT sqlqueue_turns.key, sqlqueue_turns.job_id, sqlqueue_turns.has_waiting, CASE ...
+
+-- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
+
+SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, sqlqueue_jobs.queue, sqlqueue_jobs.priority,
+    length(sqlqueue_jobs.payload) AS size, sqlqueue_jobs.headers, sqlqueue_jobs.batch_id
+FROM sqlqueue_jobs
+WHERE (
+    sqlqueue_jobs.due_at <= statement_timestamp()
+    OR sqlqueue_jobs.available_at > :available_at_1::TIMESTAMP WITH TIME ZONE
+    OR sqlqueue_jobs.reserved_until IS NOT NULL
+)
+    AND sqlqueue_jobs.ordered_by = :key::VARCHAR
+ORDER BY sqlqueue_jobs.id
+LIMIT :count::INTEGER;
+
+-- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
+
+INSERT INTO sqlqueue_controls (name, value, created_at)
+VALUES (:name::VARCHAR, :value::VARCHAR, statement_timestamp())
+ON CONFLICT DO NOTHING;
+
+-- as in «Order key»: INSERT INTO sqlqueue_turns (key, job_id, has_waiting) SELECT listed.key, ...
+
+COMMIT;
+
+
+-- Order key: a completion within the series ---------------------------------------------------------------------------
+
+DELETE
+FROM sqlqueue_jobs
+WHERE id = (
+    SELECT id
+    FROM sqlqueue_jobs
+    WHERE id = :id AND reserved_token = :token AND reserved_until IS NOT NULL
+    FOR UPDATE SKIP LOCKED
+);
+
+COMMIT;
+
+
+-- Order key: the last completion ends the series ----------------------------------------------------------------------
+
+-- as in «Complete»: WITH ours AS MATERIALIZED (SELECT id, ctid AS place FROM sqlqueue_jobs WHERE id = ...
+
+DELETE
+FROM sqlqueue_controls
+WHERE sqlqueue_controls.name = ANY (
+    CAST((SELECT CAST(:ids::VARCHAR(190)[] AS VARCHAR(190)[]) AS anon_1) AS VARCHAR(190)[])
+);
+
+-- as in «Order key»: SELECT sqlqueue_turns.key, sqlqueue_turns.job_id, sqlqueue_turns.has_waiting, CASE ...
+
+-- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
+
+-- as in «Order key»: SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, ...
+
+-- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
+
+-- as in «Order key»: INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name::VARCHAR, ...
+
+-- as in «Order key»: INSERT INTO sqlqueue_turns (key, job_id, has_waiting) SELECT listed.key, ...
+
+COMMIT;
+
+
+-- Limit: a completion begins a series ---------------------------------------------------------------------------------
+
+-- as in «Complete»: WITH ours AS MATERIALIZED (SELECT id, ctid AS place FROM sqlqueue_jobs WHERE id = ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.key, sqlqueue_keys.count AS size, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.key, sqlqueue_keys.job_id, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.key, sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by FROM ...
+
+-- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
+
+SELECT sqlqueue_keys.key, sqlqueue_keys.job_id,
+    (
+        SELECT sqlqueue_jobs.reserved_by
+        FROM sqlqueue_jobs
+        WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id
+            AND sqlqueue_jobs.available_at > :available_at_1::TIMESTAMP WITH TIME ZONE
+    ) AS waits_for,
+    (SELECT sqlqueue_jobs.priority FROM sqlqueue_jobs WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id) AS priority,
+    sqlqueue_keys.job_id AS id,
+    (SELECT sqlqueue_jobs.name FROM sqlqueue_jobs WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id) AS name,
+    (SELECT sqlqueue_jobs.queue FROM sqlqueue_jobs WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id) AS queue
+FROM sqlqueue_keys
+WHERE sqlqueue_keys.key > :after::VARCHAR AND sqlqueue_keys.key <= :last::VARCHAR
+    AND substr(sqlqueue_keys.key, :substr_1::INTEGER, length(:prefix::VARCHAR)) = :prefix::VARCHAR
+    AND length(sqlqueue_keys.key) = length(:prefix::VARCHAR) + :length_1::INTEGER
+ORDER BY sqlqueue_keys.key
+LIMIT :count::INTEGER;
+
+-- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
+
+-- as in «Order key»: INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name::VARCHAR, ...
+
+-- as in «Limit»: DELETE FROM sqlqueue_keys WHERE sqlqueue_keys.key = ANY (CAST((SELECT ...
+
+-- as in «Limit»: INSERT INTO sqlqueue_keys (key, job_id, owner, expires_at) SELECT listed.key, ...
+
+COMMIT;
+
+
+-- Limit: a completion within the series -------------------------------------------------------------------------------
+
+DELETE
+FROM sqlqueue_jobs
+WHERE id = (
+    SELECT id
+    FROM sqlqueue_jobs
+    WHERE id = :id AND reserved_token = :token AND reserved_until IS NOT NULL
+        AND (
+            SELECT 1
+            FROM sqlqueue_keys AS waiter
+            WHERE waiter.key > :prefix AND waiter.key < :own AND substr(waiter.key, 1, length(:prefix)) = :prefix
+            ORDER BY waiter.key
+            LIMIT 1
+        ) IS NULL
+        AND (
+            SELECT 1
+            FROM sqlqueue_jobs AS keyed
+            WHERE keyed.fair_key > :low AND keyed.fair_key < :high
+            ORDER BY keyed.fair_key
+            LIMIT 1
+        ) IS NULL
+    FOR UPDATE SKIP LOCKED
+);
+
+COMMIT;
+
+
+-- Limit: the last completion ends the series --------------------------------------------------------------------------
+
+-- as in «Complete»: WITH ours AS MATERIALIZED (SELECT id, ctid AS place FROM sqlqueue_jobs WHERE id = ...
+
+-- as in «Order key»: DELETE FROM sqlqueue_controls WHERE sqlqueue_controls.name = ANY (CAST((SELECT ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.key, sqlqueue_keys.count AS size, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.key, sqlqueue_keys.job_id, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.key, sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by FROM ...
+
+-- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys.key, sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by FROM ...
+
+-- as in «Order key»: WITH due AS MATERIALIZED (SELECT id, ctid AS place, attempts, due_at, reserved_until, ...
+
+-- as in «Order key»: INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name::VARCHAR, ...
+
+-- as in «Limit»: DELETE FROM sqlqueue_keys WHERE sqlqueue_keys.key = ANY (CAST((SELECT ...
 
 -- as in «Limit»: INSERT INTO sqlqueue_keys (key, job_id, owner, expires_at) SELECT listed.key, ...
 

@@ -338,7 +338,15 @@ BEGIN IMMEDIATE;
 
 -- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
 
-INSERT INTO sqlqueue_turns ("key", job_id, has_waiting) VALUES (:key, :job_id, :has_waiting) ON CONFLICT DO NOTHING;
+INSERT INTO sqlqueue_turns ("key", job_id, has_waiting)
+SELECT listed."key", listed.job_id, listed.has_waiting
+FROM (
+    SELECT json_extract(value, '$[0]') AS "key", json_extract(value, '$[1]') AS job_id,
+        json_extract(value, '$[2]') AS has_waiting
+    FROM json_each(:rows)
+) AS listed
+WHERE 1 = 1
+ON CONFLICT DO NOTHING;
 
 SELECT sqlqueue_turns."key", sqlqueue_turns.job_id, sqlqueue_turns.has_waiting
 FROM sqlqueue_turns
@@ -377,7 +385,13 @@ SET attempts=CASE WHEN (sqlqueue_jobs.reserved_until IS NULL) THEN sqlqueue_jobs
 WHERE sqlqueue_jobs.id IN (...);
 
 INSERT INTO sqlqueue_turns ("key", job_id, has_waiting)
-VALUES (:key, :job_id, :has_waiting)
+SELECT listed."key", listed.job_id, listed.has_waiting
+FROM (
+    SELECT json_extract(value, '$[0]') AS "key", json_extract(value, '$[1]') AS job_id,
+        json_extract(value, '$[2]') AS has_waiting
+    FROM json_each(:rows)
+) AS listed
+WHERE 1 = 1
 ON CONFLICT ("key") DO UPDATE
 SET job_id = excluded.job_id, has_waiting = excluded.has_waiting;
 
@@ -445,7 +459,7 @@ SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts E
     reserved_by = :worker, reserved_token = :token
 WHERE id IN (...) AND (available_at <= strftime('%Y-%m-%d %H:%M:%f', 'now') || '000' OR available_at > '9500-01-01');
 
--- as in «Order key»: INSERT INTO sqlqueue_turns ("key", job_id, has_waiting) VALUES (:key, :job_id, ...
+-- as in «Order key»: INSERT INTO sqlqueue_turns ("key", job_id, has_waiting) SELECT listed."key", ...
 
 COMMIT;
 
@@ -464,7 +478,15 @@ BEGIN IMMEDIATE;
 
 -- as in «Claim»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
 
-INSERT INTO sqlqueue_keys ("key", count, expires_at) VALUES (:key, :count, :expires_at) ON CONFLICT DO NOTHING;
+INSERT INTO sqlqueue_keys ("key", count, expires_at)
+SELECT listed."key", listed.count, listed.expires_at
+FROM (
+    SELECT json_extract(value, '$[0]') AS "key", json_extract(value, '$[1]') AS count,
+        json_extract(value, '$[2]') AS expires_at
+    FROM json_each(:rows)
+) AS listed
+WHERE 1 = 1
+ON CONFLICT DO NOTHING;
 
 SELECT sqlqueue_keys."key", sqlqueue_keys.count AS size, sqlqueue_keys.owner, sqlqueue_keys.job_id,
     (strftime('%Y-%m-%d %H:%M:%f', 'now') || '000') AS now
@@ -486,14 +508,26 @@ ORDER BY sqlqueue_keys."key";
 
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts=CASE WHEN (sqlqueue_jobs.reserved_until IS NULL) ...
 
-INSERT INTO sqlqueue_keys ("key", job_id, owner, count)
-VALUES (:key, :job_id, :owner, :count)
+INSERT INTO sqlqueue_keys ("key", owner, count, job_id)
+SELECT listed."key", listed.owner, listed.count, listed.job_id
+FROM (
+    SELECT json_extract(value, '$[0]') AS "key", json_extract(value, '$[1]') AS owner,
+        json_extract(value, '$[2]') AS count, json_extract(value, '$[3]') AS job_id
+    FROM json_each(:rows)
+) AS listed
+WHERE 1 = 1
 ON CONFLICT ("key") DO UPDATE
 SET job_id = excluded.job_id, owner = excluded.owner, count = excluded.count;
 
 INSERT INTO sqlqueue_keys ("key", job_id, owner, expires_at) VALUES (:key, :job_id, :owner, :expires_at);
 
-INSERT INTO sqlqueue_keys ("key", job_id) VALUES (:key, :job_id) ON CONFLICT DO NOTHING;
+INSERT INTO sqlqueue_keys ("key", job_id)
+SELECT listed."key", listed.job_id
+FROM (
+    SELECT json_extract(value, '$[0]') AS "key", json_extract(value, '$[1]') AS job_id FROM json_each(:rows)
+) AS listed
+WHERE 1 = 1
+ON CONFLICT DO NOTHING;
 
 COMMIT;
 
@@ -527,6 +561,192 @@ LIMIT :count OFFSET :param_1;
 -- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+DELETE FROM sqlqueue_keys WHERE sqlqueue_keys."key" IN (...);
+
+INSERT INTO sqlqueue_keys ("key", job_id, owner, expires_at) VALUES (:key, :job_id, :owner, :expires_at);
+
+COMMIT;
+
+
+-- Order key: a completion begins a series -----------------------------------------------------------------------------
+
+BEGIN IMMEDIATE;
+
+-- as in «Complete»: SELECT count(sqlqueue_jobs.id) AS count_1 FROM sqlqueue_jobs WHERE ...
+
+DELETE FROM sqlqueue_jobs WHERE sqlqueue_jobs.id IN (...);
+
+-- as in «Order key»: SELECT sqlqueue_turns."key", sqlqueue_turns.job_id, sqlqueue_turns.has_waiting, CASE ...
+
+-- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
+
+-- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, sqlqueue_jobs.queue, sqlqueue_jobs.priority,
+    length(sqlqueue_jobs.payload) AS size, sqlqueue_jobs.headers, sqlqueue_jobs.batch_id
+FROM sqlqueue_jobs
+WHERE (
+    sqlqueue_jobs.due_at <= (strftime('%Y-%m-%d %H:%M:%f', 'now') || '000')
+    OR sqlqueue_jobs.available_at > :available_at_1 OR sqlqueue_jobs.reserved_until IS NOT NULL
+)
+    AND sqlqueue_jobs.ordered_by = :key
+ORDER BY sqlqueue_jobs.id
+LIMIT :count OFFSET :param_1;
+
+-- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
+
+-- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+INSERT INTO sqlqueue_controls (name, value, created_at)
+VALUES (:name, :value, (strftime('%Y-%m-%d %H:%M:%f', 'now') || '000'))
+ON CONFLICT DO NOTHING;
+
+-- as in «Order key»: INSERT INTO sqlqueue_turns ("key", job_id, has_waiting) SELECT listed."key", ...
+
+COMMIT;
+
+
+-- Order key: a completion within the series ---------------------------------------------------------------------------
+
+DELETE
+FROM sqlqueue_jobs
+WHERE id = (SELECT id FROM sqlqueue_jobs WHERE id = :id AND reserved_token = :token AND reserved_until IS NOT NULL);
+
+COMMIT;
+
+
+-- Order key: the last completion ends the series ----------------------------------------------------------------------
+
+BEGIN IMMEDIATE;
+
+-- as in «Complete»: SELECT count(sqlqueue_jobs.id) AS count_1 FROM sqlqueue_jobs WHERE ...
+
+DELETE FROM sqlqueue_jobs WHERE sqlqueue_jobs.id IN (...);
+
+DELETE FROM sqlqueue_controls WHERE sqlqueue_controls.name IN (...);
+
+-- as in «Order key»: SELECT sqlqueue_turns."key", sqlqueue_turns.job_id, sqlqueue_turns.has_waiting, CASE ...
+
+-- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
+
+-- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+-- as in «Order key»: SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, ...
+
+-- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
+
+-- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+-- as in «Order key»: INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name, :value, ...
+
+-- as in «Order key»: INSERT INTO sqlqueue_turns ("key", job_id, has_waiting) SELECT listed."key", ...
+
+COMMIT;
+
+
+-- Limit: a completion begins a series ---------------------------------------------------------------------------------
+
+BEGIN IMMEDIATE;
+
+-- as in «Complete»: SELECT count(sqlqueue_jobs.id) AS count_1 FROM sqlqueue_jobs WHERE ...
+
+DELETE FROM sqlqueue_jobs WHERE sqlqueue_jobs.id IN (...);
+
+-- as in «Limit»: SELECT sqlqueue_keys."key", sqlqueue_keys.count AS size, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys."key", sqlqueue_keys.job_id, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys."key", sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by ...
+
+-- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
+
+-- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+SELECT sqlqueue_keys."key", sqlqueue_keys.job_id,
+    (
+        SELECT sqlqueue_jobs.reserved_by
+        FROM sqlqueue_jobs
+        WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id AND sqlqueue_jobs.available_at > :available_at_1
+    ) AS waits_for,
+    (SELECT sqlqueue_jobs.priority FROM sqlqueue_jobs WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id) AS priority,
+    sqlqueue_keys.job_id AS id,
+    (SELECT sqlqueue_jobs.name FROM sqlqueue_jobs WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id) AS name,
+    (SELECT sqlqueue_jobs.queue FROM sqlqueue_jobs WHERE sqlqueue_jobs.id = sqlqueue_keys.job_id) AS queue
+FROM sqlqueue_keys
+WHERE sqlqueue_keys."key" > :after AND sqlqueue_keys."key" <= :last
+    AND substr(sqlqueue_keys."key", :substr_1, length(:prefix)) = :prefix
+    AND length(sqlqueue_keys."key") = length(:prefix) + :length_1
+ORDER BY sqlqueue_keys."key"
+LIMIT :count OFFSET :param_1;
+
+-- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
+
+-- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+-- as in «Order key»: INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name, :value, ...
+
+DELETE FROM sqlqueue_keys WHERE sqlqueue_keys."key" IN (...);
+
+INSERT INTO sqlqueue_keys ("key", job_id, owner, expires_at) VALUES (:key, :job_id, :owner, :expires_at);
+
+COMMIT;
+
+
+-- Limit: a completion within the series -------------------------------------------------------------------------------
+
+DELETE
+FROM sqlqueue_jobs
+WHERE id = (
+    SELECT id
+    FROM sqlqueue_jobs
+    WHERE id = :id AND reserved_token = :token AND reserved_until IS NOT NULL
+        AND (
+            SELECT 1
+            FROM sqlqueue_keys AS waiter
+            WHERE waiter.key > :prefix AND waiter.key < :own AND substr(waiter.key, 1, length(:prefix)) = :prefix
+            ORDER BY waiter.key
+            LIMIT 1
+        ) IS NULL
+        AND (
+            SELECT 1
+            FROM sqlqueue_jobs AS keyed
+            WHERE keyed.fair_key > :low AND keyed.fair_key < :high
+            ORDER BY keyed.fair_key
+            LIMIT 1
+        ) IS NULL
+);
+
+COMMIT;
+
+
+-- Limit: the last completion ends the series --------------------------------------------------------------------------
+
+BEGIN IMMEDIATE;
+
+-- as in «Complete»: SELECT count(sqlqueue_jobs.id) AS count_1 FROM sqlqueue_jobs WHERE ...
+
+DELETE FROM sqlqueue_jobs WHERE sqlqueue_jobs.id IN (...);
+
+DELETE FROM sqlqueue_controls WHERE sqlqueue_controls.name IN (...);
+
+-- as in «Limit»: SELECT sqlqueue_keys."key", sqlqueue_keys.count AS size, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys."key", sqlqueue_keys.job_id, sqlqueue_keys.owner, ...
+
+-- as in «Limit»: SELECT sqlqueue_keys."key", sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by ...
+
+-- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
+
+-- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+-- as in «Limit»: SELECT sqlqueue_keys."key", sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by ...
+
+-- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
+
+-- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
+
+-- as in «Order key»: INSERT INTO sqlqueue_controls (name, value, created_at) VALUES (:name, :value, ...
 
 DELETE FROM sqlqueue_keys WHERE sqlqueue_keys."key" IN (...);
 

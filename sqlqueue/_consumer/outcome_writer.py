@@ -78,14 +78,15 @@ class OutcomeWriter:
             results.add(found)
         return results
 
+    def has_shortcut(self, member: Delivery) -> bool:
+        return member.batch is None and not needs_row(self._registry, member)
+
     def complete_member(self, member: Delivery) -> bool:
         """
         A shortcut of `settle` for a done job whose series continues: one statement, which commits by itself. Returns False if `settle` has
         to find out what to do.
         """
         lease, tables = (member.id, member.token), self._database.tables
-        if member.batch is not None or needs_row(self._registry, member):
-            return False
         note = partial(self._maybe_applied.setdefault, lease)
         if is_done := self._database.write(lambda connection: complete_member(connection, tables, member), maybe_applied=note, alone=True):
             self._maybe_applied.pop(lease, None)
@@ -96,7 +97,7 @@ class OutcomeWriter:
         Whether another job may have a better right to the slot of a series.
         """
         ask = partial(has_rivals, tables=self._database.tables, member=member)
-        return bool(member.limits) and self._database.write(ask, maybe_applied=lambda: None, alone=True)
+        return self._database.write(ask, reads=True, alone=True)
 
     def _settle(self, group: Sequence[Settlement], worker: str, *, is_last_try: bool, handover: ClaimRequest | None) -> Results:
         maybe_applied = self._maybe_applied

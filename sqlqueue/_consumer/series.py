@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import takewhile
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -38,12 +39,7 @@ def lease_followers(
         take: leases and screens jobs that may wait in memory.
     """
     connection, tables = transition.connection, transition.tables
-    if (count := request.series_length([lead.name] * (1 + MAX_FOLLOWERS)) - 1) < 1:
-        return []
-    rows = list(
-        takewhile(lambda row: (row.queue, row.priority) == (lead.queue, lead.priority), transition.admission.followers(lead, count))
-    )
-    if not (ids := [row.id for row in rows][: request.series_length([lead.name, *(row.name for row in rows)]) - 1]):
+    if not (ids := _next_in_line(transition, request, lead)):
         return []
     leased = {job.id: job for job in take(Lane(lead.queue, lead.priority), ids)}
     if request.find_limits is not None:
@@ -63,6 +59,23 @@ def lease_followers(
         for member in (lead, *followers):
             member.lead = lead.id
     return followers
+
+
+def _next_in_line(transition: Transition, request: ClaimRequest, lead: Delivery) -> list[int]:
+    """
+    The ids of the jobs behind this one, as far as they are quick and in its lane.
+    """
+
+    def fits(job: Delivery | sa.Row[Any]) -> bool:
+        # A transactional job can keep its slot beyond its lease, by the lock on its row. A hold would not last that long.
+        is_unfit = lead.limits and transition.registry.find(job.name).signature.session_type is not None
+        return not is_unfit and (job.queue, job.priority) == (lead.queue, lead.priority)
+
+    if (count := request.series_length([lead.name] * (1 + MAX_FOLLOWERS)) - 1) < 1 or not fits(lead):
+        return []
+    rows = transition.admission.followers(lead, count)
+    quick = rows[: request.series_length([lead.name, *(row.name for row in rows)]) - 1]
+    return [row.id for row in takewhile(fits, quick)]
 
 
 def complete_member(connection: sa.Connection, tables: Tables, member: Delivery) -> bool:

@@ -166,8 +166,8 @@ def _give_up_slots(admission: Admission, staying: Sequence[Settlement]) -> None:
     """
     Free the slots of jobs that stay, and park those that found no slot when they started.
     """
-    for job in staying:
-        admission.settled(job.delivery, stays=True)
+    for job, outcome, _ in staying:  # a member that has not run has no claim to the turn of its series
+        admission.settled(job, stays=job.lead is None or outcome.status is not Status.RETURNED)
     at_once = [job for job in staying if job.outcome.status in (Status.RELEASED, Status.RETURNED) and not job.outcome.delay]
     admission.park_refused([(job.delivery, job.report.blocked_by) for job in at_once if job.report.blocked_by is not None])
 

@@ -17,6 +17,8 @@ from .policy.series import MAX_SERIES, SeriesPolicy
 
 __all__ = ["OpenSeries"]
 
+FINISHED = (Status.DONE, Status.DISCARDED)
+
 
 @dataclass(slots=True)
 class _Series:
@@ -74,7 +76,7 @@ class OpenSeries:
         Whether the next member may run after this one, which has ended. Not if it has taken a slot of another limit at its start.
         """
         series = self._led_by(held)
-        if series is None or not series.waiting or held.outcome is None or held.outcome.status not in (Status.DONE, Status.DISCARDED):
+        if series is None or not series.waiting or held.outcome is None or held.outcome.status not in FINISHED:
             return False
         following = series.waiting[0]
         return following.outcome is None and following.may_start and following.delivery.limits == held.delivery.limits
@@ -97,9 +99,7 @@ class OpenSeries:
         """
         delivery, outcome, series, now = held.delivery, held.outcome, self._led_by(held), self._clock()
         if held.started is not None and outcome is not None:
-            # A transactional job can keep its slot by locking its row after its lease has ended. A hold would not last that long.
-            is_fit = delivery.may_wait and delivery.chunk is None and not (delivery.limits and outcome.committed)
-            if is_fit and is_written and outcome.status in (Status.DONE, Status.DISCARDED):
+            if is_written and outcome.status in FINISHED and delivery.may_wait and delivery.chunk is None:
                 self.policy.observe(delivery.name, now - (delivery.claimed_at if series is None else series.since))
             else:
                 self.policy.observe_setback(delivery.name)

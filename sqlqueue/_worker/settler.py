@@ -96,11 +96,11 @@ class Settler:
         """
         self._ended.wake_at(math.inf)
         self.wakeup.clear()
-        held, start_by = len(self._in_flight) - len(self._again), math.inf
+        following, start_by = 0, math.inf
         if self._series:
-            for follower in self._series.expire(now if self._intake.is_open else math.inf):
-                self._ended.put(follower)
-            held, start_by = held - self._series.waiting, self._series.start_by
+            self._return(self._series.expire(now if self._intake.is_open else math.inf))
+            following, start_by = self._series.waiting, self._series.start_by
+        held = len(self._in_flight) - len(self._again) - following
         match self._policy.decide(now, ended=len(self._ended), held=held, is_closing=self._is_closing):
             case Settle(count):
                 self._settle_next(count)
@@ -160,7 +160,7 @@ class Settler:
         try:
             if keyed and len(group) == 1 and self._complete_member(keyed[0]):
                 results.settled.add(keyed[0].delivery.id)
-            elif settlements := self._settlements(group, is_last_try=is_last_try):
+            elif settlements := self._settlements(group):
                 with self._outages.asking("settle"):
                     results = self._write(settlements, is_last_try=is_last_try)
         except DATABASE_ERRORS as error:
@@ -181,25 +181,28 @@ class Settler:
         return [held for held in group if held.delivery.id in results.blocked]
 
     def _complete_member(self, held: HeldJob) -> bool:
-        if not self._series.may_continue(held) or held.outcome != DONE:
+        """
+        Try the shortcut for a job whose series continues. If something is in its way, the series ends.
+        """
+        writer = self._consumer.writer
+        if not (self._series.may_continue(held) and held.outcome == DONE and writer.has_shortcut(held.delivery)):
             return False
         with self._outages.asking("settle"):
-            return self._consumer.writer.complete_member(held.delivery)
+            is_done = writer.complete_member(held.delivery)
+        if not is_done:
+            self._return(self._series.cut_short(held))
+        return is_done
 
-    def _settlements(self, group: list[HeldJob], *, is_last_try: bool) -> list[Settlement]:
-        """
-        What has to be written. The followers of a series that ends go back first, so that they are in line again when it is handed on.
-        """
+    def _settlements(self, group: list[HeldJob]) -> list[Settlement]:
         settlements = []
         for held in group:
             if (outcome := held.outcome) is None:
                 continue
             settlement = Settlement(held.delivery, outcome, held.report)
-            if held.delivery.lead is not None and not self._ends_series(held):
+            if held.delivery.lead is not None and self._ends_series(held):
+                self._return(self._series.cut_short(held))
+            elif held.delivery.lead is not None:
                 settlement = settlement.within_series()
-            elif held.delivery.lead is not None and (followers := self._series.cut_short(held)):
-                for follower in self._settle(followers, is_last_try=is_last_try):
-                    self._ended.put(follower)
             if not outcome.committed or settlement.delivery.has_followers:
                 settlements.append(settlement)
         return settlements
@@ -207,8 +210,17 @@ class Settler:
     def _ends_series(self, held: HeldJob) -> bool:
         if not self._series.may_continue(held):
             return self._series.is_current(held)
+        if not held.delivery.limits:
+            return False
         with self._outages.asking("settle"):
             return self._consumer.writer.has_rivals(held.delivery)
+
+    def _return(self, followers: list[HeldJob]) -> None:
+        """
+        In a transaction of their own, so that they are in line again when their series ends and its key is handed on.
+        """
+        for held in self._settle(followers) if followers else ():
+            self._ended.put(held)
 
     def _note(self, settlements: list[Settlement], results: Results, *, has_keys: bool) -> None:
         self._batches |= results.batches

@@ -83,6 +83,26 @@ def test_the_checks_notice_when_nobody_takes_turns(simulate, monkeypatch, worklo
             simulate(list(WORKLOADS).index(workload) + round * (len(WORKLOADS) + 1))
 
 
+FAULTS_IN_SERIES = {
+    "no hold": ("sqlqueue._consumer.series.start_hold", lambda *arguments: None, "I3 O1|O1"),
+    "the hold is not ended": ("sqlqueue._consumer.settlements.end_holds", lambda *arguments: None, "I6"),
+    "no commit between two jobs": ("sqlqueue._consumer.outcome_writer.complete_member", lambda *arguments: True, "I3 O1|O1"),
+    "no search for urgent jobs": ("sqlqueue._consumer.series.rivals_of", lambda *arguments: (["SELECT NULL"], {}), "C2"),
+    "the rest does not go back": ("sqlqueue._worker.series.MAX_WAIT", 60, "W7"),
+}
+
+
+@pytest.mark.nightly
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("fault", FAULTS_IN_SERIES)
+def test_the_checks_notice_faults_in_series(simulate, monkeypatch, fault):
+    target, replacement, promise = FAULTS_IN_SERIES[fault]
+    monkeypatch.setattr(target, replacement)
+    with pytest.raises(AssertionError, match=f"^({promise}) "):  # noqa: PT012
+        for round in range(20):
+            simulate(list(WORKLOADS).index("series") + round * (len(WORKLOADS) + 1))
+
+
 @pytest.mark.slow
 @pytest.mark.databases("postgresql", "mysql", "mariadb")
 def test_workers_keep_the_guarantees_on_each_server(simulate, server):

@@ -125,6 +125,21 @@ def limit(queue, engine, section):
     hand_over(queue, section, "Limit", lambda: push(queue, job, 3))
 
 
+def series(queue, engine, section):
+    for title, options in (("Order key", {"ordered_by": "key"}), ("Limit", {"limit": 1})):
+        job = queue.job(name=title.lower().replace(" ", "_"), **options)(nothing)
+        with warm_worker(queue) as worker:
+            push(queue, job, 6)
+            step(worker, "claimer", 2)
+            worker.stalled.add("claimer")
+            worker.run_until(lambda: worker.counts["done"] == 1)
+            for part in ("a completion begins a series", "a completion within the series", "the last completion ends the series"):
+                assert worker.run_slot()
+                with section(f"{title}: {part}"):
+                    step(worker, "settler", 0.002)
+            worker.run_until(lambda: worker.counts["done"] == 6)
+
+
 def hand_over(queue, section, title, push_three):
     with warm_worker(queue) as worker:
         push_three()
@@ -137,4 +152,4 @@ def hand_over(queue, section, title, push_three):
         assert worker.counts["done"] == 1
 
 
-SCENARIOS = (pushes, claims, notification, fair_keys, retry, transactional, order_key, limit)
+SCENARIOS = (pushes, claims, notification, fair_keys, retry, transactional, order_key, limit, series)

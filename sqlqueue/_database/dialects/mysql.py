@@ -42,6 +42,7 @@ __all__ = ["MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_r
 # The server has rolled back the whole transaction: a deadlock, MariaDB's snapshot isolation, a full lock table, Group Replication.
 UNDOING = (1213, 1020, 1206, 3101)
 LOCK_TIMEOUT = 1205
+IN_TRANSACTION = 1  # a flag of the server's status
 HOPS = 50
 ROUNDS_BY_ID = 2
 GUARDED, NOWAIT = "sqlqueue_guarded", "sqlqueue_nowait"
@@ -462,7 +463,7 @@ def _set_autocommit(connection: sa.Connection) -> None:
 
 
 def _unless_autocommit(end_transaction: Callable[[Any], None], connection: Any) -> None:
-    if not connection.get_autocommit():
+    if not connection.get_autocommit() or connection.server_status & IN_TRANSACTION:  # a listener of the application may send BEGIN
         end_transaction(connection)
 
 

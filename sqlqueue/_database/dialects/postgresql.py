@@ -103,7 +103,8 @@ class PostgreSQL(Database):
         event.listen(engine, "begin", _set_up_transaction)
 
     def send_alone(self, connection: sa.Connection) -> None:
-        if not connection.info.get(POOLED):  # there the settings come with each transaction
+        # Behind a pooler the settings come with each transaction. A checkout listener of the application may have begun one.
+        if not (connection.info.get(POOLED) or driver_connection(connection).info.transaction_status):
             connection.execution_options(isolation_level="AUTOCOMMIT")
 
     def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
