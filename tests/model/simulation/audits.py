@@ -26,6 +26,7 @@ def audit(world: World) -> None:
         if worker.is_alive:
             _check_renewals(world, worker)
             _check_stop(world, worker)
+            _check_followers(world, worker)
     if serving := [worker for worker in world.serving() if worker.is_healthy(world.scheduler.now - TWO_SECONDS)]:
         for worker in serving:
             _check_free_slots(world, worker)
@@ -53,6 +54,12 @@ def _check_renewals(world: World, worker: Worker) -> None:
     for run in worker.runs():
         if (lease := run.lease) is run.job.lease and worker.is_healthy(lease.confirmed_at) and not worker.has_handed_back:
             assert now - max(lease.confirmed_at, run.started) < worker.lease / 3 + AT_ONCE, f"W1 more than a third is over of {lease}"
+
+
+def _check_followers(world: World, worker: Worker) -> None:
+    for job in world.history.queued.values():
+        if (lease := job.lease) and lease.follows and lease.worker is worker and not lease.runs and worker.is_healthy(lease.claimed_at):
+            assert world.scheduler.now - lease.claimed_at < TWO_SECONDS, f"W7 {job} still waits in a series: {lease}"
 
 
 def _check_stop(world: World, worker: Worker) -> None:
