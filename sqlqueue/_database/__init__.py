@@ -11,7 +11,7 @@ from .connections.engines import consumer_engine, producer_engine
 from .dialects.base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, in_groups, schema_of, table_name
 from .dialects.claim_filter import ClaimFilter
 from .dialects.failover import failover_during, follow_failovers
-from .dialects.mysql import by_fair_index, by_ordered_index, by_primary_key, by_ready_index, joined_by_id
+from .dialects.mysql import by_fair_index, by_ordered_index, by_primary_key, by_ready_index
 from .dialects.notifications import channel_of, queue_list, wake_row_of, wake_sleepers
 from .dialects.postgresql import insert_with_key
 from .dialects.sqlite import READS
@@ -49,7 +49,6 @@ __all__ = [
     "insert_with_key",
     "is_failover",
     "is_temporary",
-    "joined_by_id",
     "json_rows",
     "kind_of",
     "lock_or_insert",

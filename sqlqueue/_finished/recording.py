@@ -6,14 +6,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache
 from typing import Any
 
 import sqlalchemy as sa
 
 from .._arguments.json_codecs import JSON
 from .._arguments.serialization import HIDDEN, from_json, to_json, without_reserved, write_value
-from .._database import Database, after, database_of, joined_by_id, json_rows, microseconds
-from .._database.dialects.postgresql import AT_PLACE
+from .._database import Database, after, database_of, microseconds
 from .._database.schema import Tables, built_once
 from .._database.versions import HOW_TO_MIGRATE, has_v2, missing_job_columns
 from .._jobs.endings import Ending
@@ -79,7 +79,7 @@ def _redacted_payloads(connection: sa.Connection, tables: Tables, registry: Regi
     """
     The payloads of jobs of one name, if they may hold sensitive values. Any argument that this code does not know may be one.
     """
-    may_show = registry.may_show(group[0].name)
+    may_show = cache(registry.may_show(group[0].name))  # the jobs of a group repeat the same few names
     ids = [job.id for job in group if job.delivery is None or not all(map(may_show, job.delivery.payload))]
     jobs, payloads = tables.jobs.c, {}
     for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))) if ids else ():
@@ -117,7 +117,8 @@ def _warn_once(tables: Tables) -> None:
 def _recording(tables: Tables, database: Database, plan_comment: str, at_place: bool, missing: tuple[str, ...]) -> sa.Insert:
     jobs, finished = tables.jobs.c, tables.finished.c
     texts = dict.fromkeys(("payload", "result", "result_error", "progress"), finished.payload.type)
-    listed = json_rows({"id": sa.BigInteger(), "started": sa.BigInteger(), "ended": sa.BigInteger(), "attempts": sa.Integer(), **texts})
+    types = {"id": sa.BigInteger(), "started": sa.BigInteger(), "ended": sa.BigInteger(), "attempts": sa.Integer(), **texts}
+    joined, listed = database.joined_by_id(tables.jobs, types, at_place=at_place)
     has_run = listed.c.started.is_not(None)
     values: dict[str, sa.ColumnElement[Any]] = {col.name: col for col in jobs if col.name in finished and col.name not in missing}
     values |= {name: sa.func.coalesce(listed.c[name], jobs[name]) for name in ("attempts", "payload", "progress")}
@@ -130,7 +131,6 @@ def _recording(tables: Tables, database: Database, plan_comment: str, at_place: 
         "finished_at": after(listed.c.ended),
         "expires_at": after(sa.bindparam("keep")),
     }
-    source = sa.select(*(value.label(name) for name, value in values.items())).prefix_with(plan_comment)
-    source = source.where(sa.text(AT_PLACE) if at_place else database.joined_among(jobs.id))
+    source = joined.add_columns(*(value.label(name) for name, value in values.items())).prefix_with(plan_comment)
     # Ids start over when the jobs table is truncated. The record of the earlier job must not keep this one from ending.
-    return database.replace_from(tables.finished, joined_by_id(source, listed, tables.jobs))
+    return database.replace_from(tables.finished, source)

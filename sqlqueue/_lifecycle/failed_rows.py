@@ -12,7 +12,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, joined_by_id, json_rows, now, rows_as_json
+from .._database import Database, database_of, now, rows_as_json
 from .._database.schema import Tables, built_once
 from .._database.versions import missing_job_columns
 from .._finished.attempts import append_errors
@@ -75,14 +75,14 @@ def copy_from_failed(connection: sa.Connection, tables: Tables, changes: Sequenc
 
     def copy(statement: sa.Insert, rows: Sequence[Mapping[str, Any]]) -> sa.CursorResult[Any]:
         listed = rows_as_json(connection.dialect, tables.jobs, {name: [row[name] for row in rows] for name in names})
-        return connection.execute(statement, {"rows": listed, "due": due})
+        return connection.execute(statement, {"rows": listed, "ids": [row["id"] for row in rows], "due": due})
 
-    among = database_of(connection.dialect).among(jobs.id)
-    taken = set(connection.scalars(sa.select(jobs.id).where(among), {"ids": [row["id"] for row in changes]}))
-    copy(_from_failed(tables, names, missing), [row for row in changes if row["id"] not in taken])
+    database = database_of(connection.dialect)
+    taken = set(connection.scalars(sa.select(jobs.id).where(database.among(jobs.id)), {"ids": [row["id"] for row in changes]}))
+    copy(_from_failed(tables, database, names, missing), [row for row in changes if row["id"] not in taken])
     renumbered = {}
     for row in (row for row in changes if row["id"] in taken):
-        insert, returns = _from_failed(tables, names, ("id", *missing)), connection.dialect.insert_returning
+        insert, returns = _from_failed(tables, database, names, ("id", *missing)), connection.dialect.insert_returning
         renumbered[row["id"]] = copy(insert.returning(jobs.id), [row]).scalar_one() if returns else copy(insert, [row]).lastrowid
     return renumbered
 
@@ -109,12 +109,12 @@ def _to_failed(tables: Tables, without: tuple[str, ...]) -> sa.Insert:
 
 
 @built_once
-def _from_failed(tables: Tables, changed: tuple[str, ...], without: tuple[str, ...]) -> sa.Insert:
+def _from_failed(tables: Tables, database: Database, changed: tuple[str, ...], without: tuple[str, ...]) -> sa.Insert:
     jobs, due = tables.jobs.c, sa.bindparam("due", type_=tables.jobs.c.due_at.type)
-    listed = json_rows({name: jobs[name].type for name in changed})
+    joined, listed = database.joined_by_id(tables.failed, {name: jobs[name].type for name in changed})
     values: dict[str, sa.ColumnElement[Any]] = {column.name: column for column in (*tables.failed.c, *listed.c) if column.name in jobs}
     # The time of the push stays, unless it has to tell the next retry how far away the deadline was.
     created_at = sa.case((tables.failed.c.deadline.is_(None), tables.failed.c.created_at), else_=due)
     values |= {"attempts": sa.literal(0), "due_at": due, "available_at": due, "created_at": created_at}
     values = {name: value.label(name) for name, value in values.items() if name not in without}
-    return sa.insert(tables.jobs).from_select(list(values), joined_by_id(sa.select(*values.values()), listed, tables.failed))
+    return sa.insert(tables.jobs).from_select(list(values), joined.add_columns(*values.values()))

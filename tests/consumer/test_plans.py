@@ -26,6 +26,7 @@ from sqlqueue import Delivery, Queue, Reason
 from sqlqueue.install import migrate
 from sqlqueue.migrations.v3 import LANES
 from tests.compatibility.backlog import HISTORIES, costly_statements
+from tests.support import large_tables
 from tests.support.internals import (
     DONE,
     UNTIL_STARTED,
@@ -119,8 +120,8 @@ def fill(queue: Queue, observer: Engine) -> None:
             connection.execute(sa.insert(tables_of(queue).keys).from_select(["key", "expires_at"], source.select_from(numbers)))
 
 
-def analyze(crowd: Crowd) -> None:
-    statement = "ANALYZE TABLE sqlqueue_jobs" if crowd.server.name in ("mysql", "mariadb") else "ANALYZE"
+def analyze(crowd: Crowd, table: str = "sqlqueue_jobs") -> None:
+    statement = f"ANALYZE TABLE {table}" if crowd.server.name in ("mysql", "mariadb") else "ANALYZE"
     with crowd.observer.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
         connection.exec_driver_sql(statement)
 
@@ -134,6 +135,8 @@ class Reading:
     rows: int = 0
     sorted_rows: int = 0
     scans: list[str] = field(default_factory=list)
+    compared_rows: int = 0
+    """What PostgreSQL's joins reject, and what its functions return."""
 
 
 @contextmanager
@@ -187,6 +190,8 @@ def explain_analyze(driver: Any, statement: str, parameters: Any) -> Reading:
             reading.rows += int(rows)
             if node["Node Type"] == "Seq Scan" and node["Relation Name"] == "sqlqueue_jobs":
                 reading.scans.append(node["Relation Name"])
+        listed = node["Actual Rows"] if node["Node Type"] == "Function Scan" else 0
+        reading.compared_rows += int((listed + node.get("Rows Removed by Join Filter", 0)) * node["Actual Loops"])
         if node["Node Type"] == "Sort":
             reading.sorted_rows += int(rows)
         for child in node.get("Plans", ()):
@@ -285,6 +290,40 @@ def test_a_retry_reads_a_few_rows(crowd: Crowd) -> None:
         assert crowd.queue.failed.retry(id=[delivery.id for delivery in deliveries[:2]]) == 2
     # SQLAlchemy measures the INSERT like the rest, and explaining one is no reading.
     assert_bounded("a retry", readings)
+
+
+@pytest.mark.parametrize("analyzed_rows", [None, 0, 2])
+@pytest.mark.parametrize("source", ["jobs", "failed"])
+def test_copying_many_rows_looks_at_each_a_few_times(
+    fresh_database: Database, server: Server, source: str, analyzed_rows: int | None
+) -> None:
+    """Keeping jobs and retrying failed ones both join a table to a list, whatever the last ANALYZE saw."""
+    count, observer = 150, create_engine(fresh_database.url, poolclass=NullPool)
+    with Queue(fresh_database.url) as queue:
+        queue.metadata.create_all(observer)
+        crowd, tables = Crowd(queue, observer, server), tables_of(queue)
+        kept = queue.chunked(name="kept", size=count, keep=60)(lambda numbers: None)
+        if analyzed_rows is not None:
+            if analyzed_rows:
+                large_tables.fill(observer, queue, source, analyzed_rows, first=10**6, queue="other")
+            analyze(crowd, getattr(tables, source).name)
+        large_tables.fill(observer, queue, source, 3000, first=10**7, queue="other")
+        with queue.begin() as session:
+            queue.push_many(session, map(kept.bind, range(count)))
+        failed = queue.claim("default", limit=count) if source == "failed" else []
+        for delivery in failed:
+            queue.fail(delivery, "no")
+        with metering(crowd) as readings:
+            if source == "failed":
+                assert queue.failed.retry(id=[delivery.id for delivery in failed]) == count
+            else:
+                work_off(queue, queues=["default"])
+                assert len(queue.finished.list(limit=1000)) == count
+    target = tables.jobs if source == "failed" else tables.finished
+    copies = [reading for reading in readings if f"INTO {target.name} " in reading.statement]
+    assert copies
+    assert [scan for reading in copies for scan in reading.scans] == []
+    assert sum(reading.rows + reading.compared_rows for reading in copies) <= 4 * count
 
 
 @pytest.mark.databases("postgresql")

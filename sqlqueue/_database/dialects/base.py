@@ -392,11 +392,16 @@ class Database(ABC):
         # Numbers are written into the statement: a parameter each takes longer than all that the server does with it.
         return column.in_(sa.bindparam("ids", expanding=True, literal_execute=isinstance(column.type, sa.BigInteger)))
 
-    def joined_among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
+    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, at_place: bool = False) -> tuple[Query, sa.FromClause]:
         """
-        Repeats a join's condition as `among`, where the planner might otherwise read the whole table for the join.
+        A query without columns that joins the table to `json_rows(types)`, and those rows. Their first column is the id, and the parameter
+        `ids` repeats it.
+
+        Args:
+            at_place: find the only row by the parameter `place`. See `remembers_reads`.
         """
-        return sa.true()
+        listed = json_rows(types)
+        return sa.select().select_from(listed, table).where(table.c.id == listed.c.id), listed
 
     def index_hint(self, index: str) -> str:
         """

@@ -37,7 +37,7 @@ from .failover import follow_failovers
 from .pymysql_arguments import for_pymysql, query_for_pymysql
 from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
 
-__all__ = ["MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_ready_index", "joined_by_id"]
+__all__ = ["MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_ready_index"]
 
 # The server has rolled back the whole transaction: a deadlock, MariaDB's snapshot isolation, a full lock table, Group Replication.
 UNDOING = (1213, 1020, 1206, 3101)
@@ -134,6 +134,10 @@ class MySQL(Database):
 
     def index_hint(self, index: str) -> str:
         return f" FORCE INDEX (`{index}`)"
+
+    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, at_place: bool = False) -> tuple[Query, sa.FromClause]:
+        query, listed = super().joined_by_id(table, types)
+        return by_primary_key(query.prefix_with("STRAIGHT_JOIN"), table), listed  # InnoDB would lock any other row that it reads
 
     def lock_by_key(self, query: Query, table: sa.Table, *, wait: bool = False) -> Query:
         """
@@ -415,15 +419,6 @@ def by_ordered_index(query: Query, tables: Tables) -> Query:
 
 def by_fair_index(query: Query, tables: Tables) -> Query:
     return _hinted(query, tables.jobs, f"FORCE INDEX (`{tables.fair_index}`)")
-
-
-def joined_by_id(query: Query, listed: sa.FromClause, table: sa.Table) -> Query:
-    """
-    Join a table to a list of its ids, so that InnoDB reads and locks no other rows.
-    """
-    for name in INNODB:
-        query = query.prefix_with("STRAIGHT_JOIN", dialect=name)
-    return by_primary_key(query.select_from(listed, table).where(table.c.id == listed.c.id), table)
 
 
 def _hinted(query: Query, table: sa.Table, hint: str) -> Query:

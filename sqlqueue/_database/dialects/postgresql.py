@@ -27,7 +27,7 @@ from sqlalchemy.sql.functions import FunctionElement
 from ...migrations._create_all import POSTGRESQL_STORAGE
 from ...migrations.v3 import LANES
 from ..expressions import JsonRows, after, before, now, now_read, render_as
-from ..schema import EARLIEST, LATEST, Readable, Tables
+from ..schema import EARLIEST, LATEST, Query, Readable, Tables
 from ..sockets import SILENCE, enable_keepalive
 from ..versions import has_v3, serves_older_releases
 from .base import (
@@ -185,8 +185,21 @@ class PostgreSQL(Database):
         ids = sa.bindparam("ids", type_=_IdArray()) if isinstance(column.type, sa.BigInteger) else sa.bindparam("ids", type_=kind)
         return column == sa.any_(sa.cast(sa.select(sa.cast(ids, kind)).scalar_subquery(), kind))  # see AMONG_IDS
 
-    def joined_among(self, column: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
-        return self.among(column)
+    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, at_place: bool = False) -> tuple[Query, sa.FromClause]:
+        """
+        The table is read once, and each row looks up its id in a JSON object. With a real join the planner may read the table or the list
+        once for each row of the other.
+        """
+        by_id = sa.text("(SELECT jsonb_object_agg(value ->> 0, value) FROM jsonb_array_elements(CAST(:rows AS jsonb)))")
+        lookup = sa.func.jsonb_extract_path(by_id.bindparams(sa.bindparam("rows", type_=sa.Text())), sa.cast(table.c.id, sa.Text()))
+        # The OFFSET keeps PostgreSQL from repeating the lookup for each column.
+        entry = sa.select(lookup.label("value")).correlate(table).offset(sa.literal_column("0")).lateral("entry")
+        cells = (
+            sa.cast(sa.literal_column(f"entry.value ->> {index}"), kind).label(name) for index, (name, kind) in enumerate(types.items())
+        )
+        listed = sa.select(*cells).select_from(entry).lateral("listed")
+        found = sa.text(AT_PLACE) if at_place else self.among(table.c.id)
+        return sa.select().select_from(table, listed).where(found, table.c.id == listed.c.id), listed
 
     @contextmanager
     def reporting(self, connection: sa.Connection, milliseconds: int | None) -> Iterator[None]:
