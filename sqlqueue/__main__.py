@@ -45,6 +45,8 @@ def _load() -> Callable[..., object]:
     gc.disable()
     from .cli import main as program
 
+    for name in sys.argv[1:2]:
+        program.commands.get(name)  # imports the command
     if not _is_worker():  # a worker freezes later, with the application, unless something is frozen already
         gc.freeze()
     if was_enabled:

@@ -2,8 +2,15 @@
 The program `sqlqueue`: every command parses its options, calls the library and prints.
 """
 
-# They add their commands to `main`.
-from . import batches, controls, copy, doctor, failed, jobs, migrate, reencrypt, schedules, status, web, work
-from .app import main
+from importlib import import_module
+from types import ModuleType
+
+from .program import main
 
 __all__ = ["batches", "controls", "copy", "doctor", "failed", "jobs", "main", "migrate", "reencrypt", "schedules", "status", "web", "work"]
+
+
+def __getattr__(name: str) -> ModuleType:
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return import_module(f".{name}", __name__)

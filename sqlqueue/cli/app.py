@@ -8,7 +8,6 @@ import importlib
 import logging
 import os
 import re
-import sys
 import tomllib
 import traceback
 from collections.abc import Callable, Iterable, Iterator
@@ -21,12 +20,12 @@ import click
 
 from .._database import missing_file
 from .._queue import Queue, narrowed, parts_of
-from .._version import __version__
 from .._worker.import_path import add_current_directory
 from ..errors import OptionError, SqlQueueError
-from .errors import PASSWORD, Failure, NotHere, WrongUsage, in_one_line
+from .errors import PASSWORD, Failure, NotHere, WrongUsage
 from .logs import print_json
 from .output import printable
+from .program import Program, main
 from .shards import CURRENT_SHARD, HasShards, on_all_shards
 
 __all__ = [
@@ -58,34 +57,6 @@ IMPORTING = (f"{Path(__file__).parent.parent}{os.sep}", f"{Path(importlib.__file
 
 
 # --- errors
-
-
-class Program(click.Group):
-    """
-    The group of all commands. It shows errors of the library and of the database in one line.
-    """
-
-    def invoke(self, ctx: click.Context) -> Any:
-        for stream in (sys.stdout, sys.stderr):
-            if (reconfigure := getattr(stream, "reconfigure", None)) is not None:
-                reconfigure(errors="backslashreplace")  # for terminals that cannot show every character
-        options = ctx.ensure_object(dict)  # the command's context shares it
-        try:
-            with in_one_line():
-                return super().invoke(ctx)
-        except click.ClickException as error:
-            if options.get("as_json"):
-                raise _JSONFailure(error) from error
-            raise
-
-
-class _JSONFailure(click.ClickException):
-    def __init__(self, error: click.ClickException) -> None:
-        super().__init__(error.format_message())
-        self.exit_code = error.exit_code  # type: ignore[misc,unused-ignore]
-
-    def show(self, file: Any = None) -> None:
-        print_json(logging.ERROR, self.message)
 
 
 def tell(level: int, text: str) -> None:
@@ -126,20 +97,7 @@ def user_code(setting: str) -> Iterator[None]:
         raise WrongUsage(f"{setting}: the error above comes from your code") from error
 
 
-# --- the program and its common options
-
-
-@click.group(cls=Program, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110})
-@click.version_option(__version__, message="sqlqueue %(version)s")
-def main() -> None:
-    """
-    A job queue in your SQL database.
-
-    Most commands need to know your application or your database. Give them with --app and --url, with the environment variables
-    SQLQUEUE_APP and SQLQUEUE_URL, or as app and url in [tool.sqlqueue] of pyproject.toml.
-
-    Exit codes: 0 success, 1 failure, 2 wrong usage.
-    """
+# --- common options
 
 
 def with_options(*options: Decorator) -> Decorator:

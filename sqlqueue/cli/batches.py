@@ -11,7 +11,7 @@ import click
 
 from .._admin.batch_queries import BatchInfo
 from .._queue import Queue
-from .app import Failure, main, open_queue, takes_database
+from .app import Failure, open_queue, takes_database
 from .job_options import JOB_ID, LIMIT, takes_json
 from .output import add_to_total, format_time, plural, print_fields, print_json, print_table
 
@@ -20,7 +20,7 @@ __all__ = ["batches"]
 BAR_WIDTH, WATCH_PAUSE = 30, 0.5
 
 
-@main.group()
+@click.group()
 def batches() -> None:
     """
     List, show and cancel batches.

@@ -10,11 +10,11 @@ from collections.abc import Sequence
 import click
 
 from .._consumer.deliveries import check_queues
-from .app import WrongUsage, main, open_queue, takes_database
+from .app import WrongUsage, open_queue, takes_database
 from .output import add_to_total, plural, printable
 
 
-@main.command()
+@click.command()
 @click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
 @click.option("--force", is_flag=True, help="Needed, because the jobs cannot be brought back.")
 @takes_database
@@ -35,7 +35,7 @@ def clear(queues: Sequence[str], force: bool) -> None:
         _suggest(name, with_jobs, "has jobs")
 
 
-@main.command()
+@click.command()
 @click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
 @takes_database
 def pause(queues: Sequence[str]) -> None:
@@ -52,7 +52,7 @@ def pause(queues: Sequence[str]) -> None:
         _suggest(name, with_jobs, "has jobs")
 
 
-@main.command()
+@click.command()
 @click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
 @takes_database
 def resume(queues: Sequence[str]) -> None:
@@ -66,7 +66,7 @@ def resume(queues: Sequence[str]) -> None:
         _suggest(name, paused, "is paused")
 
 
-@main.command()
+@click.command()
 @takes_database
 def restart() -> None:
     """

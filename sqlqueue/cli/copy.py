@@ -9,13 +9,13 @@ import click
 from .._admin.copying import copy_queue
 from .._database import missing_file
 from .._queue import Queue, parts_of
-from .app import Failure, configure, find_queue, main, takes_database
+from .app import Failure, configure, find_queue, takes_database
 from .output import plural
 
 __all__ = ["copy"]
 
 
-@main.command()
+@click.command()
 @click.argument("source", metavar="FROM_URL")
 @click.argument("target", metavar="TO_URL")
 @takes_database

@@ -30,7 +30,7 @@ from .._schedules.stored_rows import scheduled_jobs
 from .._worker.startup import check_engines
 from .._worker.worker import Worker, check_jobs
 from ..errors import SqlQueueError
-from .app import load_jobs, main, open_queue, setting, takes_database
+from .app import load_jobs, open_queue, setting, takes_database
 from .output import add_to_total, plural, printable
 
 __all__ = ["doctor"]
@@ -45,7 +45,7 @@ Finding = tuple[str, str]
 """What is wrong, and what to do."""
 
 
-@main.command()
+@click.command()
 @takes_database
 def doctor() -> None:
     """

@@ -18,7 +18,7 @@ from .._arguments.serialization import from_json, without_reserved
 from .._jobs.failure import Reason
 from ..errors import ArgumentError
 from ._types import QUEUE, TIMESTAMP, choice
-from .app import Decorator, Failure, WrongUsage, main, open_queue, takes_database, with_options
+from .app import Decorator, Failure, WrongUsage, open_queue, takes_database, with_options
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
 from .output import (
     add_to_total,
@@ -36,7 +36,7 @@ from .output import (
 )
 
 
-@main.group()
+@click.group()
 def failed() -> None:
     """
     List, show, retry and delete failed jobs.

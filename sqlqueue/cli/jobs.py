@@ -24,7 +24,7 @@ from .._arguments.serialization import from_json
 from .._queue import Queue, parts_of
 from ..errors import ArgumentError, UnknownJob
 from ._types import DURATION, QUEUE, TIMESTAMP, choice
-from .app import Failure, WrongUsage, load_jobs, main, open_queue, takes_database, user_code
+from .app import Failure, WrongUsage, load_jobs, open_queue, takes_database, user_code
 from .controls import clear, pause, restart, resume
 from .failed import failed
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
@@ -35,7 +35,7 @@ from .status import health, status, workers
 __all__ = ["clear", "failed", "health", "jobs", "pause", "push", "restart", "resume", "status", "workers"]
 
 
-@main.command()
+@click.command()
 @click.argument("name")
 @click.argument("arguments", default="{}", metavar="[JSON]")
 @click.option("--queue", type=QUEUE, metavar="QUEUE", help="Push to this queue instead of the job's own.")
@@ -76,7 +76,7 @@ def _syntax_error(text: str) -> str:
     return ""
 
 
-@main.group()
+@click.group()
 def jobs() -> None:
     """
     Find jobs, see what happened to them, cancel them or run them now.

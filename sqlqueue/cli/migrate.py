@@ -20,13 +20,13 @@ from .._queue import Queue, parts_of
 from ..errors import SqlQueueError
 from ..migrations._citus import render_triggers, unprotected_tables
 from ._types import choice
-from .app import WrongUsage, find_queue, main, open_queue, takes_database
+from .app import WrongUsage, find_queue, open_queue, takes_database
 from .output import printable
 
 __all__ = ["install", "migrate"]
 
 
-@main.command()
+@click.command()
 @click.option("--dir", "directory", type=click.Path(path_type=Path), help="The directory of alembic.ini.  [default: the current one]")
 @click.option("--head", metavar="REVISION", help="The revision to come after, if the project has several heads.")
 @takes_database
@@ -66,7 +66,7 @@ def _defects_if_reachable(queue: Queue) -> list[Defect]:
     return defects
 
 
-@main.command()
+@click.command()
 @click.option("--sql", is_flag=True, help="Print the SQL instead of executing it.")
 @click.option("--dialect", type=choice(OFFLINE_URLS), help="With --sql: the SQL that creates the tables in this database.")
 @takes_database

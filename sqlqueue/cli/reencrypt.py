@@ -8,9 +8,11 @@ from collections.abc import Iterator
 from dataclasses import asdict
 from itertools import islice
 
+import click
+
 from .._admin import reencryption
 from .._queue import parts_of
-from .app import Failure, WrongUsage, load_jobs, main, open_queue, takes_app
+from .app import Failure, WrongUsage, load_jobs, open_queue, takes_app
 from .job_options import takes_json
 from .output import add_to_total, plural, print_json, print_lines
 from .shards import on_all_shards
@@ -20,7 +22,7 @@ __all__ = ["reencrypt"]
 MAX_NAMED = 10
 
 
-@main.command()
+@click.command()
 @takes_json
 @takes_app
 @on_all_shards

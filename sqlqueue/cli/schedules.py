@@ -11,7 +11,7 @@ import click
 
 from .._queue import parts_of
 from .._schedules.values import ScheduleInfo
-from .app import NotHere, WrongUsage, main, open_queue, setting, takes_database
+from .app import NotHere, WrongUsage, open_queue, setting, takes_database
 from .output import add_to_total, format_time, print_json, print_lines, printable, table
 
 __all__ = ["schedules"]
@@ -20,7 +20,7 @@ DEFAULT_LIMIT = 200
 WRITTEN_BY = "a worker writes those of your code when it starts"
 
 
-@main.group()
+@click.group()
 def schedules() -> None:
     """
     List, pause, resume, run and forget schedules.

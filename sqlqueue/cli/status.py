@@ -18,7 +18,7 @@ from .._admin.workers import WorkerInfo
 from .._consumer.consumer import host_name
 from .._queue import Queue, parts_of
 from .._worker.heartbeat import MAX_LISTED
-from .app import Failure, main, open_queue, takes_database
+from .app import Failure, open_queue, takes_database
 from .job_options import takes_json
 from .output import add_to_total, cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
 
@@ -26,7 +26,7 @@ MAX_SHOWN_BATCHES, MAX_SHOWN_JOBS = 10, 20
 WATCH_PAUSE = 2.0
 
 
-@main.command()
+@click.command()
 @click.option("--exact", is_flag=True, hidden=True, expose_value=False, help="Counts are always exact.")
 @click.option("--watch", is_flag=True, help="Refresh it until Ctrl-C, with the running jobs and how many end in a second.")
 @takes_json
@@ -109,7 +109,7 @@ def _watch(queue: Queue, height: int) -> None:
             height, took = len(lines), time.monotonic() - began
 
 
-@main.command()
+@click.command()
 @takes_json
 @takes_database
 def workers(as_json: bool) -> None:
@@ -141,7 +141,7 @@ def _condition(worker: WorkerInfo) -> str:
     return ": dead" if not worker.alive else f": {printable(worker.trouble)}" if worker.trouble else ""
 
 
-@main.command()
+@click.command()
 @takes_database
 def health() -> None:
     """

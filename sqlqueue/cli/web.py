@@ -10,7 +10,7 @@ from contextlib import suppress
 import click
 
 from .._queue import Queue
-from .app import Failure, WrongUsage, load_jobs, main, open_whole_queue, takes_database
+from .app import Failure, WrongUsage, load_jobs, open_whole_queue, takes_database
 
 __all__ = ["demo", "web"]
 
@@ -18,7 +18,7 @@ PORT = click.IntRange(0, 65535)
 LOCAL = ("127.0.0.1", "localhost", "::1")
 
 
-@main.command()
+@click.command()
 @click.option("--host", default="127.0.0.1", show_default=True, help="The address to listen on.")
 @click.option("--port", type=PORT, default=8080, show_default=True, help="The port to listen on. 0 picks a free one.")
 @click.option("--read-only", is_flag=True, help="Allow no changes. Needed if others can reach the address.")
@@ -38,7 +38,7 @@ def web(host: str, port: int, read_only: bool) -> None:
     _serve(queue, host, port, read_only=read_only)
 
 
-@main.command()
+@click.command()
 @click.option("--web", "in_browser", is_flag=True, help="Serve the dashboard over a live example shop, until Ctrl-C.")
 @click.option("--port", type=PORT, default=8080, show_default=True, help="The port of the dashboard. 0 picks a free one.")
 def demo(in_browser: bool, port: int) -> None:

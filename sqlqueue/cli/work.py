@@ -89,7 +89,7 @@ def _set_log_format(context: click.Context, option: click.Parameter, value: str)
             context.find_root().call_on_close(undo.close)
 
 
-@main.command()
+@click.command()
 @click.option(
     "--queue",
     "queues",

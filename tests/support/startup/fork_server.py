@@ -13,7 +13,7 @@ import socket
 import sys
 import types
 
-MODULES = ("sqlqueue.cli", "sqlqueue.install", "psycopg", "pymysql", "pydantic.main", "pydantic.fields")
+MODULES = ("sqlqueue.cli.work", "sqlqueue.install", "psycopg", "pymysql", "pydantic.main", "pydantic.fields")
 
 
 def serve(requests):

@@ -1,0 +1,107 @@
+"""
+The group of all commands. It imports a command when it is needed, so `--help` and `--version` load neither SQLAlchemy nor the library.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections import UserDict
+from importlib import import_module
+from typing import Any
+
+import click
+
+from .._version import __version__
+
+__all__ = ["Program", "main"]
+
+# Each command's module, and the first sentence of its docstring.
+COMMANDS = {
+    "batches": ("batches", "List, show and cancel batches."),
+    "clear": ("controls", "Delete the queued jobs of queues."),
+    "copy": ("copy", "Copy a queue to another database: queued, failed and finished jobs, keys, batches, schedules and statistics."),
+    "demo": ("web", "Show the queue at work, in a temporary database."),
+    "doctor": ("doctor", "Check the setup for problems, and suggest fixes."),
+    "failed": ("failed", "List, show, retry and delete failed jobs."),
+    "health": ("status", "Exit 0 if a worker of this host is alive and can work, for the health check of a container."),
+    "install": ("migrate", "Add the tables to your Alembic project."),
+    "jobs": ("jobs", "Find jobs, see what happened to them, cancel them or run them now."),
+    "migrate": ("migrate", "Create, upgrade or repair the tables without Alembic."),
+    "pause": ("controls", "Pause queues, so that no worker claims their jobs."),
+    "push": ("jobs", "Push one job."),
+    "reencrypt": ("reencrypt", "Rewrite stored Sensitive arguments under the first encryption key, and say which old keys can go."),
+    "restart": ("controls", "Stop all workers gracefully, so that systemd or Docker restarts them."),
+    "resume": ("controls", "Resume paused queues."),
+    "schedules": ("schedules", "List, pause, resume, run and forget schedules."),
+    "status": ("status", "Count the jobs of each queue, and the failed jobs."),
+    "web": ("web", "Show the queue in a browser."),
+    "work": ("work", "Run jobs until stopped."),
+    "workers": ("status", "Show the running workers and their jobs."),
+}
+
+
+class _Placeholder(click.Command):
+    """
+    Stands for a command in the help of the group.
+    """
+
+
+class _LazyCommands(UserDict[str, click.Command]):
+    def __getitem__(self, name: str) -> click.Command:
+        command = super().__getitem__(name)
+        if isinstance(command, _Placeholder):
+            command = getattr(import_module(f".{COMMANDS[name][0]}", __package__), name)
+        return command
+
+
+class Program(click.Group):
+    """
+    The group of all commands. It shows errors of the library and of the database in one line.
+    """
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        click.Group(commands=getattr(self.commands, "data", self.commands)).format_commands(ctx, formatter)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        from .errors import in_one_line
+
+        for stream in (sys.stdout, sys.stderr):
+            if (reconfigure := getattr(stream, "reconfigure", None)) is not None:
+                reconfigure(errors="backslashreplace")  # for terminals that cannot show every character
+        options = ctx.ensure_object(dict)  # the command's context shares it
+        try:
+            with in_one_line():
+                return super().invoke(ctx)
+        except click.ClickException as error:
+            if options.get("as_json"):
+                raise _JSONFailure(error) from error
+            raise
+
+
+class _JSONFailure(click.ClickException):
+    def __init__(self, error: click.ClickException) -> None:
+        super().__init__(error.format_message())
+        self.exit_code = error.exit_code  # type: ignore[misc,unused-ignore]
+
+    def show(self, file: Any = None) -> None:
+        from .logs import print_json
+
+        print_json(logging.ERROR, self.message)
+
+
+@click.group(
+    cls=Program,
+    commands=_LazyCommands({name: _Placeholder(name, help=summary) for name, (_, summary) in COMMANDS.items()}),
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
+)
+@click.version_option(__version__, message="sqlqueue %(version)s")
+def main() -> None:
+    """
+    A job queue in your SQL database.
+
+    Most commands need to know your application or your database. Give them with --app and --url, with the environment variables
+    SQLQUEUE_APP and SQLQUEUE_URL, or as app and url in [tool.sqlqueue] of pyproject.toml.
+
+    Exit codes: 0 success, 1 failure, 2 wrong usage.
+    """
