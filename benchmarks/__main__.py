@@ -30,16 +30,16 @@ from .environments import commit, hardware
 from .figures import Figures
 from .growth import Growth
 from .idle import Sleeper, measure_idle
-from .publish import publish, ratios
+from .publish import DISK, publish, ratios
 from .redis_server import PROGRAM, private_redis
 from .rounds import Sizes, run_rounds
+from .sections import check_publishable
 from .servers import BenchServers
 
 RESULTS = Path(__file__).parent / "results"
-WORKLOADS = ("W1", "W3", "W3t", "W4", "W5", "W6", "W8")
+WORKLOADS = ("W1", "W3", "W3t", "W4", "W5", "W6", "W8", "W9")
 PROC = Path("/proc/self/stat")  # where Linux counts the CPU time of a process
 ORDER = ("postgresql", "mysql", "mariadb", "sqlite")
-DISK = "each commit waits for the disk"
 
 
 class Bench:
@@ -169,10 +169,12 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--silence", type=float, default=60, help="seconds of W6 (default: %(default)s)")
     parser.add_argument("--no-peers", action="store_true", help="neither install nor measure other queues")
     parser.add_argument("--no-fsync", action="store_true", help="private servers do not wait for the disk; nothing to quote")
-    parser.add_argument("--publish", action="store_true", help="replace these databases in figures.json, the chart and the manual")
+    parser.add_argument(
+        "--publish", action="store_true", help="replace figures.json, the chart, the manual's tables and the README's headline"
+    )
     asked = parser.parse_args()
-    if asked.publish and asked.no_fsync:
-        parser.error("figures measured with --no-fsync cannot be published")
+    if asked.publish:
+        check_publishable(asked.runs, syncs=not asked.no_fsync)
     if asked.publish and asked.against:
         parser.error("the manual shows only the current code, so a run with --against cannot be published")
     if asked.mixed < 2:

@@ -51,6 +51,11 @@ class Entry:
     def shares_tables(self) -> bool:
         return self.environment is None and self.source is None
 
+    @property
+    def is_default(self) -> bool:
+        """Whether it is sqlqueue with its usual handlers, of any commit."""
+        return self.label == OURS or self.source is not None
+
     def is_called(self, name: str) -> bool:
         """By its label or a part of it, except that `sqlqueue` alone does not select all its variants."""
         return self.label == OURS if name == OURS else name.lower() in self.label.lower()
@@ -84,6 +89,7 @@ ENTRIES = (
     ),
     Entry("oban", "peer_oban", POSTGRESQL, {}, "oban", 0.15),
     Entry("procrastinate", "peer_procrastinate", POSTGRESQL, {}, "procrastinate", 0.02),
+    Entry("DBOS", "peer_dbos", POSTGRESQL, {}, "dbos", 0.08, writes=True),
     Entry("Celery on Redis", "peer_celery", POSTGRESQL, {}, "celery", 0.05),
     Entry("huey, fsync", "peer_huey", ("sqlite",), {"fsync": True}, "huey", 0.1, processes=(1,)),
     Entry("huey, no fsync", "peer_huey", ("sqlite",), {"fsync": False}, "huey", 0.2, pushes=False, waits=False, processes=(1,)),
@@ -133,12 +139,12 @@ class Contestant:
             raise RuntimeError(f"{self.entry.label}, {method}:\n{answer['error']}")
         return answer["result"]
 
-    def start(self, processes: int, work: str = "work") -> Reader:
+    def start(self, processes: int, work: str = "work", **options: Any) -> Reader:
         """Start workers; the stamps that they are going to write."""
         self.runs += 1
         self.run = self.folder / str(self.runs)
         self.run.mkdir()
-        self.pids = self.ask("start", str(self.run), processes, work)
+        self.pids = self.ask("start", str(self.run), processes, work, options)
         return Reader(self.run)
 
     def stop(self) -> None:

@@ -1,8 +1,8 @@
 """
 How long the dashboard's pages take over a million rows: `python -m benchmarks.dashboard`.
 
-30 % are queued, 10 % failed and 60 % finished. What is searched for is among the oldest rows. Each page is loaded three times: the first
-load counts, and later ones may use the cache.
+30 % are queued, 10 % failed and 60 % finished. What is searched for is among the oldest rows. Each round has a new `Queue` and dashboard,
+so no count comes from their cache.
 """
 
 from __future__ import annotations
@@ -20,13 +20,14 @@ from sqlqueue import Queue
 from sqlqueue.web import dashboard
 from tests.support.large_tables import fill
 
+from .sections import medians, parse_arguments
 from .servers import BenchServers
 from .waiting import empty_bench
 
 PATHS = {
     "list": ("/jobs", "/jobs?state=pending", "/jobs?state=running", "/jobs?queue=default", "/jobs?state=finished", "/jobs?before_id=200"),
     "search": ("/jobs?q=number=77", "/jobs?q=77", "/jobs?q=rare", "/jobs?name=rare", "/jobs?queue=small", "/failed?name_part=rare"),
-    "counts": ("/", "/jobs/counts", "/failed"),
+    "page with counts": ("/", "/jobs/counts", "/failed"),
 }
 
 
@@ -41,26 +42,32 @@ def prepare(engine: sa.Engine, queue: Queue, rows: int) -> None:
             connection.exec_driver_sql("VACUUM ANALYZE")
 
 
-def load(client: TestClient, path: str) -> str:
+def load(client: TestClient, path: str) -> float:
     began = time.perf_counter()
-    page = client.get(path).raise_for_status().text
-    return f"{time.perf_counter() - began:6.2f} s{' (cut off)' if 'patient=yes' in page else ''}"
+    if "patient=yes" in client.get(path).raise_for_status().text:
+        print(f"{path} was cut off at its time limit")
+    return time.perf_counter() - began
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.dashboard", description=__doc__)
     parser.add_argument("--database", default="postgresql", choices=("postgresql", "mariadb", "mysql", "sqlite"))
     parser.add_argument("--rows", type=int, default=1_000_000)
-    asked = parser.parse_args()
-    with closing(BenchServers(os.environ)) as servers, empty_bench(servers, asked.database, 60) as bench:
-        print(asked.database, servers.get(asked.database).version, f"with {asked.rows:,} rows")
-        bench.queue.job(name="filler")(lambda number: None)
+    asked = parse_arguments(parser)
+    with (
+        closing(BenchServers(os.environ)) as servers,
+        empty_bench(servers, asked.database, 60) as bench,
+        medians("dashboard", asked) as found,
+    ):
+        column = f"{found.uses(servers.get(asked.database))} with {asked.rows:,} rows (s)"
         prepare(bench.engine, bench.queue, asked.rows)
-        client = TestClient(dashboard(bench.queue, read_only=True))
-        client.get("/jobs?id=1")  # connect, and compile the templates
-        for kind, paths in PATHS.items():
-            for path in paths:
-                print(f"{kind:<8}{path:<26}", *(load(client, path) for _ in range(3)), flush=True)
+        for _ in range(asked.rounds):
+            with Queue(bench.engine.url.render_as_string(hide_password=False)) as queue:
+                queue.job(name="filler")(lambda number: None)
+                client = TestClient(dashboard(queue, read_only=True))
+                client.get("/jobs?id=1")  # connect, and compile the templates
+                for kind, paths in PATHS.items():
+                    found.add(f"the slowest {kind}", column, max(load(client, path) for path in paths))
 
 
 if __name__ == "__main__":

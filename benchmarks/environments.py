@@ -31,6 +31,7 @@ ENVIRONMENTS = {
         Environment("procrastinate", ("procrastinate", "psycopg[binary]", SQLALCHEMY)),
         Environment("pgqueuer", ("pgqueuer[asyncpg]", "asyncpg", "uvloop", SQLALCHEMY)),
         Environment("oban", ("oban", "psycopg[binary,pool]", "uvloop", SQLALCHEMY), (3, 12)),
+        Environment("dbos", ("dbos", SQLALCHEMY)),
         Environment("huey", ("huey", SQLALCHEMY)),
     )
 }

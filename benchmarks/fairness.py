@@ -1,7 +1,7 @@
 """
 What `fair_by` and weighted queues achieve and cost: `python -m benchmarks.fairness [SCENARIO…]`.
 
-One worker with ten slots, and a new database for each scenario. A figure that misses its goal is marked, and the exit code is 1.
+One worker with ten slots, and a new database for each scenario. Without `--publish`, a median that misses its goal makes the exit code 1.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from alembic.operations import Operations
 
 from sqlqueue import Worker, migrations
 
+from .sections import medians, parse_arguments
 from .servers import BenchServers
 from .waiting import Bench, empty_bench
 
@@ -94,7 +95,7 @@ def newcomer(bench: Bench, tenants: int, delayed: int = 0) -> Iterator[Figure]:
         waits.append(time.perf_counter() - pushed)
     slots = sum(busy[before:]) / (time.perf_counter() - began)
     worker.stop()
-    yield Figure("seconds of waiting", max(waits), most=float("inf") if delayed else 2)
+    yield Figure("longest wait of a newcomer (s)", max(waits), most=float("inf") if delayed else 2)
     yield Figure("slots in use", slots, least=0 if delayed else 9)
 
 
@@ -122,11 +123,10 @@ def drain(bench: Bench, rates: Rates, name: str, keys: int, delayed: int = 0, *,
     sa.event.remove(sa.Engine, "before_cursor_execute", count)
     assert len(set(ran)) == len(ran), "a job ran twice"
     yield Figure("jobs/s", rates[name])
-    yield Figure("worker CPU µs/job", cpu / len(ran) * 1e6)
-    yield Figure("server CPU µs/job", (server_cpu() - server) / len(ran) * 1e6)
-    yield Figure("statements/1,000 jobs", len(statements) / len(ran) * 1000)
+    yield Figure("CPU a job in worker and server (µs)", (cpu + server_cpu() - server) / len(ran) * 1e6)
+    yield Figure("statements for 1,000 jobs", len(statements) / len(ran) * 1000)
     if goal[0] in rates:
-        yield Figure(f"of {goal[0]}", rates[name] / rates[goal[0]], least=goal[1])
+        yield Figure(f"share of the rate of `{goal[0]}`", rates[name] / rates[goal[0]], least=goal[1])
 
 
 def without_the_index(bench: Bench) -> Bench:
@@ -149,7 +149,7 @@ def weighted(bench: Bench) -> Iterator[Figure]:
     with bench.queue.begin() as session:
         bench.queue.push_many(session, [job.options(queue=name).bind(name) for name in ["default"] * 2000 + ["high"] * 2000])
     Worker(bench.queue, {"high": 3, "default": 1}, stop_when_empty=True).run()
-    yield Figure("of the first 1,000 starts go to high", ran[:1000].count("high"), least=675, most=825)
+    yield Figure("starts that go to `high`, of 1,000", ran[:1000].count("high"), least=675, most=825)
 
 
 SCENARIOS: dict[str, Callable[[Bench, Rates], Iterator[Figure]]] = {
@@ -168,28 +168,28 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.fairness", description=__doc__)
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=f"{', '.join(SCENARIOS)} (default: all)")
     parser.add_argument("--database", action="append", choices=DATABASES, help="repeatable (default: all)")
-    parser.add_argument("--rounds", type=int, default=1, help="of which the medians are taken (default: %(default)s)")
     parser.add_argument("--no-fsync", action="store_true", help="private servers do not wait for the disk; nothing to quote")
-    asked, misses = parser.parse_args(), 0
+    asked = parse_arguments(parser)
     if unknown := set(asked.scenarios) - set(SCENARIOS):
         parser.error(f"unknown scenario: {', '.join(sorted(unknown))}")
     logging.disable(logging.WARNING)  # the reminder to migrate
-    for database in asked.database or DATABASES:
-        with closing(BenchServers(os.environ)) as servers:
-            servers.durable, rates = not asked.no_fsync, Rates()
-            print(database, servers.get(database).version)
-            found: dict[str, list[list[Figure]]] = {name: [] for name in SCENARIOS if name in (asked.scenarios or SCENARIOS)}
-            for name in [*found] * asked.rounds:
-                with empty_bench(servers, database, PATIENCE) as bench:
-                    found[name].append(list(SCENARIOS[name](bench, rates)))
-        for name, rounds in found.items():
-            cells = []
-            for figures in zip(*rounds, strict=True):
-                figure, value = figures[0], statistics.median(one.value for one in figures)
-                misses += (is_missed := not figure.least <= value <= figure.most)
-                cells.append(f"{value:,.{2 if value < 20 else 0}f} {figure.name}{' (MISSED)' * is_missed}")
-            print(f"  {name:<18} {'; '.join(cells)}", flush=True)
-    return int(misses > 0)
+    goals: dict[tuple[str, str], Figure] = {}
+    with medians("fairness", asked) as found:
+        for database in asked.database or DATABASES:
+            with closing(BenchServers(os.environ)) as servers:
+                servers.durable, rates = not asked.no_fsync, Rates()
+                column = found.uses(servers.get(database))
+                for name in [name for name in SCENARIOS if name in (asked.scenarios or SCENARIOS)] * asked.rounds:
+                    with empty_bench(servers, database, PATIENCE) as bench:
+                        for figure in SCENARIOS[name](bench, rates):
+                            found.add(row := f"`{name}`: {figure.name}", column, figure.value)
+                            goals[row, column] = figure
+    misses = [
+        (row, column) for (row, column), goal in goals.items() if not goal.least <= statistics.median(found.cells[row][column]) <= goal.most
+    ]
+    for row, column in misses:
+        print(f"missed on {column}: {row}")
+    return int(bool(misses) and not asked.publish)
 
 
 if __name__ == "__main__":

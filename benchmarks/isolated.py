@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 from contextlib import closing
+from importlib.metadata import version
 from pathlib import Path
 
 import redis
@@ -24,6 +25,7 @@ from tests.support.brokers import Redis
 from tests.support.servers import NAMES
 
 from . import isolated_jobs as jobs
+from .sections import Medians, medians, parse_arguments
 from .servers import BenchServers
 
 STAMP_BYTES = 40
@@ -54,9 +56,7 @@ def ours(url: str, job: BoundJob, count: int, options: str) -> float:
         jobs.queue.metadata.drop_all(connection)
         jobs.queue.metadata.create_all(connection)
         jobs.queue.push_many(connection, [job] * count)
-    rate = jobs_per_second(f"sqlqueue work --app {jobs.__name__}:queue {options}", count, SQLQUEUE_URL=url)
-    print(f"{rate:10,.1f} jobs/s  sqlqueue {options} ({job.name})", flush=True)
-    return rate
+    return jobs_per_second(f"sqlqueue work --app {jobs.__name__}:queue {options}", count, SQLQUEUE_URL=url)
 
 
 def celery(url: str, count: int, options: str) -> float:
@@ -64,44 +64,43 @@ def celery(url: str, count: int, options: str) -> float:
         for _ in range(count):
             jobs.task.apply_async([0], connection=connection)
     command = f"celery --app {jobs.__name__} worker --pool prefork --without-gossip --without-mingle --without-heartbeat {options}"
-    rate = jobs_per_second(command, count, CELERY_BROKER_URL=url)
-    print(f"{rate:10,.1f} jobs/s  Celery prefork {options}", flush=True)
-    return rate
+    return jobs_per_second(command, count, CELERY_BROKER_URL=url)
 
 
-def measure(url: str, broker: str, count: int) -> None:
-    print("no-op jobs")
-    noop = jobs.job.bind(0)
-    thread = ours(url, noop, count, "--concurrency 1")
-    child, timed = (ours(url, job, count, "--concurrency 1 --isolated") for job in (noop, jobs.job_with_timeout.bind(0)))
-    pool = ours(url, noop, count, "--concurrency 2 --isolated")
-    peer = max(celery(broker, count // 4, f"--concurrency 2 --prefetch-multiplier {prefetch}") for prefetch in (4, 100))
-    print("CPU-bound jobs")
-    heavy = jobs.job.bind(CPU_STEPS)
-    setups = ("--concurrency 1 --processes 1", "--concurrency 1 --processes 2", "--concurrency 2 --isolated")
-    one, two, children = (ours(url, heavy, max(count // 100, 10), options) for options in setups)
-    print(f"overhead of isolation: {1000 / child - 1000 / thread:.2f} ms a job, {1000 / timed - 1000 / thread:.2f} ms with a timeout")
-    print(f"two children: {pool / peer:.1f} times as fast as Celery's better setting")
-    print(f"CPU-bound: {two / one:.2f} times as fast on two workers, {children / one:.2f} on two children")
+def measure(found: Medians, url: str, broker: str, count: int) -> None:
+    noop, heavy = jobs.job.bind(0), jobs.job.bind(CPU_STEPS)
+    for title, job, number, setups in (
+        ("no-op", noop, count, ("--concurrency 1", "--concurrency 1 --isolated", "--concurrency 2 --isolated")),
+        ("no-op with a timeout", jobs.job_with_timeout.bind(0), count, ("--concurrency 1 --isolated",)),
+        ("CPU-bound", heavy, max(count // 100, 10), ("--concurrency 1", "--concurrency 1 --processes 2", "--concurrency 2 --isolated")),
+    ):
+        for options in setups:
+            found.add(f"`sqlqueue work {options}`", f"{title} (jobs/s)", ours(url, job, number, options))
+    for prefetch in (4, 100):
+        options = f"--concurrency 2 --prefetch-multiplier {prefetch}"
+        found.add(f"Celery's prefork pool, `{options}`", "no-op (jobs/s)", celery(broker, count // 4, options))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.isolated", description=__doc__)
     parser.add_argument("--database", choices=NAMES, default="postgresql")
     parser.add_argument("--jobs", type=int, default=12_000)
-    options = parser.parse_args()
+    options = parse_arguments(parser)
     program = Redis.find() or sys.exit("redis-server is not installed")
     with (
         closing(BenchServers(os.environ)) as servers,
         tempfile.TemporaryDirectory() as folder,
         Redis(program, Path(folder, "redis")) as broker,
+        medians("isolated", options) as found,
     ):
         with redis.Redis.from_url(broker.url) as client:
             client.config_set("appendonly", "no", "save", "")
         jobs.app.conf.broker_url = broker.url
-        server = servers.get(options.database)
+        found.uses(server := servers.get(options.database))
+        found.products["Celery"] = version("celery")
         database = server.database(Path(folder)) if server.url is None else server.create_database()
-        measure(database.url, broker.url, options.jobs)
+        for _ in range(options.rounds):
+            measure(found, database.url, broker.url, options.jobs)
         if server.url is not None:
             server.drop_database(database)
 

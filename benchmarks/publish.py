@@ -1,7 +1,7 @@
 """
-Publishing: a run replaces its databases in figures.json, from which the chart and the manual's tables are made.
+Publishing: a run replaces figures.json, from which the chart, the manual's tables and the README's headline are made.
 
-`python -m benchmarks.publish REPORT.json…` publishes earlier runs.
+`python -m benchmarks.publish REPORT.json` publishes an earlier run.
 """
 
 from __future__ import annotations
@@ -9,33 +9,45 @@ from __future__ import annotations
 import json
 import sys
 from pathlib import Path
+from textwrap import fill
 from typing import Any
 
 from .arena import CORE, OURS, OURS_ASYNC, RAW_LARGE, ROOT
 from .chart import NAMES, draw
 from .figures import number
-from .rounds import W1, W1S, W4, W8, w3
+from .rounds import CHUNKED, KEPT, ON_ENGINE, PLAIN, W1, W1S, W3T, W4, W8, w3
+from .sections import check_publishable, replace_section, table
 
 DATA = ROOT / "benchmarks/results/figures.json"
 CHART = ROOT / "docs/images/benchmarks.svg"
-PAGE = ROOT / "docs/background/benchmarks.md"
-BEGIN, END = "<!-- figures -->", "<!-- /figures -->"
+README = ROOT / "README.md"
+PGQUEUER, CELERY = "pgqueuer, groups of 500", "Celery on Redis"
+DISK = "each commit waits for the disk"
 SINGLE_SAMPLE = "then latency"  # of W6: too noisy to publish
 Report = dict[str, dict[str, Any]]  # one run for each database
 
 # Title, workload, and whom sqlqueue is compared with. None stands for the best peer.
 RATIOS = (
-    *((w3(count).removeprefix("W3 "), w3(count), "pgqueuer, groups of 500") for count in (1, 2, 4)),
-    *(("drain, 1 process", w3(1), other) for other in ("Celery on Redis", RAW_LARGE, CORE)),
+    *((w3(count).removeprefix("W3 "), w3(count), PGQUEUER) for count in (1, 2, 4)),
+    *(("drain, 1 process", w3(1), other) for other in (CELERY, "DBOS", RAW_LARGE, CORE)),
+    *(("transactional jobs", W3T, other) for other in ("Core", "DBOS")),
     ("push", W1S, "Core"),
     ("push, all through SQLAlchemy", W1S, None),
     ("push, peers on their bare driver", W1, None),
     *((f"idle latency p{percent}", f"{W4}, p{percent}", other) for other in ("pgqueuer", None) for percent in (50, 95, 99)),
     *(("mixed durations, p99 wait", f"{W8}, p99", other) for other in ("pgqueuer", None)),
 )
+# Title, whom it is compared with, and the workload and contestant of both.
+SHARES = (
+    ("transactional jobs on the application's engine", "Core", (ON_ENGINE.title, OURS), (W3T, "Core")),
+    ("chunked with a loop", "transactional jobs", (CHUNKED.title, OURS), (W3T, OURS)),
+    ("drain with `keep`", "without it", (KEPT.title, OURS), (PLAIN.title, OURS)),
+    ("drain with async handlers", "plain handlers", (w3(1), OURS_ASYNC), (w3(1), OURS)),
+)
 SECTIONS = {
     "Drain": ("W3 drain",),
     "Transactional jobs": ("W3t",),
+    "Kept, ordered and limited jobs": ("W9",),
     "Push": ("W1", "W2"),
     "Latency of an idle worker": ("W4",),
     "Mixed durations": ("W8",),
@@ -45,25 +57,40 @@ SECTIONS = {
 
 
 def publish(new: Report) -> None:
-    before, _, rest = PAGE.read_text().partition(BEGIN)
-    _, found, after = rest.partition(END)
-    if not found:
-        raise SystemExit(f"{PAGE} needs the markers {BEGIN} and {END}")
-    merged = json.loads(DATA.read_text()) | new
-    report = {name: merged[name] for name in NAMES if name in merged}
-    PAGE.write_text(f"{before}{BEGIN}\n\n{tables(report)}\n\n{END}{after}")
+    """Replaces all databases, so that the page never mixes runs."""
+    for run in new.values():
+        check_publishable(run["options"]["runs"], syncs=run["disk"] == DISK)
+        if run["options"]["against"]:
+            raise SystemExit("the manual shows only the current code, so a run with --against cannot be published")
+    report = {name: new[name] for name in NAMES if name in new}
+    try:
+        summary = headline(report["postgresql"])
+    except KeyError as error:
+        raise SystemExit(f"the README's headline needs a figure that this run lacks: {error}") from None
+    replace_section("figures", tables(report))
+    replace_section("headline", summary, README)
     CHART.write_text(draw(report))
     DATA.write_text(json.dumps(report, indent=2) + "\n")
 
 
+def headline(run: dict[str, Any]) -> str:
+    drain, writing, wait = (
+        {label: figure["median"] for label, figure in figures_of(run, workload).items()} for workload in (w3(1), W3T, f"{W4}, p50")
+    )
+    text = (
+        f"On {run['cores']} cores with PostgreSQL, one worker drains about {round(drain[OURS], -2):,.0f} no-op jobs a second: "
+        f"{drain[OURS] / drain[PGQUEUER]:.1f} times PgQueuer and {drain[OURS] / drain[CELERY]:.0f} times Celery on Redis. "
+        f"It runs about {round(writing[OURS], -1):,.0f} transactional jobs a second, each of which commits a row with its completion. "
+        f"An idle worker starts a job after a median of {wait[OURS]:.1f} ms, against {wait['pgqueuer']:.1f} ms for PgQueuer and "
+        f"{wait[CELERY]:.1f} ms for Celery."
+    )
+    return fill(text, 140, break_on_hyphens=False)
+
+
 def tables(report: Report) -> str:
     parts = {"Ratios": ratios(report)} | {title: section(report, prefixes) for title, prefixes in SECTIONS.items()}
-    parts["Hardware and commands"] = "\n".join(origin(name, run) for name, run in report.items())
+    parts["Hardware and commands"] = origins(report)
     return "\n\n".join(f"### {title}\n\n{text}" for title, text in parts.items() if text)
-
-
-def table(head: list[str], rows: list[list[str]]) -> str:
-    return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows)) if rows else ""
 
 
 def figures_of(run: dict[str, Any], workload: str) -> dict[str, dict[str, Any]]:
@@ -73,7 +100,7 @@ def figures_of(run: dict[str, Any], workload: str) -> dict[str, dict[str, Any]]:
 def ratios(report: Report) -> str:
     runs = report.values()
     rows = [[title, other or "the best peer", *(ratio(run, workload, other) for run in runs)] for title, workload, other in RATIOS]
-    rows.append(["drain with async handlers", "plain handlers", *map(async_ratio, runs)])
+    rows += [[title, other, *(share(run, *pair) for run in runs)] for title, other, *pair in SHARES]
     return table(["sqlqueue", "against", *(NAMES[name] for name in report)], [row for row in rows if any(row[2:])])
 
 
@@ -89,9 +116,9 @@ def ratio(run: dict[str, Any], workload: str, other: str | None) -> str:
     return f"{value:.2f}" if other else f"{value:.2f} ({label})"
 
 
-def async_ratio(run: dict[str, Any]) -> str:
-    found = figures_of(run, w3(1))
-    return f"{found[OURS_ASYNC]['median'] / found[OURS]['median']:.2f}" if {OURS, OURS_ASYNC} <= found.keys() else ""
+def share(run: dict[str, Any], *pair: tuple[str, str]) -> str:
+    dividend, divisor = (figures_of(run, workload).get(contestant) for workload, contestant in pair)
+    return f"{dividend['median'] / divisor['median']:.2f}" if dividend and divisor else ""
 
 
 def section(report: Report, prefixes: tuple[str, ...]) -> str:
@@ -107,14 +134,24 @@ def section(report: Report, prefixes: tuple[str, ...]) -> str:
     return table(["database", "queue", *columns], [[*key, *(cells.get(column, "") for column in columns)] for key, cells in rows.items()])
 
 
-def origin(name: str, run: dict[str, Any]) -> str:
-    peers = "".join(f", {peer} {version}" for peer, version in run["peers"].items())
-    return (
-        f"- **{NAMES[name]} {run['version']}:** commit {run['commit']}, {run['date']}, {run['hardware']}; {run['disk']}.\n"
-        f"  Python {run['python']}{peers}.\n  `{run['command']}`"
+def origins(report: Report) -> str:
+    by_command: dict[str, Report] = {}
+    for name, run in report.items():
+        by_command.setdefault(run["command"], {})[name] = run
+    return "\n\n".join(map(origin, by_command.values()))
+
+
+def origin(report: Report) -> str:
+    """Of the databases of one run."""
+    run, peers = next(iter(report.values())), {peer: version for one in report.values() for peer, version in one["peers"].items()}
+    products = {NAMES[name]: one["version"] for name, one in report.items()} | {"Python": run["python"]} | peers
+    text = (
+        f"{run['options']['runs']} rounds at commit {run['commit']}, {run['date']}, on {run['hardware']}; {run['disk']}. "
+        f"{', '.join(f'{product} {version}' for product, version in products.items())}."
     )
+    return f"{fill(text, 140)}\n`{run['command']}`"
 
 
 if __name__ == "__main__":
-    for path in sys.argv[1:]:
-        publish(json.loads(Path(path).read_text()))
+    (path,) = sys.argv[1:]
+    publish(json.loads(Path(path).read_text()))

@@ -2,7 +2,7 @@
 The relay from PostgreSQL to a durable RabbitMQ queue beside faststream-outbox, and chunked transactional jobs beside single ones.
 
     python -m benchmarks.relay             rates, from a full table to an empty one, with one worker process
-    python -m benchmarks.relay --memory    the worker's memory over a million messages
+    python -m benchmarks.relay --memory    also the worker's memory over a million messages
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ from __future__ import annotations
 import argparse
 import multiprocessing
 import os
-import statistics
 import threading
 import time
 from concurrent.futures import ProcessPoolExecutor
@@ -27,6 +26,7 @@ from sqlqueue.relay import RabbitMQ
 from tests.support import brokers
 
 from .environments import python_of, run, version_of
+from .sections import Medians, medians, parse_arguments
 from .servers import BenchServers
 
 PEER, SINGLE, CHUNKED = "faststream-outbox", "single transactional jobs", "chunked transactional jobs"
@@ -103,34 +103,36 @@ def measure(case: str, count: int, url: str, broker: brokers.RabbitMQ) -> tuple[
     return count / seconds, cpu / count * 1e6, memory
 
 
-def compare(url: str, broker: brokers.RabbitMQ, count: int, rounds: int) -> None:
-    results: dict[str, list[Any]] = {case: [] for case in (PEER, *KEYS, SINGLE, CHUNKED)}
-    for _ in range(rounds):
-        for case, found in results.items():
-            found.append(measure(case, count if case in BASELINES else count // SLOW_SHARE, url, broker))
-    medians = {case: statistics.median(rate for rate, _, _ in found) for case, found in results.items()}
-    print(f"medians of {rounds} rounds, {PEER} {version_of(PEER)}")
-    for case, found in results.items():
-        rates, cpu, _ = zip(*found, strict=True)
-        ratio = f", {medians[case] / medians[BASELINES[case]]:.1f} times {BASELINES[case]}" if case in BASELINES else ""
-        print(f"{case}: {medians[case]:,.0f}/s ({min(rates):,.0f} to {max(rates):,.0f}), {statistics.median(cpu):.0f} µs of CPU{ratio}")
+def compare(found: Medians, url: str, broker: brokers.RabbitMQ, count: int) -> None:
+    rates: dict[str, float] = {}
+    for case in (PEER, *KEYS, SINGLE, CHUNKED):
+        rates[case], cpu, _ = measure(case, count if case in BASELINES else count // SLOW_SHARE, url, broker)
+        found.add(case, "per second", rates[case])
+        found.add(case, "ratio", rates[case] / rates[BASELINES.get(case, case)])
+        found.add(case, "worker's CPU each (µs)", cpu)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--messages", type=int, help="default: 20,000, or a million with --memory")
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--memory", action="store_true")
-    options = parser.parse_args()
+    parser.add_argument("--messages", type=int, default=20_000)
+    parser.add_argument("--memory", type=int, nargs="?", const=1_000_000, metavar="MESSAGES", help="one long run after the rounds")
+    options = parse_arguments(parser)
     if (program := brokers.RabbitMQ.find()) is None:
         parser.error("RabbitMQ is not installed")
-    with closing(BenchServers(os.environ)) as servers, brokers.RabbitMQ(program, servers.file("rabbitmq")) as broker:
-        url = servers.get("postgresql").create_database().url
+    with (
+        closing(BenchServers(os.environ)) as servers,
+        brokers.RabbitMQ(program, servers.file("rabbitmq")) as broker,
+        medians("relay", options) as found,
+    ):
+        found.uses(server := servers.get("postgresql"))
+        url = server.create_database().url
+        for _ in range(options.rounds):
+            compare(found, url, broker, options.messages)
+        found.products[PEER] = version_of(PEER)
         if options.memory:
-            rate, _, memory = measure("relay, no key", options.messages or 1_000_000, url, broker)
-            print(f"{rate:,.0f}/s, MiB after each tenth:", *(f"{size:.0f}" for size in memory))
-        else:
-            compare(url, broker, options.messages or 20_000, options.rounds)
+            *_, memory = measure("relay, no key", options.memory, url, broker)
+            for moment, size in (("after a tenth", memory[0]), ("at the end", memory[-1])):
+                found.add(f"one run of {options.memory:,} messages, {moment}", "memory (MiB)", size)
 
 
 if __name__ == "__main__":

@@ -1,13 +1,14 @@
 """
-W1 to W4 and W8: measured in rounds, in which each contestant has its turn at each workload, so that a slow minute of the machine meets all.
+W1 to W4, W8 and W9: measured in rounds, in which the contestants take turns at each workload, so that a slow minute affects all of them.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
+from typing import Any
 
 from .arena import Contestant, Entry
 from .figures import Figures
@@ -34,6 +35,35 @@ class Sizes:
     processes: tuple[int, ...] = (1, 2, 4)
 
 
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """
+    Jobs that only sqlqueue drains, with one process. Their number is a `share` of the size `size`.
+    """
+
+    title: str
+    work: str
+    options: dict[str, Any] = field(default_factory=dict)
+    size: str = "writing"
+    share: float = 1.0
+    ordered_by: str | None = None
+
+
+ON_ENGINE = Kind("W3t drain, on the application's engine", "work_writing", {"on_our_engine": False})
+CHUNKED = Kind("W3t drain, chunked with a loop", "work_chunked", share=4)
+PLAIN = Kind("W9 drain, no option", "work_with", size="jobs")
+KEPT = Kind("W9 drain, `keep`", "work_with", {"keep": 3600}, size="jobs")
+KINDS = (
+    ON_ENGINE,
+    Kind("W3t drain, one order key", "work_writing", share=0.5, ordered_by="key"),
+    CHUNKED,
+    PLAIN,
+    KEPT,
+    Kind("W9 drain, one order key", "work_with", share=0.5, ordered_by="key"),
+    Kind("W9 drain, `limit=1`", "work_with", {"limit": 1}, share=0.5),
+)
+
+
 def w3(processes: int) -> str:
     return f"W3 drain, {processes} process{'es' if processes > 1 else ''}"
 
@@ -52,6 +82,8 @@ def run_rounds(database: str, contestants: Sequence[Contestant], sizes: Sizes, f
             )
         if "W3t" in sizes.workloads:
             each(turns, lambda entry: entry.writes, partial(drain_writing, database=database, most=sizes.writing, figures=figures))
+        for kind in (kind for kind in KINDS if kind.title.split()[0] in sizes.workloads):
+            each(turns, lambda entry: entry.is_default, partial(drain_kind, database=database, kind=kind, sizes=sizes, figures=figures))
         if "W4" in sizes.workloads:
             # Without NOTIFY, the hand-written loop would only measure its own polling interval.
             each(
@@ -109,6 +141,15 @@ def drain_writing(one: Contestant, database: str, most: int, figures: Figures) -
     one.ask("push_bulk", most)
     one.ask("analyze")
     figures.add(database, W3T, one.entry.short, "jobs/s", most / emptied(one, most, one.start(1, "work_writing")))
+
+
+def drain_kind(one: Contestant, database: str, kind: Kind, sizes: Sizes, figures: Figures) -> None:
+    jobs = max(int(getattr(sizes, kind.size) * kind.share), LEAST)
+    one.ask("clear")
+    one.ask("push_bulk", jobs, kind.ordered_by, kind is CHUNKED)
+    one.ask("analyze")
+    figures.add(database, kind.title, one.entry.label, "jobs/s", jobs / emptied(one, jobs, one.start(1, kind.work, **kind.options)))
+    one.ask("install")  # these jobs leave rows in other tables
 
 
 def emptied(one: Contestant, jobs: int, stamps: Reader) -> float:

@@ -20,27 +20,20 @@ from sqlqueue import Queue
 from tests.support.internals import scheduler_of, tables_of
 from tests.support.servers import NAMES
 
+from .sections import Medians, medians, parse_arguments
 from .servers import BenchServers
 
-NEW_YEARS = [datetime(year, 1, 1, tzinfo=UTC) for year in (2100, 2101, 2102)]
+FIRST_DUE = datetime(2100, 1, 1, tzinfo=UTC)
 
 
-def timed(call: Callable[..., object], *arguments: object) -> tuple[float, float]:
-    """
-    Milliseconds on the clock, and of this process's CPU.
-    """
-    wall, cpu = time.perf_counter(), time.process_time()
+def milliseconds(call: Callable[..., object], *arguments: object) -> float:
+    began = time.perf_counter()
     call(*arguments)
-    return (time.perf_counter() - wall) * 1000, (time.process_time() - cpu) * 1000
+    return (time.perf_counter() - began) * 1000
 
 
-def show(label: str, samples: list[tuple[float, float]]) -> float:
-    wall, cpu = map(median, zip(*samples, strict=True))
-    print(f"  {label}: {wall:.2f} ms, CPU {cpu:.2f} ms", flush=True)
-    return float(wall)
-
-
-def measure(queue: Queue, engine: sa.Engine, total: int, due: int) -> None:
+def measure(found: Medians, column: str, queue: Queue, engine: sa.Engine, options: argparse.Namespace) -> None:
+    due = options.due
     queue.metadata.create_all(engine)
     report, table, scheduler = queue.job(name="report")(lambda customer: None), tables_of(queue).stored_schedules, scheduler_of(queue)
     with engine.begin() as connection:
@@ -52,7 +45,7 @@ def measure(queue: Queue, engine: sa.Engine, total: int, due: int) -> None:
         rows = [
             row
             | {"name": f"report:{number}", "payload": row["payload"].replace("-1", str(number))}
-            | dict.fromkeys(("next_at", "available_at"), NEW_YEARS[0] if number < due else NEW_YEARS[0].replace(year=2200))
+            | dict.fromkeys(("next_at", "available_at"), FIRST_DUE if number < due else FIRST_DUE.replace(year=2200))
             for number in numbers
         ]
         with engine.begin() as connection:
@@ -62,13 +55,17 @@ def measure(queue: Queue, engine: sa.Engine, total: int, due: int) -> None:
         with engine.begin() as connection:
             queue.push_many(connection, [report.bind(number) for number in range(due)])
 
-    for numbers in (range(10), range(10, total)):
+    for numbers in (range(10), range(10, options.total)):
         fill(numbers)
-        show(f"an idle worker's check each second, {numbers.stop:,} schedules", [timed(scheduler.run) for _ in range(200)])
-    baseline = show(f"bind and push_many of {due:,}", [timed(push_many) for _ in NEW_YEARS])
-    firing = show(f"{due:,} due schedules", [timed(scheduler.run, moment) for moment in NEW_YEARS])
-    assert queue.size("default") == 2 * len(NEW_YEARS) * due
-    print(f"  ratio: {firing / baseline:.1f}")
+        for _ in range(options.rounds):
+            check = median(milliseconds(scheduler.run) for _ in range(200))
+            found.add(f"an idle worker's check, with {numbers.stop:,} schedules", column, check)
+    for year in range(options.rounds):
+        found.add(
+            f"pushing {due:,} that are due together", column, milliseconds(scheduler.run, FIRST_DUE.replace(year=FIRST_DUE.year + year))
+        )
+        found.add("binding as many jobs, and `push_many`", column, milliseconds(push_many))
+    assert queue.size("default") == 2 * options.rounds * due
 
 
 def main() -> None:
@@ -76,14 +73,13 @@ def main() -> None:
     parser.add_argument("databases", nargs="*", default=NAMES)
     parser.add_argument("--total", type=int, default=100_000)
     parser.add_argument("--due", type=int, default=10_000)
-    options = parser.parse_args()
-    with closing(BenchServers(os.environ)) as servers, tempfile.TemporaryDirectory() as folder:
+    options = parse_arguments(parser)
+    with closing(BenchServers(os.environ)) as servers, tempfile.TemporaryDirectory() as folder, medians("schedules", options) as found:
         for name in options.databases:
             server = servers.get(name)
             database = server.database(Path(folder)) if server.url is None else server.create_database()
-            print(name)
             with Queue(engine := sa.create_engine(database.url)) as queue:
-                measure(queue, engine, options.total, options.due)
+                measure(found, f"{found.uses(server)} (ms)", queue, engine, options)
             engine.dispose()
             if server.url is not None:
                 server.drop_database(database)

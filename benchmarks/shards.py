@@ -11,11 +11,9 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import statistics
 import subprocess
 import sys
 import time
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
@@ -26,6 +24,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import BoundJob, Queue
 
+from .sections import medians, parse_arguments
 from .servers import DURABLE, BenchServers, Server
 
 EFFECTS = sa.Table("effects", sa.MetaData(), sa.Column("number", sa.Integer))
@@ -119,11 +118,10 @@ def main() -> None:
     parser.add_argument("--shards", type=int, default=4)
     parser.add_argument("--jobs", type=int, default=50_000, help="no-op jobs per shard. The slower kinds get fewer")
     parser.add_argument("--kind", nargs="+", choices=SHARES, default=list(SHARES))
-    parser.add_argument("--rounds", type=int, default=3)
-    options = parser.parse_args()
-    with ExitStack() as stack:
+    options = parse_arguments(parser)
+    with ExitStack() as stack, medians("shards", options) as found:
         servers = [stack.enter_context(closing(BenchServers({}))).get(options.database) for _ in range(options.shards)]
-        print(f"{options.database} {servers[0].version}: µs of CPU per job, medians of {options.rounds} rounds")
+        found.uses(servers[0])
         setups = {
             "1 shard": partial(measure, servers[:1], in_turn=True),
             f"{options.shards} shards in turn": partial(measure, servers, in_turn=True),
@@ -131,13 +129,10 @@ def main() -> None:
         }
         control = {f"{options.shards} queues at once": partial(measure, servers, in_turn=False, apart=True)}
         for kind in options.kind:
-            found = defaultdict(list)
+            count = options.jobs // SHARES[kind]
             for label, setup in [*(setups if kind == "push" else setups | control).items()] * options.rounds:
-                found[label].append(setup(kind, options.jobs // SHARES[kind]))
-            for place, name in enumerate(("producer" if kind == "push" else "workers", "servers")):
-                medians = {label: statistics.median(figures[place] for figures in rounds) for label, rounds in found.items()}
-                cells = (f"{label} {value:6.1f} ({value / medians['1 shard'] - 1:+4.0%})" for label, value in medians.items())
-                print(f"{kind:14}{name:9}", *cells, sep="   ", flush=True)
+                for name, value in zip(("producer" if kind == "push" else "workers", "servers"), setup(kind, count), strict=True):
+                    found.add(f"{kind}, {count:,} per shard: {name}", label, value)
 
 
 if __name__ == "__main__":

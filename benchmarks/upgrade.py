@@ -20,9 +20,11 @@ from sqlqueue import Queue
 from tests.compatibility.releases import RELEASES, TODAY, Release, build
 from tests.support.servers import NAMES
 
+from .sections import medians, parse_arguments
 from .servers import BenchServers
 
 DOUBLINGS = 20
+OLDER_TABLES = ("0.3", "0.2", "0.1")  # the releases that need a migration
 CREATE = """
 import os, sqlalchemy, sqlqueue
 engine = sqlalchemy.create_engine(os.environ["SQLQUEUE_URL"])
@@ -33,7 +35,8 @@ with queue.begin() as session:
 """
 
 
-def measure(release: Release, url: str, doublings: int) -> str:
+def measure(release: Release, url: str, doublings: int) -> tuple[float, float | None]:
+    """The seconds of the migration, and of the longest push."""
     release.python("-c", CREATE, url=url)
     with sa.create_engine(url, poolclass=sa.NullPool).begin() as connection:
         jobs = sa.Table("sqlqueue_jobs", sa.MetaData(), autoload_with=connection)
@@ -49,7 +52,7 @@ def measure(release: Release, url: str, doublings: int) -> str:
             pushes.append(time_push(queue))
             time.sleep(0.005)
         migration.result()
-        return f"{time.monotonic() - began:.1f} s" + (f", longest push {max(pushes) * 1000:.0f} ms" if pushes else "")
+        return time.monotonic() - began, max(pushes, default=None)
 
 
 def time_push(queue: Queue) -> float:
@@ -64,16 +67,18 @@ def main() -> None:
     parser.add_argument("databases", nargs="*", default=NAMES)
     parser.add_argument("--release", choices=RELEASES)
     parser.add_argument("--doublings", type=int, default=DOUBLINGS, help="the number of jobs is 2 to this power")
-    options = parser.parse_args()
-    with closing(BenchServers(os.environ)) as servers:
-        for version in [options.release] if options.release else RELEASES:
+    options = parse_arguments(parser)
+    with closing(BenchServers(os.environ)) as servers, medians("upgrade", options) as found:
+        for version in [options.release] if options.release else OLDER_TABLES:
             with tempfile.TemporaryDirectory() as folder:
                 release = build(version, Path(folder))
-                for name in options.databases:
-                    server = servers.get(name)
-                    database = server.database(Path(folder)) if server.url is None else server.create_database()
-                    result = measure(release, database.url, options.doublings)
-                    print(f"{name}, from {version}, {2**options.doublings:,} jobs: {result}", flush=True)
+                for name in [*options.databases] * options.rounds:
+                    column = found.uses(server := servers.get(name))
+                    database = server.database(Path(tempfile.mkdtemp(dir=folder))) if server.url is None else server.create_database()
+                    seconds, longest_push = measure(release, database.url, options.doublings)
+                    found.add(f"from {version} (s)", column, seconds)
+                    if longest_push is not None:
+                        found.add(f"from {version}, the longest push meanwhile (s)", column, longest_push)
                     if server.url is not None:
                         server.drop_database(database)
 

@@ -19,6 +19,7 @@ import sqlalchemy as sa
 
 from sqlqueue import BoundJob, Fail, Queue, Worker
 
+from .sections import Medians, medians, parse_arguments
 from .servers import BenchServers
 
 TENANT_LIMIT = 2
@@ -122,29 +123,29 @@ class Bench:
             return tuple(map(int, connection.exec_driver_sql(counts).one()))
 
 
-WORKLOADS: dict[str, tuple[int, Callable[[Bench, int], Result]]] = {
-    "plain": (20_000, Bench.drain),
-    "limit1": (1_000, lambda bench, count: bench.drain(count, limit=1)),
-    "limit1-long": (10_000, lambda bench, count: bench.drain(count, limit=1)),
-    "limit10": (5_000, lambda bench, count: bench.drain(count, limit=10)),
-    "ordered": (2_000, lambda bench, count: bench.drain(count, ordered_by="key")),
-    "tenant": (20_000, Bench.tenant),
-    "retry": (10_000, Bench.retry),
+WORKLOADS: dict[str, tuple[str, int, Callable[[Bench, int], Result]]] = {
+    "plain": ("plain jobs", 20_000, Bench.drain),
+    "limit1": ("`limit=1`", 1_000, lambda bench, count: bench.drain(count, limit=1)),
+    "limit1-long": ("`limit=1`, with a long backlog to park", 10_000, lambda bench, count: bench.drain(count, limit=1)),
+    "limit10": ("`limit=10`", 5_000, lambda bench, count: bench.drain(count, limit=10)),
+    "ordered": ("one `ordered_by` key", 2_000, lambda bench, count: bench.drain(count, ordered_by="key")),
+    "tenant": ("one tenant's job behind another's backlog", 20_000, Bench.tenant),
+    "retry": ("retrying failed jobs", 10_000, Bench.retry),
 }
-"""The size of each backlog, and what is done with it."""
-
-ROW = "{:<12} {:>8} {:>8} {:>8} {:>8} {:>9} {:>11} {:>25}  {}"
+"""The title, the size of the backlog, and what is done with it."""
 
 
-def row(name: str, backlog: int, result: Result, plain: Result | None) -> str:
-    jobs = max(result.jobs, 1)
-    rate = jobs / result.seconds
-    ratio = "-" if plain is None else f"1/{plain.jobs / plain.seconds / rate:.1f}"
-    updates = ", ".join(f"{count / jobs:.2f}" for count in result.updates) or "-"
-    figures = f"{result.jobs:,}", f"{result.seconds:.2f}", f"{rate:,.0f}", ratio, f"{result.cpu / jobs * 1000:.3f}", updates
-    if name == "tenant" and not result.complete:
-        return ROW.format(name, f"{backlog:,}", "-", figures[1], *"----", "the job had not run at the cap")
-    return ROW.format(name, f"{backlog:,}", *figures, "" if result.complete else "stopped at the cap")
+def note(found: Medians, name: str, backlog: int, result: Result) -> None:
+    title, jobs = WORKLOADS[name][0], max(result.jobs, 1)
+    found.add(title, "backlog", backlog)
+    found.add(title, "seconds", result.seconds)
+    if name == "tenant":
+        assert result.complete, "the job had not run at the cap"
+        return
+    found.add(title, "jobs/s", jobs / result.seconds)
+    found.add(title, "worker's CPU a job (µs)", result.cpu / jobs * 1e6)
+    if result.updates:
+        found.add(title, "row updates a job", result.updates[0] / jobs)
 
 
 @contextmanager
@@ -162,25 +163,22 @@ def empty_bench(servers: BenchServers, name: str, cap: float) -> Iterator[Bench]
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.waiting", description=__doc__)
-    parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help=f"{', '.join(WORKLOADS)}; ratios need plain (default: all)")
+    parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help=f"{', '.join(WORKLOADS)} (default: all)")
     parser.add_argument("--database", default="postgresql", choices=("postgresql", "mariadb", "mysql", "sqlite"))
     parser.add_argument("--cap", type=float, default=15, help="seconds after which a worker stops (default: 15)")
     parser.add_argument("--scale", type=float, default=1, help="multiplies each backlog")
     parser.add_argument("--no-fsync", action="store_true", help="private servers do not wait for the disk; nothing to quote")
-    asked = parser.parse_args()
+    asked = parse_arguments(parser)
     if unknown := set(asked.workloads) - set(WORKLOADS):
         parser.error(f"unknown workload: {', '.join(sorted(unknown))}")
-    with closing(BenchServers(os.environ)) as servers:
+    with closing(BenchServers(os.environ)) as servers, medians("waiting", asked) as found:
         servers.durable = not asked.no_fsync
-        print(asked.database, servers.get(asked.database).version)
-        print(ROW.format("", "backlog", "jobs", "seconds", "jobs/s", "of plain", "CPU ms/job", "updates/job (all, jobs)", ""))
-        results: dict[str, Result] = {}
-        for name, (size, workload) in WORKLOADS.items():
-            if name in (asked.workloads or WORKLOADS):
-                backlog = max(1, round(size * asked.scale))
-                with empty_bench(servers, asked.database, asked.cap) as bench:
-                    results[name] = workload(bench, backlog)
-                print(row(name, backlog, results[name], results.get("plain")), flush=True)
+        found.uses(servers.get(asked.database))
+        for name in [*(asked.workloads or WORKLOADS)] * asked.rounds:
+            _, size, workload = WORKLOADS[name]
+            backlog = max(1, round(size * asked.scale))
+            with empty_bench(servers, asked.database, asked.cap) as bench:
+                note(found, name, backlog, workload(bench, backlog))
 
 
 if __name__ == "__main__":

@@ -156,7 +156,8 @@ def serve(kind: type[Contestant]) -> None:
         asked = json.loads(line)
         method, arguments = asked["do"], asked["with"]
         if method == "start":
-            workers += [_fork_worker(getattr(contestant, arguments[2]), Path(arguments[0])) for _ in range(arguments[1])]
+            folder, processes, work, options = arguments
+            workers += [_fork_worker(partial(getattr(contestant, work), **options), Path(folder)) for _ in range(processes)]
             answer: dict[str, Any] = {"result": workers}
         elif method == "stop":
             _stop(workers)

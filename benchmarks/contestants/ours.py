@@ -10,6 +10,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
@@ -22,6 +23,7 @@ from .base import LIMIT, Contestant, seconds_of, serve
 from .orders import BUSINESS, place_orders
 
 COUNTS = struct.Struct("<qq")
+LOOP_SIZE = 20  # as in the guide's recipe for sharing a commit
 ORDER = BUSINESS.insert().inline()  # nobody asks for its number
 
 
@@ -78,12 +80,14 @@ class Ours(Contestant):
     def push_each_sqlalchemy(self, count: int) -> float:
         return self.push_each(count)
 
-    def push_bulk(self, count: int) -> float:
-        engine = engine_for(self.url)
+    def push_bulk(self, count: int, ordered_by: str | None = None, is_chunked: bool = False) -> float:
+        engine, queue = engine_for(self.url), Queue() if is_chunked else self.queue
+        job = queue.chunked(name="noop")(ignore_all) if is_chunked else self.noop
+        job = job.options(ordered_by=ordered_by) if ordered_by else job
 
         def push_all() -> None:
             with engine.begin() as connection:
-                self.queue.push_many(connection, [self.noop.bind(number) for number in range(count)])
+                queue.push_many(connection, [job.bind(number) for number in range(count)])
 
         engine.connect().close()
         return seconds_of(push_all)
@@ -118,6 +122,16 @@ class Ours(Contestant):
             count_statements(Path(self.settings["count_into"]))
         self.queue.configure(self.url)
         Worker(self.queue).run()
+
+    def work_with(self, stamp: Callable[[int], None], **options: Any) -> None:
+        """`work` for a job with these options."""
+        queue = Queue(self.url)
+
+        @queue.job(name="noop", **options)
+        def noop(number: int) -> None:
+            stamp(number)
+
+        Worker(queue).run()
 
     def work_mixed(self, stamp: Callable[[int], None]) -> None:
         self.stamp = sleeping(stamp)
@@ -167,8 +181,19 @@ class Ours(Contestant):
 
         yield push
 
-    def work_writing(self, stamp: Callable[[int], None]) -> None:
+    def work_chunked(self, stamp: Callable[[int], None]) -> None:
         queue = Queue(self.url)
+
+        @queue.chunked(name="noop", size=LOOP_SIZE)
+        def write_each(session: Session, numbers: list[int]) -> None:
+            for number in numbers:
+                stamp(number)
+                session.execute(ORDER, {"note": "an order"})
+
+        Worker(queue, concurrency=4).run()
+
+    def work_writing(self, stamp: Callable[[int], None], *, on_our_engine: bool = True) -> None:
+        queue = Queue(self.url if on_our_engine else engine_for(self.url))
 
         def write(session: Session, number: int) -> None:
             stamp(number)

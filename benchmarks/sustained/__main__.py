@@ -17,7 +17,7 @@ from typing import Any
 
 from ..arena import ENTRIES, OURS, ROOT, Entry, chosen, installable
 from ..environments import commit, hardware
-from ..publish import PAGE
+from ..sections import replace_section
 from ..stamps import CAPACITY
 from .chart import draw
 from .load import Load, measure, private_server
@@ -25,7 +25,6 @@ from .report import summary
 
 RESULTS = ROOT / "benchmarks/results"
 CHART = ROOT / "docs/images/sustained.svg"
-BEGIN, END = "<!-- sustained -->", "<!-- /sustained -->"
 KINDS = ("plain", "transactional", "ordered", "limited")
 MORE_KINDS = ("chunked", "rate-limited", "unique", "batched", "fair")
 PEER = replace(next(entry for entry in ENTRIES if entry.environment == "pgqueuer"), label="pgqueuer")
@@ -56,12 +55,8 @@ def run(asked: argparse.Namespace) -> dict[str, Any]:
 
 
 def publish(report: dict[str, Any]) -> None:
-    before, _, rest = PAGE.read_text().partition(BEGIN)
-    _, found, after = rest.partition(END)
-    if not found:
-        raise SystemExit(f"{PAGE} needs the markers {BEGIN} and {END}")
     image = f"![Backlog, wait, buffers, WAL, table size and memory over time, for each kind of job](../images/{CHART.name})"
-    PAGE.write_text(f"{before}{BEGIN}\n\n{image}\n\n{summary(report)}\n\n{END}{after}")
+    replace_section("sustained", f"{image}\n\n{summary(report)}")
     CHART.write_text(draw(report))
     (RESULTS / "sustained.json").write_text(json.dumps(report, indent=2) + "\n")
 

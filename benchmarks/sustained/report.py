@@ -10,7 +10,7 @@ from itertools import pairwise
 from textwrap import fill
 from typing import Any, NamedTuple
 
-from ..publish import table
+from ..sections import table
 
 MIB = 2**20
 Stamp = tuple[int, float]

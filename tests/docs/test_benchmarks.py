@@ -1,0 +1,89 @@
+"""
+The benchmarks page and the README's headline are written from one run of enough rounds.
+"""
+
+import argparse
+import json
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from benchmarks import page, publish, sections
+from benchmarks.rounds import KINDS
+
+
+@pytest.fixture
+def report(tmp_path, monkeypatch):
+    """The published run, as if it had five rounds. Publishing writes to copies."""
+    for module, name in ((publish, "DATA"), (publish, "CHART"), (publish, "README"), (sections, "PAGE")):
+        monkeypatch.setattr(module, name, tmp_path / shutil.copy(getattr(module, name), tmp_path))
+    found = json.loads(publish.DATA.read_text())
+    for run in found.values():
+        run["options"]["runs"] = 5
+    return found
+
+
+def test_the_page_and_the_headline_show_the_stored_run():
+    stored = json.loads(publish.DATA.read_text())
+    assert publish.tables(stored) in sections.PAGE.read_text()
+    assert publish.headline(stored["postgresql"]) in publish.README.read_text()
+
+
+def test_one_command_writes_every_section_of_the_page():
+    assert sorted(re.findall(r"<!-- (\w+) -->", sections.PAGE.read_text())) == sorted(page.COMMANDS)
+
+
+def test_a_run_replaces_the_figures_of_all_databases(report):
+    publish.publish({"postgresql": report["postgresql"]})
+    assert list(json.loads(publish.DATA.read_text())) == ["postgresql"]
+    assert "| MySQL | **sqlqueue** |" not in sections.PAGE.read_text()
+
+
+@pytest.mark.parametrize(
+    ("spoil", "words"),
+    [
+        (lambda run: run["options"].update(runs=4), "5 rounds"),
+        (lambda run: run["options"].update(against=["HEAD"]), "--against"),
+        (lambda run: run.update(disk="not waited for"), "--no-fsync"),
+        (lambda run: run.update(figures=[]), "headline"),
+    ],
+)
+def test_an_unfit_run_is_not_published(report, spoil, words):
+    before = sections.PAGE.read_text()
+    spoil(report["postgresql"])
+    with pytest.raises(SystemExit, match=words):
+        publish.publish(report)
+    assert sections.PAGE.read_text() == before
+
+
+def test_a_smaller_benchmark_publishes_the_medians_of_enough_rounds(report, monkeypatch):
+    monkeypatch.setattr(sys, "argv", ["shards", "--publish", "--rounds", "4"])
+    with pytest.raises(SystemExit, match="5 rounds"):
+        sections.parse_arguments(argparse.ArgumentParser())
+    monkeypatch.setattr(sys, "argv", ["shards", "--publish"])
+    with sections.medians("shards", sections.parse_arguments(argparse.ArgumentParser())) as found:
+        for value in (100, 900, 300, 200, 400):
+            found.add("row", "column", value)
+    assert "<!-- shards -->\n\n|  | column |\n| --- | --- |\n| row | 300 |\n\nMedians of 5 rounds." in sections.PAGE.read_text()
+
+
+@pytest.mark.parametrize(("code", "sections", "words"), [("abc with changes", [], "commit the changes"), ("abc", ["none"], "unknown")])
+def test_the_page_is_measured_on_a_commit_and_has_only_its_sections(monkeypatch, capsys, code, sections, words):
+    monkeypatch.setattr(page, "commit", lambda: code)
+    monkeypatch.setattr(page, "COMMANDS", {})
+    monkeypatch.setattr(sys, "argv", ["page", *sections])
+    with pytest.raises(SystemExit):
+        page.main()
+    assert words in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_every_kind_of_job_is_drained(tmp_path):
+    code = f"import pathlib, benchmarks.__main__ as bench; bench.RESULTS = pathlib.Path({str(tmp_path)!r}); bench.main()"
+    options = "--only sqlite --workload W3t W9 --contestant sqlqueue --runs 1 --jobs 200 --writing 50"
+    subprocess.run([sys.executable, "-c", code, *options.split()], cwd=publish.ROOT, check=True)
+    (result,) = tmp_path.glob("*.json")
+    assert {figure["workload"] for figure in json.loads(result.read_text())["sqlite"]["figures"]} > {kind.title for kind in KINDS}
