@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -15,7 +16,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Discard, Fail, Fixed, JobContext, Key, Queue, Release, batch, chain
 from sqlqueue.middleware import WithoutOverlapping
 from sqlqueue.testing import Clock
-from tests.support.internals import claim_as_worker, consumer_of, find_limits, own_database, registry_of, tables_of
+from tests.support.internals import HeldJob, claim_as_worker, consumer_of, find_limits, own_database, registry_of, tables_of
 from tests.support.old_snapshot import forwarded, look, old_snapshot
 from tests.support.rows import (
     Trap,
@@ -234,6 +235,23 @@ def test_an_operator_sees_which_job_the_others_wait_for(line, queue):
         assert queue.lookup(members[-1]).blocked_by == members[3]
 
 
+def test_the_next_job_starts_with_no_pause(line):
+    with line.working() as worker:
+        members = line.begin()
+        began = worker.now
+        line.run_until(members[-1])
+        assert worker.now == began
+
+
+@ONLY_TURNS
+def test_jobs_that_wait_in_a_series_do_not_count_for_the_share_of_their_fair_key(line):
+    with line.working() as worker:
+        line.push(10, fair_by="ann")
+        line.run_first()
+        assert len(line.leased()) == 9
+        assert worker.services.intake.request(1).key_load().held.total() == 1
+
+
 # --- which jobs follow
 
 
@@ -298,6 +316,14 @@ def test_jobs_that_often_fail_are_not_leased_and_returned_over_and_over(line):
         line.during = dict.fromkeys(ids[2::3], raising(Fail("no")))
         line.finish()
         assert worker.counts["returned"] < len(ids)
+
+
+@ONLY_TURNS
+def test_each_of_four_keys_goes_from_one_series_to_the_next(line):
+    with line.working():
+        ids = [line.push(LENGTH + 4, ordered_by=key) for key in "abcd"]
+        line.run_until(ids[-1][LENGTH + 1])
+        assert len(line.holds()) == 4
 
 
 @ONLY_TURNS
@@ -478,7 +504,28 @@ def test_a_slot_that_a_follower_takes_at_its_start_is_freed(line):
         assert line.runs == members
 
 
+@ONLY_TURNS
+def test_the_series_ends_before_a_job_whose_earlier_handler_still_runs(line):
+    with line.working() as worker:
+        _, *members = line.push(6)
+        worker.run_until(lambda: line.runs)
+        lost = replace(worker.services.in_flight.all()[0].delivery, id=members[2], token="an earlier lease")
+        worker.services.in_flight.add(HeldJob(lost, worker.now))
+        line.runs.clear()
+        worker.advance(0.1)
+        assert (line.runs, line.holds(), line.leased()) == (members[:2], [], [])
+
+
 # --- leases
+
+
+def test_the_hold_lasts_as_long_as_the_leases(line, queue):
+    with line.working():
+        members = line.begin()
+        line.run_until(members[2])
+        row = line.jobs()[members[2]]
+        Clock(queue).advance((row["available_at"] - row["reserved_until"]).total_seconds() + LEASE - 10)
+        assert consumer_of(queue).repairs.find_stalls() == {}
 
 
 def test_the_hold_is_renewed_for_a_follower_that_takes_long(line, queue):
