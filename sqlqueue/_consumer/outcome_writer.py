@@ -15,6 +15,7 @@ from .._database import MAX_IDS_PER_STATEMENT
 from .._database.errors import may_be_of_one_row
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
+from .._jobs.outcomes import RETURNED
 from .._jobs.registry import Registry
 from .._lifecycle.transition import FollowUp, Transition, needs_row
 from .._telemetry.event_bus import Listeners
@@ -26,7 +27,7 @@ from .lanes import Lane
 from .repairs import Repairs
 from .requests import ClaimRequest
 from .series import complete_member, has_rivals
-from .settlements import Results, Settlement, returns_of, settle
+from .settlements import Results, Settlement, settle
 
 __all__ = ["OutcomeWriter"]
 
@@ -141,7 +142,8 @@ class OutcomeWriter:
         """
         A claim may have been committed. Nobody would run its jobs, and when their leases end they would count as abandoned.
         """
-        self._lost_claims.append((self._clock() + LOST_CLAIM_TIME, returns_of(claim.admitted.deliveries)))
+        returns = [Settlement(delivery, RETURNED) for delivery in claim.admitted.deliveries]
+        self._lost_claims.append((self._clock() + LOST_CLAIM_TIME, returns))
 
     def return_lost_claims(self) -> None:
         """

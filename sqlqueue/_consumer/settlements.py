@@ -19,7 +19,7 @@ from .._database.schema import Tables, built_once
 from .._finished.attempts import append_errors
 from .._jobs.delivery import Delivery
 from .._jobs.endings import LEAVING, Ending
-from .._jobs.outcomes import RETURNED, Outcome, Status
+from .._jobs.outcomes import Outcome, Status
 from .._lifecycle.failed_rows import failed_tokens
 from .._lifecycle.findings import store_findings
 from .._lifecycle.transition import Transition, needs_row
@@ -30,7 +30,7 @@ from .._waiting.holds import end_holds
 from .._waiting.parking import old_position
 from .held_leases import lock_leases, look_at_leases
 
-__all__ = ["Results", "Settlement", "returns_of", "settle"]
+__all__ = ["Results", "Settlement", "settle"]
 
 
 class Settlement(NamedTuple):
@@ -50,14 +50,6 @@ class Settlement(NamedTuple):
         if delivery.limits and outcome.status is Status.RETURNED:
             report = report._replace(blocked_by=delivery.limits[0])
         return Settlement(replace(delivery, ordered_by=None, limits=()), outcome, report)
-
-
-def returns_of(deliveries: Sequence[Delivery]) -> list[Settlement]:
-    """
-    For the jobs of a claim that is undone. Only its lead ends a series.
-    """
-    returns = [Settlement(job, RETURNED) for job in deliveries]
-    return [one if one.delivery.lead in (None, one.delivery.id) else one.within_series() for one in returns]
 
 
 @dataclass(slots=True)

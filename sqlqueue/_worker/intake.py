@@ -12,7 +12,7 @@ from typing import Any
 
 from .._consumer.consumer import Consumer
 from .._consumer.requests import ClaimRequest
-from .._consumer.settlements import returns_of
+from .._consumer.settlements import Settlement
 from .._database import DATABASE_ERRORS
 from .._execution.limit_keys import find_limits
 from .._jobs.delivery import Delivery
@@ -102,7 +102,8 @@ class Intake:
             return
         if not self.is_open:  # returned here, as the settler may have ended
             with contextlib.suppress(*DATABASE_ERRORS):  # then they come back when their leases end
-                results = self._consumer.writer.settle(returns_of(deliveries), worker=self._settings.name)
+                returns = [Settlement(delivery, RETURNED) for delivery in deliveries]
+                results = self._consumer.writer.settle(returns, worker=self._settings.name)
                 self._in_flight.count(Status.RETURNED, len(results.settled))
             return
         jobs = [HeldJob(delivery, delivery.claimed_at) for delivery in deliveries]

@@ -79,7 +79,7 @@ class OpenSeries:
         if series is None or not series.waiting or held.outcome is None or held.outcome.status not in FINISHED:
             return False
         following = series.waiting[0]
-        return following.outcome is None and following.may_start and following.delivery.limits == held.delivery.limits
+        return following.outcome is None and following.delivery.limits == held.delivery.limits
 
     def cut_short(self, held: HeldJob) -> list[HeldJob]:
         """

@@ -376,6 +376,14 @@ def test_the_rest_goes_back_when_a_job_is_not_done(line, queue, error, position)
             assert line.runs == members
 
 
+def test_jobs_that_have_gone_back_come_before_those_that_were_not_in_the_series(line):
+    with line.working():
+        members = line.begin(LENGTH + 3)
+        line.during[members[2]] = raising(Fail("no"))
+        line.finish()
+        assert line.runs == members
+
+
 @ONLY_TURNS
 def test_a_follower_that_is_retried_keeps_the_turn_from_an_older_job(line, queue):
     with line.working() as worker:
@@ -647,6 +655,16 @@ def test_a_completion_whose_answer_is_lost_counts_once(line, queue):
         with listening(engine, "after_cursor_execute", lose_answer):
             line.finish()
         assert (line.runs, worker.counts["lost"], len(lost)) == (members, 0, 1)
+
+
+def test_the_key_stays_taken_when_the_settlement_of_the_lead_is_repeated(line, queue):
+    job = line.register("kept", keep=60)
+    with line.working(job) as worker:
+        members = line.begin(job=job)
+        line.run_until(members[0])
+        with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=1 + (line.kind == "limit"))) as trap:  # after `has_rivals`
+            worker.step("settler")
+        assert (trap.sprung, line.leased(), len(line.holds())) == (1, members[1:], 1)
 
 
 def test_a_series_whose_handover_gets_no_answer_is_returned_in_order(line, queue):
