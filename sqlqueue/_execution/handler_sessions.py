@@ -40,17 +40,20 @@ class HandlerSession:
     """Set by whoever owns the transaction."""
 
     def close(self) -> None:
-        self.on_close()  # first, as a task may be cancelled in the next step
         try:
-            with contextlib.suppress(Exception):  # whatever is wrong with it, the pool looks after its connection
-                self.sync.close()
+            self.close_session()
         finally:
             after_close, self.after_close = self.after_close, lambda: None
             after_close()
 
+    def close_session(self) -> None:
+        self.on_close()  # first, as a task may be cancelled in the next step
+        with contextlib.suppress(Exception):  # whatever is wrong with it, the pool looks after its connection
+            self.sync.close()
+
 
 def is_async_type(kind: SessionType) -> bool:
-    return not issubclass(kind, Session | sa.Connection)
+    return not issubclass(kind, (Session, sa.Connection))
 
 
 def open_session(database: QueueDatabase, kind: SessionType) -> HandlerSession:
@@ -75,15 +78,17 @@ def open_within_share(database: QueueDatabase, kind: SessionType) -> HandlerSess
     # A session connects when it is first used. A Connection does so at once, so a session has to tell its pool.
     opened = open_session(database, kind if is_session else _async_session_class() if is_async_type(kind) else Session)
     assert isinstance(opened.sync, Session)
-    with contextlib.ExitStack() as on_error:
-        on_error.callback(opened.close)
-        release_share = on_error.callback(take_share(opened.sync, database.tables))
-        if not is_session:
-            opened.close()
-            opened = open_session(database, kind)
-        opened.after_close = release_share
-        on_error.pop_all()
-    return opened
+    try:
+        opened.after_close = take_share(opened.sync, database.tables)
+        if is_session:
+            return opened
+        opened.close_session()
+        connected = open_session(database, kind)
+    except BaseException:
+        opened.close()
+        raise
+    connected.after_close = opened.after_close
+    return connected
 
 
 def _async_session_class() -> SessionType:

@@ -38,10 +38,12 @@ def take_share(session: Session, tables: Tables) -> Callable[[], object]:
         sqlalchemy.exc.TimeoutError: the pool's timeout has passed.
     """
     engine = jobs_bind(session, tables) if is_sharded(session) else session.bind or session.get_bind(clause=sa.update(tables.jobs))
-    if not isinstance(engine, sa.Engine) or not isinstance(pool := engine.pool, QueuePool) or not (capacity := pool_capacity(engine)):
+    if not isinstance(engine, sa.Engine) or not isinstance(pool := engine.pool, QueuePool):
         return lambda: None
     loop = asyncio.get_running_loop() if engine.dialect.is_async else None
     if (permits := (by_loop := _permits.setdefault(pool, {})).get(loop)) is None:
+        if not (capacity := pool_capacity(engine)):
+            return lambda: None
         for closed in [other for other in list(by_loop) if other is not None and other.is_closed()]:
             by_loop.pop(closed, None)
         permits = by_loop.setdefault(loop, _new_permits(capacity, is_async=loop is not None))

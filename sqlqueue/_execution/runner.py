@@ -56,6 +56,8 @@ from .transactional import InSession, run_in_session
 
 __all__ = ["Application", "run_delivery", "run_delivery_async"]
 
+COMMITTED = Outcome(Status.DONE, committed=True)
+
 # A timeout invalidates the handler's connection. On all pools, because SQLAlchemy does so for any engine whose statement is interrupted.
 event.listen(Pool, "invalidate", release_locks)
 
@@ -391,8 +393,9 @@ class _Call:
             )
             error = None
         if error is None:
-            is_plain = not (self._timed_out or self._is_committed)  # most are, and to make an outcome takes 1.5 µs
-            outcome = DONE if is_plain else Outcome(Status.DONE, timed_out=self._timed_out, committed=self._is_committed)
+            outcome = COMMITTED if self._is_committed else DONE  # to make an outcome takes 1.5 µs
+            if self._timed_out:
+                outcome = replace(outcome, timed_out=True)
             return outcome if self._trace is None else self._trace.end(outcome)
         if self._held.report.started is not None:
             self._note_end()

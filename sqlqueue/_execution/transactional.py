@@ -12,7 +12,6 @@ import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeAlias
-from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
@@ -49,6 +48,8 @@ Runs a transactional handler: `run_in_session`, or another function in its place
 """
 
 YIELD_EVERY, YIELD_SECONDS = 0.5, 0.11  # SQLite retries a busy lock every 0.1 s
+ENDED_BY_HANDLER = "sqlqueue_ended_by_handler"
+"""An attribute of a handler's session: whether the handler has committed or rolled back by itself."""
 
 
 def run_in_session(
@@ -127,7 +128,7 @@ class _Transaction:
         if isinstance(session, Session):
             session.flush()
         if session.get_transaction() is not self._transaction:
-            if isinstance(session, Session) and not session.in_transaction() and not _ended_by_handler[session]:
+            if isinstance(session, Session) and not session.in_transaction() and not vars(session)[ENDED_BY_HANDLER]:
                 raise RuntimeError("the handler has closed its session, which has undone its work: the worker commits and closes it")
             self._connection = _connection_of(session, self._tables)
         return self._connection
@@ -187,7 +188,7 @@ class _Transaction:
         self._savepoint = connection.get_nested_transaction()  # in a test's transaction
         self._transaction: object = self._session.get_transaction()
         if isinstance(self._session, Session):
-            _ended_by_handler[self._session] = False
+            vars(self._session)[ENDED_BY_HANDLER] = False
 
 
 def _note_cause(run: HandlerRun, error: BaseException, transaction: sa.Transaction | None) -> None:
@@ -217,15 +218,11 @@ def _may_follow_lost_run(run: HandlerRun) -> bool:
     return False
 
 
-_ended_by_handler: WeakKeyDictionary[Session, bool] = WeakKeyDictionary()
-"""The sessions of running handlers, and whether they have committed or rolled back by themselves."""
-
-
 @sa.event.listens_for(Session, "after_commit")
 @sa.event.listens_for(Session, "after_rollback")
 def _note_end(session: Session) -> None:
-    if session in _ended_by_handler and not session.in_nested_transaction():
-        _ended_by_handler[session] = True
+    if ENDED_BY_HANDLER in vars(session) and not session.in_nested_transaction():
+        vars(session)[ENDED_BY_HANDLER] = True
 
 
 def was_committed(
