@@ -11,6 +11,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, table_name
+from .._database.connections.cursors import count_changed
 from .._database.dialects.postgresql import AT_PLACE
 from .._database.schema import Query, Tables, built_once
 from .._jobs.delivery import Delivery
@@ -122,7 +123,8 @@ class _InHandler(Transition):
 
 
 def _delete_own_row(connection: sa.Connection, tables: Tables, delivery: Delivery, place: str | None) -> None:
-    if _on_own_row(connection, tables, (delivery.id, delivery.token, place), "DELETE {plan} FROM {jobs} WHERE {ours}").rowcount != 1:
+    fence = _about_own_row(connection, tables, (delivery.id, delivery.token, place), "DELETE {plan} FROM {jobs} WHERE {ours}")
+    if count_changed(connection, *fence) != 1:
         raise StaleDelivery("complete", delivery.id)
 
 
@@ -138,9 +140,12 @@ def _locking(tables: Tables, database: Database, plan_comment: str) -> Query:
 
 
 def _on_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, str, str | None], statement: str) -> sa.CursorResult[Any]:
+    return connection.exec_driver_sql(*_about_own_row(connection, tables, lease, statement))
+
+
+def _about_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, str, str | None], statement: str) -> tuple[str, Any]:
     """
-    Run a statement about the row of a delivery, in the handler's transaction. As text for the driver, which takes SQLAlchemy a third of
-    the time.
+    A statement about the row of a delivery, and its parameters. As text for the driver, which takes SQLAlchemy a third of the time.
 
     Args:
         lease: id, token and place.
@@ -149,7 +154,7 @@ def _on_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, str
     jobs, plan = table_name(connection, tables.jobs), database_of(connection.dialect).plan_comment()
     sql, order = _for_driver(tables, connection.dialect, statement, jobs=jobs, plan=plan, ours=OURS_AT_PLACE if place else OURS)
     values = {"job": id, "token": token, "place": place} if place else {"job": id, "token": token}
-    return connection.exec_driver_sql(sql, values if order is None else tuple(values[name] for name in order))
+    return sql, values if order is None else tuple(values[name] for name in order)
 
 
 @built_once

@@ -59,8 +59,8 @@ from sqlqueue._database import (
     sockets,
 )
 from sqlqueue._database import Database as ServerKind
+from sqlqueue._database.connections import cursors, forks, pools, silence, transactions
 from sqlqueue._database.connections import engines as database_engines
-from sqlqueue._database.connections import forks, pools, silence, transactions
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
@@ -223,6 +223,7 @@ __all__ = [
     "consumer_url",
     "context_with",
     "cron_rule",
+    "cursors",
     "database_engines",
     "database_label",
     "database_of",

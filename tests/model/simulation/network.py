@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from functools import cache
+from functools import cache, partial
 from random import Random
 from typing import Any
 
@@ -71,13 +71,18 @@ class Network:
             self._end(connection)
 
         dialect.do_commit, dialect.do_rollback = do_commit, do_rollback  # no event follows a COMMIT
-        sa.event.listen(engine, "before_cursor_execute", self._before_statement, retval=True)
-        sa.event.listen(engine, "after_cursor_execute", self._after_statement)
+        for name in ("do_execute", "do_executemany", "do_execute_no_params"):  # with a listener, the fence would not use its own cursor
+            setattr(dialect, name, partial(self._execute, getattr(dialect, name)))
 
     def cut_off(self, process: Process, seconds: float, kind: str) -> None:
         process.troubles.append(Trouble(kind, self._scheduler.now, self._scheduler.now + seconds))
 
-    def _before_statement(self, connection: sa.Connection, cursor: Any, statement: str, parameters: Any, *_: Any) -> tuple[str, Any]:
+    def _execute(self, execute: Callable[..., None], cursor: Any, statement: str, *rest: Any, **named: Any) -> None:
+        context = named.get("context") or rest[-1]
+        execute(cursor, self._before_statement(context.root_connection, statement), *rest, **named)
+        self._after_statement(context.root_connection, cursor, statement, getattr(context, "isinsert", False))
+
+    def _before_statement(self, connection: sa.Connection, statement: str) -> str:
         scheduler, driver = self._scheduler, connection.connection.dbapi_connection
         clock, constant = CLOCKS[connection.dialect.name]
         if (thread := scheduler.current) is not None and thread.process.latency:
@@ -91,12 +96,12 @@ class Network:
             scheduler.spend(self._statement_time if clock in statement else 0)
         if clock in statement:
             statement = statement.replace(clock, constant.format(f"{EPOCH + timedelta(seconds=scheduler.now):%Y-%m-%d %H:%M:%S.%f}"))
-        return statement, parameters
+        return statement
 
-    def _after_statement(self, connection: sa.Connection, cursor: Any, statement: str, parameters: Any, context: Any, many: bool) -> None:
+    def _after_statement(self, connection: sa.Connection, cursor: Any, statement: str, is_insert: bool) -> None:
         driver = connection.connection.dbapi_connection
         # SQLite counts the rows of an INSERT with RETURNING as they are fetched.
-        if driver in self._open and _writes_jobs(context.statement) and (cursor.rowcount or context.isinsert):
+        if driver in self._open and _writes_jobs(statement) and (cursor.rowcount or is_insert):
             self._open[driver] = True
         if _commits_by_itself(connection.dialect, driver, statement):
             try:
