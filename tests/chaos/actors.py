@@ -54,7 +54,7 @@ from sqlqueue.middleware import WithoutOverlapping
 from tests.chaos import chunks
 from tests.chaos.operators import FOLLOW_UP, Operator
 from tests.support.encryption import key
-from tests.support.internals import ErrorKind, is_failover, kind_of, maintenance, run_of, tables_of
+from tests.support.internals import ErrorKind, is_failover, keeping, kind_of, maintenance, run_of, tables_of
 
 for driver in ("psycopg", "pymysql", "asyncpg", "asyncmy", "aiomysql", "aiosqlite"):
     with contextlib.suppress(ImportError):
@@ -309,6 +309,8 @@ def work(role: Role) -> int:
     logging.getLogger("sqlqueue").addFilter(partial(note_loss, journal))
     logging.getLogger("sqlqueue.jobs").addFilter(partial(note_return, journal))
     maintenance.CLEAN_EVERY = 3.0  # workers find what dead ones have left, many times in a storm
+    if role.may_die:  # or transactional jobs would be too far apart to pass a connection on
+        keeping.PING_AFTER_IDLE = 5.0
     queues = dict(zip(QUEUES, (4, 2, 1, 1), strict=True)) if int(role.name.rpartition("-")[2]) % 3 == 1 else QUEUES
     worker = Worker(queue, queues, concurrency=CONCURRENCY, lease=LEASE if role.may_die else LONG_LEASE)
     worker.name = role.name  # so that rows tell who had them

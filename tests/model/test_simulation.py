@@ -116,6 +116,7 @@ def test_workers_keep_the_guarantees_on_each_server(simulate, server):
 @pytest.mark.any_database
 def test_workers_keep_the_guarantees_in_all_situations_that_the_simulation_is_for(simulate, server):
     expected = [*SITUATIONS, *["announced"] * (server.name == "postgresql"), *["ended as conflict"] * (server.name != "sqlite")]
+    expected += [*["kept connection"] * (server.name == "postgresql"), *["kept cursor"] * (server.name != "mariadb")]
     seeds, reached = SEEDS[server.name], Counter()
     for seed in range(seeds.start, seeds.stop + MORE_SEEDS):
         if seed in seeds or not all(reached[situation] for situation in expected):

@@ -59,7 +59,7 @@ from sqlqueue._database import (
     sockets,
 )
 from sqlqueue._database import Database as ServerKind
-from sqlqueue._database.connections import cursors, forks, pools, silence, transactions
+from sqlqueue._database.connections import cursors, forks, keeping, pools, silence, transactions
 from sqlqueue._database.connections import engines as database_engines
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
@@ -248,6 +248,7 @@ __all__ = [
     "job_source",
     "journal",
     "judge",
+    "keeping",
     "kind_of",
     "lanes",
     "lease_policy",

@@ -26,13 +26,12 @@ from ..errors import ErrorKind, kind_of, note_failed_connect
 from ..sockets import enable_keepalive
 from .connecting import connect_like, connect_through, connect_to_url
 from .forks import FilePool
-from .pools import SharingPool, ShrinkingPool, copy_pool
+from .keeping import KeepingPool, keep_between_jobs
+from .pools import PING_AFTER_IDLE, RETURNED, SharingPool, ShrinkingPool, copy_pool
 
 __all__ = ["PRODUCER_WAIT", "consumer_engine", "producer_engine"]
 
 PRODUCER_WAIT = 30  # seconds. On SQLite the write lock goes to one of those that wait, not to the first.
-PING_AFTER_IDLE = 0.05  # seconds in which no server is restarted
-RETURNED = "sqlqueue_returned"
 
 
 def consumer_engine(source: URL | Engine) -> Engine:
@@ -71,7 +70,8 @@ def producer_engine(source: URL | Engine) -> Engine:
     url = consumer_url(source if isinstance(source, URL) else source.url)
     database = _usable(url)
     arguments = {} if database.locks_rows or "timeout" in url.query else {"timeout": PRODUCER_WAIT}
-    options = {"poolclass": ShrinkingPool if database.locks_rows else FilePool}
+    # Only psycopg can tell without a round trip that a connection needs no reset.
+    options = {"poolclass": KeepingPool if url.get_driver_name() == "psycopg" else ShrinkingPool if database.locks_rows else FilePool}
     # The handlers of a worker's ten slots take turns: a smaller pool would close and open connections all the time.
     engine = sa.create_engine(
         url, pool_size=10, max_overflow=5, connect_args=arguments, execution_options=_inherited_options(source), **options
@@ -83,6 +83,7 @@ def producer_engine(source: URL | Engine) -> Engine:
     follow_failovers(engine)
     if engine.driver == "psycopg":
         event.listen(engine, "connect", prepare_nothing_behind_a_pooler)
+        keep_between_jobs(engine)
     return engine
 
 
@@ -157,9 +158,6 @@ def _ping_after_a_pause(engine: Engine) -> None:
     Hand out no connection that the server has closed meanwhile. With `pool_pre_ping` a busy worker would pay for a ping before every job.
     """
 
-    def returned(connection: Any, record: Any) -> None:
-        record.info[RETURNED] = time.monotonic()
-
     def taken(connection: Any, record: Any, proxy: Any) -> None:
         if time.monotonic() - record.info.get(RETURNED, math.inf) > PING_AFTER_IDLE:
             try:
@@ -167,5 +165,4 @@ def _ping_after_a_pause(engine: Engine) -> None:
             except Exception as error:
                 raise sa.exc.InvalidatePoolError from error  # the pool opens another one
 
-    event.listen(engine, "checkin", returned)
     event.listen(engine, "checkout", taken)

@@ -25,7 +25,17 @@ from ..._jobs.faults import RESOURCE_BACKOFF
 from ...errors import SqlQueueError
 from ..sockets import SILENCE
 
-__all__ = ["AsyncShrinkingPool", "SharingPool", "ShrinkingPool", "copies_of", "copy_pool", "outside_the_pool"]
+__all__ = [
+    "KEPT_AT",
+    "PING_AFTER_IDLE",
+    "RETURNED",
+    "AsyncShrinkingPool",
+    "SharingPool",
+    "ShrinkingPool",
+    "copies_of",
+    "copy_pool",
+    "outside_the_pool",
+]
 
 MAX_IDLE = SILENCE - 10
 """Seconds after which an unused connection is closed. MySQL would close it after `SILENCE`."""
@@ -34,6 +44,9 @@ FULL_SERVER_WAIT = 2.0
 YIELD_SECONDS = RESOURCE_BACKOFF(4)
 """How long a pool stays at one connection after it has freed the others. It outlasts the first delays of the job that needs one."""
 MAX_SHARE_WAIT, MAX_WAITS_PER_SECOND = 0.1, 5
+PING_AFTER_IDLE = 0.05  # seconds in which no server is restarted
+RETURNED, KEPT_AT = "sqlqueue_returned", "sqlqueue_kept_at"
+"""Keys in the `info` of a connection: when it was last used, and that time if its checkin comes later."""
 
 _is_outside = contextvars.ContextVar("sqlqueue_outside_the_pool", default=False)
 
@@ -111,7 +124,7 @@ class ShrinkingPool(QueuePool):
         return record
 
     def _do_return_conn(self, record: ConnectionPoolEntry) -> None:
-        self._used_at[record] = time.monotonic()
+        self._used_at[record] = record.info[RETURNED] = record.info.pop(KEPT_AT, None) or time.monotonic()
         with self._pool.mutex:
             super()._do_return_conn(record)
             if record.dbapi_connection is None:

@@ -18,7 +18,7 @@ from tests.model.simulation import starts
 from tests.model.simulation.broker import Broker
 from tests.model.simulation.history import BACKOFF, DAMAGED, LIMITS, RELEASE_DELAY, UNKNOWN, Act, Batch, Job, Run
 from tests.model.simulation.tables import contested, effects
-from tests.support.internals import own_database, run_of
+from tests.support.internals import cursors, own_database, run_of
 from tests.support.rows import conflicts
 
 if TYPE_CHECKING:
@@ -44,18 +44,22 @@ class Application:
         self._is_serializable = "conflicts" in world.workloads and self.engine.dialect.name == "postgresql"
         sessions = sessionmaker(self.engine.execution_options(isolation_level="SERIALIZABLE")) if self._is_serializable else None
         middleware = [self._middleware] if "behind_middleware" in world.workloads else []
-        self.queue = Queue(self.engine, backoff=Fixed(BACKOFF), session_factory=sessions, middleware=middleware)
+        self._source = world.tables.url if world.has_only_url else self.engine
+        self.queue = Queue(self._source, backoff=Fixed(BACKOFF), session_factory=sessions, middleware=middleware)
         self.lacks_keys, self.lacked_keys_until = False, -math.inf
         if world.keys is not None:
             self.use_keys(world.keys.deployed)
         world.network.attach(self.engine)
         world.network.attach(own_database(self.queue).engine)
+        if world.has_only_url:
+            with self.queue.begin() as session:
+                world.network.attach(session.get_bind())
         self._handlers = self._register()
         if world.has_listeners:
             self.queue.on(FinalEvent)(lambda event: world.check(starts.check_event, event))
 
     def use_keys(self, keys: list[str]) -> None:
-        self.queue.configure(self.engine, encryption_keys=keys)
+        self.queue.configure(self._source, encryption_keys=keys)
 
     def _register(self) -> dict[str, Any]:
         queue, jobs = self.queue, self._world.history.jobs
@@ -128,6 +132,7 @@ class Application:
         try:
             has_seen_lost = self._work(act, context, holds_lock=session is not None and self.locks_first(jobs[0]))
             if session is not None:
+                self._count_shortcuts(session.connection())
                 session.execute(sa.insert(effects), [{"label": job.label} for job in jobs])
             is_failing = jobs[0].is_chunked and (any(job.is_bad for job in jobs) or world.history.is_in("outage", world.scheduler.now))
             ending = "lost" if has_seen_lost else "raise" if is_failing else act.ending
@@ -139,6 +144,14 @@ class Application:
             starts.end(world, runs, "shared" if ending == "raise" and len(jobs) > 1 else ending)
         if ending in RAISED:
             raise RAISED[ending]()
+
+    def _count_shortcuts(self, connection: sa.Connection) -> None:
+        """A checkout makes a new proxy, so one that an earlier job has had was kept."""
+        reached, proxy = self._world.history.reached, vars(connection.connection).get("_connection")
+        reached["kept cursor"] += cursors.CURSOR in connection.info
+        if proxy is not None:
+            reached["kept connection"] += "was_used" in vars(proxy)
+            proxy.was_used = True
 
     def _conflict(self, session: Session, label: str) -> None:
         """On PostgreSQL a real serialization failure. MySQL's deadlock needs a transaction that waits, so it is made up."""

@@ -51,6 +51,8 @@ class World:
     def __init__(self, tables: Tables, seed: int) -> None:
         self.tables = tables
         self._has_old_snapshot = seed in OLD_SNAPSHOT_SEEDS or (seed >= 2**16 and seed % 2 == 1)
+        self.has_only_url = tables.dialect.name == "postgresql" and seed % 4 < 2
+        """Then handlers use the queue's own engine, which passes connections from job to job."""
         self.random = random = Random(seed)
         self.scheduler = Scheduler(Random(random.random()))
         self.history = History()
@@ -118,6 +120,7 @@ class World:
         # A virtual stall inside a transaction can last for many real seconds, which must not count as a silent network.
         patch.setattr("sqlqueue._database.connections.silence.TICK", 3600)
         patch.setattr("sqlqueue._database.dialects.mysql.SILENCE", 600)
+        patch.setattr("sqlqueue._database.connections.keeping.PING_AFTER_IDLE", 3600)  # real seconds
         if self._locks_keys:
             shorten_lock_waits(patch)
             patch.setattr("sqlqueue._waiting.locked_keys.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))
