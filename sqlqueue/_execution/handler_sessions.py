@@ -40,16 +40,13 @@ class HandlerSession:
     """Set by whoever owns the transaction."""
 
     def close(self) -> None:
+        self.on_close()  # first, as a task may be cancelled in the next step
         try:
-            self.close_session()
+            with contextlib.suppress(Exception):  # whatever is wrong with it, the pool looks after its connection
+                self.sync.close()
         finally:
             after_close, self.after_close = self.after_close, lambda: None
             after_close()
-
-    def close_session(self) -> None:
-        self.on_close()  # first, as a task may be cancelled in the next step
-        with contextlib.suppress(Exception):  # whatever is wrong with it, the pool looks after its connection
-            self.sync.close()
 
 
 def is_async_type(kind: SessionType) -> bool:
@@ -78,17 +75,19 @@ def open_within_share(database: QueueDatabase, kind: SessionType) -> HandlerSess
     # A session connects when it is first used. A Connection does so at once, so a session has to tell its pool.
     opened = open_session(database, kind if is_session else _async_session_class() if is_async_type(kind) else Session)
     assert isinstance(opened.sync, Session)
+    release_share = None
     try:
-        opened.after_close = take_share(opened.sync, database.tables)
-        if is_session:
-            return opened
-        opened.close_session()
-        connected = open_session(database, kind)
+        release_share = take_share(opened.sync, database.tables)
+        if not is_session:
+            opened.close()
+            opened = open_session(database, kind)
     except BaseException:
+        if release_share is not None:
+            release_share()
         opened.close()
         raise
-    connected.after_close = opened.after_close
-    return connected
+    opened.after_close = release_share
+    return opened
 
 
 def _async_session_class() -> SessionType:

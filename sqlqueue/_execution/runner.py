@@ -304,10 +304,12 @@ class _Call:
         commit(operation)
 
     def _call_transactional(self, in_session: InSession, kind: SessionType, handler: Callable[..., Any], *, is_async: bool) -> Any:
+        sessions = sessions_of(self._run)
+
         def work(session: HandlerSession) -> Any:
             zope.refuse_managed(session.sync)
             call = partial(handler, session.argument)
-            sessions_of(self._run).handler = self._database, session.argument, session.sync
+            sessions.handler = self._database, session.argument, session.sync
             self._run.commit_page = partial(self._commit_page, session.commit_page)
             self._run.in_greenlet = greenlet_spawn if is_async else None
             try:
@@ -333,7 +335,7 @@ class _Call:
             self._excuse_lack_of_connection(error)
             raise
         finally:  # not before: listeners of the session may enqueue at its last flush
-            sessions_of(self._run).handler = None
+            sessions.handler = None
         self._is_committed = True
         return result
 
