@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -68,6 +69,9 @@ class ClaimedRow(NamedTuple):
     """Empty for a job without one in a lane that has keys."""
 
 
+_as_claimed_row = partial(tuple.__new__, ClaimedRow)  # `_make` is written in Python, and takes twice as long
+
+
 def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: ClaimFilter) -> list[ClaimedRow]:
     """
     Lease due jobs, and return them in the order in which they were due.
@@ -81,7 +85,7 @@ def lease_due(connection: sa.Connection, tables: Tables, lease: Lease, wanted: C
         wanted = replace(wanted, after=after)
     reach = microseconds(lease.seconds * (1 + database.lease_grace))
     values = {"token": lease.token, "worker": lease.worker, "lease": microseconds(lease.seconds), "reach": reach}
-    return list(map(ClaimedRow._make, database.lease_due(connection, tables, values, wanted)))
+    return list(map(_as_claimed_row, database.lease_due(connection, tables, values, wanted)))
 
 
 def undo_lease(connection: sa.Connection, tables: Tables, rows: Iterable[ClaimedRow], due: datetime | None = None) -> None:

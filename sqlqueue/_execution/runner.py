@@ -13,7 +13,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict, replace
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, NoReturn, Protocol
 
 from sqlalchemy import Pool, event
 
@@ -152,6 +152,16 @@ class _Call:
     Calls the handler of a run, and judges how it ended.
     """
 
+    # Defaults of the class, as most runs set none of them.
+    _chunked: ChunkedJob | None = None
+    _watch: Watch | None = None
+    _trace: tracing.RunTrace | None = None
+    _is_sensitive = _has_begun = _has_raised = False
+    _is_committed = False
+    """The transaction of a transactional handler has completed the job."""
+    _refusal: Outcome | None = None
+    """The outcome, if the handler was not allowed to start."""
+
     def __init__(self, app: Application, run: HandlerRun, timeouts: Timeouts, caught: Callable[[BaseException], None] | None) -> None:
         self._database = app.database
         self._registry = app.registry
@@ -161,15 +171,7 @@ class _Call:
         self._timeout = delivery.timeout or self._options.timeout
         self._timeouts = timeouts
         self._caught = caught
-        self._chunked: ChunkedJob | None = None
         self._jobs: Sequence[HeldJob] = [run.held]
-        self._watch: Watch | None = None
-        self._trace: tracing.RunTrace | None = None
-        self._is_sensitive = self._has_begun = self._has_raised = False
-        self._is_committed = False
-        """The transaction of a transactional handler has completed the job."""
-        self._refusal: Outcome | None = None
-        """The outcome, if the handler was not allowed to start."""
 
     def prepare(self, in_session: InSession, loop: HandlerLoop | None = None) -> CallNext:
         """
@@ -192,7 +194,9 @@ class _Call:
         run.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
         if self._registry.keeps_jobs and self._registry.retention(delivery.name):
             self._held.note(started=delivery.clock())
-        layers = self._layers()
+        registry, options = self._registry, self._options
+        may_have_layers = registry.header_readers or registry.middleware or registry.queue_middleware or options.limit or options.middleware
+        layers = self._layers() if may_have_layers else ()
         frees_key = any(held.delivery.until_started for held in self._jobs) if self._chunked else delivery.until_started
         if not (layers or frees_key or signature.takes_context) and job.name == delivery.name:
             make_current(run)
@@ -225,21 +229,24 @@ class _Call:
         """
         Middleware may have waited for any time.
         """
-        self._refuse_unless(all(held.may_start for held in self._jobs))
+        if not all(held.may_start for held in self._jobs):
+            self._refuse()
         return call()
 
     def _begin(self) -> None:
-        self._refuse_unless(all(map(HeldJob.begin, self._jobs)))
+        for held in self._jobs:
+            if not held.begin():
+                self._refuse()
         self._has_begun = True
         for held in self._jobs:
             if held.delivery.batch is not None:
                 held.learn(has_started=True)
-        self._run.host.report_state()
+        if self._run.host.is_child:
+            self._run.host.report_state()
 
-    def _refuse_unless(self, may_start: bool) -> None:
-        if not may_start:
-            self._refusal = RETURNED
-            raise Release  # which middleware does not take for a failure
+    def _refuse(self) -> NoReturn:
+        self._refusal = RETURNED
+        raise Release  # which middleware does not take for a failure
 
     def _caller(self, signature: Signature, in_session: InSession, handler: Callable[..., Any]) -> CallNext:
         if signature.session_type is None:
@@ -364,7 +371,8 @@ class _Call:
             self._run.sessions.handler_returned()
         if self._run.halted_by is not None:  # the handler has swallowed it
             raise Halted
-        raise_outcome(result)
+        if result is not None:
+            raise_outcome(result)
         if self._run.saw_lost:  # the handler has stopped, not finished, and the job may still be ours
             raise Release
         if self._chunked and type(result) is ItemOutcomes:
@@ -396,7 +404,7 @@ class _Call:
             error = None
         if error is None:
             outcome = COMMITTED if self._is_committed else DONE  # to make an outcome takes 1.5 µs
-            if self._timed_out:
+            if self._watch is not None and self._watch.fired:
                 outcome = replace(outcome, timed_out=True)
             return outcome if self._trace is None else self._trace.end(outcome)
         if self._held.report.started is not None:

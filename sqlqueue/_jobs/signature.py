@@ -109,7 +109,8 @@ class Signature:
         """
         The parameters with ``Sensitive`` anywhere in their annotation.
         """
-        self.resolve()
+        if not self.is_resolved:
+            self.resolve()
         return self._sensitive
 
     def may_show(self, name: str) -> bool:

@@ -109,7 +109,9 @@ class HeldJob:
 
         A job past its deadline is only returned. The next claim fails it, by the database's clock.
         """
-        return not (self.lost or self.is_withdrawn or self.lease_left < 0 or self.delivery.expires_within(0))
+        delivery = self.delivery
+        has_expired = delivery.expires is not None and delivery.expires_within(0)
+        return not (self.lost or self.is_withdrawn or has_expired or delivery.clock() > self.confirmed + delivery.lease_seconds)
 
     @property
     def findings(self) -> Findings:
