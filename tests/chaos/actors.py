@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import json
 import logging
+import math
 import os
 import random
 import signal
@@ -26,6 +27,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import pairwise
 from typing import Annotated, Any, ClassVar
+from unittest.mock import patch
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
@@ -101,6 +103,7 @@ pushes = sa.Table(
     sa.Column("follows", sa.String(32)),  # the push of the link before
     sa.Column("batch", sa.String(32)),
     sa.Column("part", sa.String(10)),  # in that batch: member, success, failure or finish
+    sa.Column("position", sa.Integer()),  # in a burst for one key, unless it is delayed
 )
 effects = sa.Table(
     "chaos_effects",  # in the transaction of a handler: a row here is a job that is done
@@ -130,6 +133,10 @@ class Role:
     seed: str
     folder: str
     may_die: bool = True
+    is_serial: bool = False
+    """A worker or a producer for `SERIAL_QUEUE` alone."""
+    bursts_until: float = math.inf
+    """When producers stop pushing to that queue."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +148,8 @@ class Kind:
     share: float
     pause: tuple[float, float]
     ends: dict[str, int]
+    as_follower: bool = False
+    """It behaves like this only as a follower in a series, and is `quick` otherwise."""
 
 
 KINDS = {
@@ -153,17 +162,24 @@ KINDS = {
     "slow": Kind(16, (0.8, 2.8), {"return": 4, "raise": 3, "release": 2, "fail": 1}),
     "discarded": Kind(4, (0.0, 0.1), {"discard": 1}),
     "poison": Kind(1, (0.0, 0.3), {"die": 2, "return": 1}),
+    # Only in bursts for one key.
+    "quick": Kind(0, (0.0, 0.003), {"return": 150, "discard": 3, "raise": 2, "release": 1, "fail": 1}),
+    "stumbling": Kind(0, (0.5, 1.0), {"raise": 1}, as_follower=True),  # older jobs become due meanwhile, and must not get its turn
+    "lingering": Kind(0, (LEASE * 1.6, LEASE * 2), {"return": 1}, as_follower=True),  # outlasts a hold that is not renewed
+    "fatal": Kind(0, (0.0, 0.0), {"die": 1000, "return": 1}, as_follower=True),  # at once, when its predecessor must be committed
 }
 
 
 LIMIT = 2
 LIMITS = {"limited": {"limit": LIMIT}, "exclusive": {"lock": 1}, "limited-exclusive": {"limit": LIMIT, "lock": 1}}
-"""The limits that each job needs a slot of, with their sizes. There is one `limit`, and a `lock` for each account."""
+LIMITS |= {"serial-limited": {"burst": 1}, "serial-limited-async": {"burst": 1}, "serial-shared": {"serial limit": LIMIT}}
+"""The limits that each job needs a slot of, with their sizes. There is a `lock` for each account, and a `burst` for each burst."""
 ACCOUNTS = 2
-JOBS = {"plain": 32, "transactional": 13, "async-transactional": 13, "async": 13, "once": 8, **dict.fromkeys(LIMITS, 7)}
+JOBS = {"plain": 32, "transactional": 13, "async-transactional": 13, "async": 13, "once": 8}
+JOBS |= dict.fromkeys(("limited", "exclusive", "limited-exclusive"), 7)
 """How frequent each job is; `once` is not to be repeated after its worker has died."""
 
-KEPT = ("transactional", "async", "once", "limited", "limited-exclusive")
+KEPT = ("transactional", "async", "once", "limited", "limited-exclusive", "serial-async")
 """Jobs with `keep`. Their result is the id of their run."""
 
 Secret = Annotated[str, Sensitive]
@@ -179,6 +195,18 @@ BURST = ("instant",) * 120 + ("slow",) * 6 + ("steady",) * 20
 BURST_EVERY = 60  # transactions of a producer, on average
 TENANTS = 3
 LINES = 5  # keys of jobs that run in order
+
+ORDERED_SERIAL = ("serial", "serial-async", "serial-transactional")
+SERIAL_JOBS = {ORDERED_SERIAL: 4, ("serial-limited", "serial-limited-async"): 4, ("serial-shared",): 1}
+"""The jobs of a burst for one key, by weight. They have names of their own, as only names whose runs are quick form series."""
+SERIAL_QUEUE = "serial"
+"""It has workers of its own: no series forms where slow jobs keep all slots busy."""
+SERIAL_LENGTH = 40
+SERIAL_DELAYED = 10  # the first jobs. They are claimed while a series runs, and only its hold keeps them out
+SERIAL_EVERY = 5  # transactions of a producer, on average
+MOST_SERIAL_WAITING = 80
+PATIENCE = {"policy.settling.HANDOVER_SECONDS": 10.0, "policy.series.MAX_WAIT": 10.0, "series.MAX_WAIT": LEASE * 1.5}
+"""Most serial workers have these, so that series form on a busy machine too. Neither order nor limits may depend on them."""
 
 
 def perform(role: Role) -> None:
@@ -262,11 +290,42 @@ def build_queue(source: Any, actor: str = "") -> tuple[Queue, dict[str, Job[[str
     def run_with_both(context: JobContext, session: Session, push: str, kind: str) -> str:
         return Handler.here().run(context, push, kind, session)
 
-    jobs: list[Job[[str, str], Any]] = [run, run_once, run_in_session, run_async, run_in_async_session]
+    per_burst: dict[str, Any] = {"limit": 1, "limit_key": lambda context: Key(burst_of(str(context.arguments["push"])))}
+    jobs: list[Job[[str, str], Any]] = [
+        queue.job(name=name, backoff=backoff, **options)(handler)
+        for name, handler, options in (
+            ("serial", _run_serial, {}),
+            ("serial-async", _run_serial_async, {}),
+            ("serial-transactional", _run_serial_in_session, {}),
+            ("serial-limited", _run_serial, per_burst),
+            ("serial-limited-async", _run_serial_async, per_burst),
+            ("serial-shared", _run_serial, {"limit": LIMIT}),
+        )
+    ]
+    jobs += [run, run_once, run_in_session, run_async, run_in_async_session]
     jobs += [run_limited, run_exclusive, run_with_both, *chunks.register(queue, lambda **facts: Handler.here().note_call(**facts))]
     for name in KEPT:
         queue.route(name, keep=7 * 86_400)
     return queue, {job.name: job for job in jobs}
+
+
+def _run_serial(context: JobContext, push: str, kind: str) -> str:
+    return Handler.here().run(context, push, kind)
+
+
+def _run_serial_in_session(context: JobContext, session: Session, push: str, kind: str) -> str:
+    return Handler.here().run(context, push, kind, session)
+
+
+async def _run_serial_async(context: JobContext, push: str, kind: str) -> str:
+    return await Handler.here().run_async(context, push, kind)
+
+
+def burst_of(push: str) -> str:
+    """
+    The pushes of a burst for one key begin alike.
+    """
+    return push[:8]
 
 
 def account_of(push: str) -> int:
@@ -307,12 +366,17 @@ def work(role: Role) -> int:
     sa.event.listen(sa.Engine, "handle_error", partial(note_refusal, journal))
 
     logging.getLogger("sqlqueue").addFilter(partial(note_loss, journal))
-    logging.getLogger("sqlqueue.jobs").addFilter(partial(note_return, journal))
+    logging.getLogger("sqlqueue.jobs").addFilter(partial(note_settlement, journal))
     maintenance.CLEAN_EVERY = 3.0  # workers find what dead ones have left, many times in a storm
     if role.may_die:  # or transactional jobs would be too far apart to pass a connection on
         keeping.PING_AFTER_IDLE = 5.0
-    queues = dict(zip(QUEUES, (4, 2, 1, 1), strict=True)) if int(role.name.rpartition("-")[2]) % 3 == 1 else QUEUES
-    worker = Worker(queue, queues, concurrency=CONCURRENCY, lease=LEASE if role.may_die else LONG_LEASE)
+    number = int(role.name.rpartition("-")[2])
+    if role.is_serial and number % 4:
+        for name, seconds in PATIENCE.items():
+            patch(f"sqlqueue._worker.{name}", seconds).start()
+    queues = dict(zip(QUEUES, (4, 2, 1, 1), strict=True)) if number % 3 == 1 else QUEUES
+    lease = LEASE if role.may_die else LONG_LEASE
+    worker = Worker(queue, [SERIAL_QUEUE] if role.is_serial else queues, concurrency=CONCURRENCY, lease=lease)
     worker.name = role.name  # so that rows tell who had them
     return worker.run()
 
@@ -327,9 +391,11 @@ def note_loss(journal: Journal, record: logging.LogRecord) -> bool:
     return True
 
 
-def note_return(journal: Journal, record: logging.LogRecord) -> bool:
-    if record.getMessage().startswith("returned "):
+def note_settlement(journal: Journal, record: logging.LogRecord) -> bool:
+    if (message := record.getMessage()).startswith("returned "):
         journal.note("returned unstarted")
+    elif message.startswith("retrying "):
+        journal.note("retrying", job_id=vars(record)["job_id"], attempt=vars(record)["attempt"], written=time.time())
     return True
 
 
@@ -338,7 +404,7 @@ def note_refusal(journal: Journal, context: sa.engine.ExceptionContext) -> None:
     Note a run whose transaction was refused by a former primary.
     """
     if (run := current_run.get()) is not None and is_failover(context.sqlalchemy_exception):
-        journal.note("refused", run=run)
+        journal.note("refused", run=run, refused=True)
 
 
 def note_conflict(journal: Journal, context: sa.engine.ExceptionContext) -> None:
@@ -389,7 +455,7 @@ class Handler:
         if session is not None:
             self._take_effect(fate, context, push, session)
         time.sleep(self._pause(fate, session))
-        self._leave(fate, kind)
+        self._leave(context, fate, kind)
         return fate.run
 
     async def run_async(self, context: JobContext, push: str, kind: str, session: AsyncSession | None = None) -> str:
@@ -401,7 +467,7 @@ class Handler:
         except asyncio.CancelledError:
             self._journal.note("left", run=fate.run, interrupted=time.time())
             raise
-        self._leave(fate, kind)
+        self._leave(context, fate, kind)
         return fate.run
 
     def note_call(self, **facts: Any) -> None:
@@ -415,12 +481,14 @@ class Handler:
         about = {"push": push, "job_id": context.id, "attempt": context.attempt, "worker": self._role.name}
         job = run_of(context)
         assert job is not None
+        about["is_follower"] = is_follower = job.delivery.lead not in (None, context.id)
         self._journal.note("entered", run=run, **about, entered=time.time(), lease_left=job.held.lease_left)
         self._seen[push, context.attempt] += 1  # an attempt that was given back must be able to end differently
         dice = random.Random(f"{self._role.seed}/{push}/{context.attempt}/{self._role.name}/{self._seen[push, context.attempt]}")
-        ends = {end: weight for end, weight in KINDS[kind].ends.items() if end != "die" or self._role.may_die}
+        temper = KINDS["quick" if KINDS[kind].as_follower and not is_follower else kind]
+        ends = {end: weight for end, weight in temper.ends.items() if end != "die" or self._role.may_die}
         (end,) = dice.choices(list(ends), list(ends.values()))
-        return Fate(run, end, dice.uniform(*KINDS[kind].pause), dice.uniform(0, 0.3))
+        return Fate(run, end, dice.uniform(*temper.pause), dice.uniform(0, 0.3))
 
     def _take_effect(self, fate: Fate, context: JobContext, push: str, session: Session) -> None:
         try:
@@ -429,10 +497,13 @@ class Handler:
             self._journal.note("left", run=fate.run, outcome="raise", ended=time.time())
             raise
 
-    def _leave(self, fate: Fate, kind: str) -> None:
+    def _leave(self, context: JobContext, fate: Fate, kind: str) -> None:
         if fate.end == "die":
             os._exit(POISONED)
-        self._journal.note("left", run=fate.run, outcome=fate.end, ended=time.time())
+        job = run_of(context)
+        assert job is not None
+        ended, lease_left = time.time(), job.held.lease_left
+        self._journal.note("left", run=fate.run, outcome=fate.end, ended=ended, held_until=0.0 if job.held.lost else ended + lease_left)
         match fate.end:
             case "raise" if kind == "flaky":
                 raise Retry(delay=fate.delay) from RuntimeError(f"the temper of {kind}")
@@ -476,6 +547,7 @@ class Wish:
     follows: str | None = None
     batch: str | None = None
     part: str | None = None
+    position: int | None = None
 
 
 class Producer:
@@ -499,9 +571,10 @@ class Producer:
         self._dice = dice = random.Random(f"{self._role.seed}/{self._role.name}/{self._transactions}")
         time.sleep(dice.uniform(0, 0.15))
         (fate,) = dice.choices(("commit", "roll back", "die"), (80, 16, 2 if self._role.may_die else 0))
-        wishes = self._wishes()
+        is_serial = self._role.is_serial or dice.randrange(SERIAL_EVERY) == 0
+        wishes = serial_burst(dice) if is_serial else self._wishes()
         try:
-            if self._is_behind():
+            if (is_serial and time.time() > self._role.bursts_until) or self._is_behind(is_serial=is_serial):
                 return
             self._transact(wishes, fate)
         except (DBAPIError, LockTimeout) as error:  # committed or not: the rows that came with it will tell
@@ -533,23 +606,25 @@ class Producer:
             options["fair_by"] = f"tenant-{dice.randrange(TENANTS)}"
         return Wish(job, kind, attempts, delay, options, push=_new_id(dice))
 
-    def _is_behind(self) -> bool:
+    def _is_behind(self, *, is_serial: bool) -> bool:
         """
-        Enough is waiting already: a backlog that grows is another test.
+        Enough is waiting already: a backlog that grows is another test. Bursts for one key count apart, so that they displace nothing.
         """
+        queue = tables_of(self._queue).jobs.c.queue
+        alike = queue == SERIAL_QUEUE if is_serial else queue != SERIAL_QUEUE
         with self._engine.connect() as connection:
-            waiting = connection.execute(sa.select(sa.func.count()).select_from(tables_of(self._queue).jobs)).scalar_one()
-        return bool(waiting > MOST_WAITING)
+            waiting = connection.execute(sa.select(sa.func.count()).where(alike)).scalar_one()
+        return bool(waiting > (MOST_SERIAL_WAITING if is_serial else MOST_WAITING))
 
     def _transact(self, wishes: list[Wish], fate: str) -> None:
         with Session(self._engine) as session:
             order = _new_id(self._dice)
             session.execute(sa.insert(orders).values(id=order, producer=self._role.name))
             (shape,) = self._dice.choices(list(SHAPES), list(SHAPES.values()))
-            is_plain = shape == "plain" or len(wishes) == len(BURST)
+            is_plain = shape == "plain" or len(wishes) in (len(BURST), SERIAL_LENGTH)
             rows = self._push(session, wishes) if is_plain else self._push_workflow(session, wishes, shape)
             session.execute(sa.insert(pushes), [row | {"order_id": order} for row in rows])
-            if self._dice.random() < 0.15:
+            if self._dice.random() < 0.15 and not self._role.is_serial:
                 chunks.push_items(self._queue, self._jobs, session, self._dice)
             time.sleep(self._dice.choice((0, 0, 0, self._dice.uniform(0, 0.3))))
             if fate == "die":
@@ -619,7 +694,32 @@ class Producer:
             "follows": wish.follows,
             "batch": wish.batch,
             "part": wish.part,
+            "position": wish.position,
         }
+
+
+def serial_burst(dice: random.Random) -> list[Wish]:
+    """
+    Quick jobs for one order key or one limit, which workers lease in series. The odd ones come late, when series have formed.
+    """
+    (names,) = dice.choices(list(SERIAL_JOBS), list(SERIAL_JOBS.values()))
+    burst, is_ordered = burst_of(_new_id(dice)), names == ORDERED_SERIAL
+    names = dice.choice((names, (dice.choice(names),)))
+    odd = (
+        dice.choice((["stumbling"] * 4, ["stumbling", "stumbling", "fatal", "fatal"]))
+        if is_ordered
+        else ["stumbling", "stumbling", "lingering"]
+    )
+    kinds = dict(zip(dice.sample(range(SERIAL_DELAYED + 4, SERIAL_LENGTH - 3), len(odd)), odd, strict=True))
+    wishes = []
+    for position in range(SERIAL_LENGTH):
+        delay = dice.uniform(0.3, 5.0) if position < SERIAL_DELAYED else 0.0
+        (attempts,) = dice.choices((5, 2, 1), (50, 2, 1))
+        options: dict[str, Any] = {"queue": SERIAL_QUEUE, "max_attempts": attempts, "delay": delay}
+        options |= {"ordered_by": f"burst-{burst}"} if is_ordered else {}
+        push, kind = burst + _new_id(dice)[len(burst) :], kinds.get(position, "quick")
+        wishes.append(Wish(dice.choice(names), kind, attempts, delay, options, push, position=None if delay else position))
+    return wishes
 
 
 def _new_id(dice: random.Random) -> str:
@@ -636,7 +736,7 @@ def operate(role: Role) -> int:
     stop = threading.Event()
     signal.signal(signal.SIGTERM, lambda number, frame: stop.set())
     dice = random.Random(f"{role.seed}/{role.name}")
-    operator = Operator(build_queue(role.url, role.name)[0], dice, Journal(role).note, queues=QUEUES, cleared=CLEARED)
+    operator = Operator(build_queue(role.url, role.name)[0], dice, Journal(role).note, queues=(*QUEUES, SERIAL_QUEUE), cleared=CLEARED)
     while not stop.wait(dice.uniform(0.05, 0.4)):
         operator.act()
     operator.resume()

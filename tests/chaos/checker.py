@@ -20,12 +20,25 @@ from typing import Any
 import sqlalchemy as sa
 
 from tests.chaos import chunks
-from tests.chaos.actors import CLEARED, ENCRYPTED, KEPT, LEASE, LIMITS, WITH_ON_FAILURE, account_of, effects, follow_ups, metadata, pushes
+from tests.chaos.actors import (
+    CLEARED,
+    ENCRYPTED,
+    KEPT,
+    LEASE,
+    LIMITS,
+    WITH_ON_FAILURE,
+    account_of,
+    burst_of,
+    effects,
+    follow_ups,
+    metadata,
+    pushes,
+)
 from tests.chaos.operators import push_of
 from tests.support.internals import Tables
 
 DONE = ("return", "discard")
-TRANSACTIONAL = ("transactional", "async-transactional", "limited-exclusive")
+TRANSACTIONAL = ("transactional", "async-transactional", "limited-exclusive", "serial-transactional")
 RELEASED = "release"
 REPEATED = (RELEASED, "raise")
 CLOCK_SLACK = 0.01
@@ -65,6 +78,10 @@ class Run:
     """A former primary refused its transaction."""
     interrupted: float | None = None
     """When the task of an async handler was cancelled."""
+    is_follower: bool = False
+    """It ran in a series, under the turn or slot of an earlier job."""
+    held_until: float = 0.0
+    """The end of its lease when the handler ended, unless its worker had given it up."""
 
     def had_ended(self, moment: float) -> bool:
         return self.ended is not None and self.ended <= moment + CLOCK_SLACK
@@ -84,6 +101,8 @@ class Journals:
     """When the operator began to put a failed job back, by push."""
     lost: set[tuple[int, int]] = field(default_factory=set)
     """Jobs and attempts that somebody else had taken from a worker by the time that it could say how they ended."""
+    retrying: dict[tuple[int, int], float] = field(default_factory=dict)
+    """By job and attempt, when a worker had written that it is to be tried again."""
     cancelled: set[str] = field(default_factory=set)
     """Pushes that the operator has cancelled, or may have because the answer was lost."""
     cancelled_batches: set[str] = field(default_factory=set)
@@ -240,6 +259,7 @@ class Evidence:
                 "ordered": sum(row["ordered_by"] is not None for row in self.created.values()),
                 "rollbacks": len(self.journals.undone),
                 "runs": len(runs),
+                "runs as followers": sum(run.is_follower for run in runs),
                 "runs again": len(runs) - len(self.ran),
                 "runs refused by a former primary": sum(run.refused for run in runs),
                 **{f"runs: {outcome}": number for outcome, number in sorted(outcomes.items())},
@@ -273,7 +293,8 @@ class Evidence:
                 yield f"retried by the operator at {self.journals.retries[push][number - 1]:.3f}"
             for run in life:
                 ended = "never ended" if run.ended is None else f"{run.outcome} at {run.ended:.3f}"
-                yield f"run  job {run.job_id} attempt {run.attempt} {run.worker} entered at {run.entered:.3f}, {ended}"
+                how = " as a follower" if run.is_follower else ""
+                yield f"run  job {run.job_id} attempt {run.attempt} {run.worker} entered at {run.entered:.3f}{how}, {ended}"
         yield from (f"{what} by the operator" for what in ("cancelled", "forgotten", "deleted") if push in getattr(self.journals, what))
         yield from (f"effect {dict(row)}" for row in self.effects if row["push"] == push)
         for name, rows in (("job", self.jobs_of), ("failed", self.failed_of)):
@@ -291,10 +312,8 @@ def read_journals(folder: Path) -> Journals:
         match note.pop("what"):
             case "entered":
                 runs[note.pop("run")] = note
-            case "left":
+            case "left" | "refused":
                 runs[note.pop("run")] |= note
-            case "refused":
-                runs[note["run"]]["refused"] = True
             case "retried":
                 journals.retries.setdefault(note["push"], []).append(note["began"])
                 journals.past_failures[note["push"]] += note["reason"] != "cancelled"
@@ -308,6 +327,8 @@ def read_journals(folder: Path) -> Journals:
                 journals.others["cleared"] += note["count"] or 0
             case "call":
                 journals.calls.append(chunks.Call(**note))
+            case "retrying":
+                journals.retrying[note["job_id"], note["attempt"]] = note["written"]
             case "lost":
                 journals.lost.add((note["job_id"], note["attempt"]))
             case what if "pushes" in note:
@@ -476,15 +497,17 @@ def check_batches(evidence: Evidence) -> Iterator[Violation]:
 def check_limits(evidence: Evidence) -> Iterator[Violation]:
     """
     No more handlers run at once than a limit, a lock or an order key allows. Each counts until it stops or its first lease ends, also
-    if its job is cancelled.
+    if its job is cancelled. A follower counts for as long as its lease is renewed, since its hold has to be renewed too.
     """
     running: defaultdict[str, list[tuple[float, int]]] = defaultdict(list)
     for run in sorted(evidence.journals.runs, key=lambda run: run.entered):
         row = evidence.created.get(run.push)
-        until = min(run.ended or run.interrupted or run.entered, run.entered + run.lease_left - CLOCK_SLACK)
+        lease_end = max(run.entered + run.lease_left, run.held_until if run.is_follower else 0.0)
+        until = min(run.ended or run.interrupted or run.entered, lease_end - CLOCK_SLACK)
         if row is None or until < run.entered or run.worker in evidence.incidents.cut_short:
             continue
-        sizes = {f"lock {account_of(run.push)}" if name == "lock" else name: size for name, size in LIMITS.get(row["job"], {}).items()}
+        keys = {"lock": f"lock {account_of(run.push)}", "burst": f"burst {burst_of(run.push)}"}
+        sizes = {keys.get(name, name): size for name, size in LIMITS.get(row["job"], {}).items()}
         for name, size in (sizes | ({row["ordered_by"]: 1} if row["ordered_by"] else {})).items():
             others = [(end, id) for end, id in running[name] if end > run.entered]
             if len(others) >= size:
@@ -517,6 +540,46 @@ def check_order(evidence: Evidence) -> Iterator[Violation]:
             is_between = last[before.push] > place and before.push not in evidence.journals.retries
             if is_between and after.job_id > before.job_id:
                 yield Violation("order", f"job {after.job_id} of {name} ran between two attempts of job {before.job_id}", after.push)
+
+
+def _leased_runs_by_key(evidence: Evidence) -> dict[str, list[Run]]:
+    """
+    The runs of each order key as they began, except for those that a frozen worker began after their lease.
+    """
+    lines: defaultdict[str, list[Run]] = defaultdict(list)
+    for run in sorted(evidence.journals.runs, key=lambda run: run.entered):
+        if (row := evidence.created.get(run.push)) is not None and row["ordered_by"] is not None and run.lease_left > CLOCK_SLACK:
+            lines[row["ordered_by"]].append(run)
+    return lines
+
+
+def check_push_order(evidence: Evidence) -> Iterator[Violation]:
+    """
+    No job of a burst starts, for the first time or again, after a later one of its order key. So a crash repeats at most one.
+    """
+    for name, runs in _leased_runs_by_key(evidence).items():
+        furthest, furthest_id = -1, 0
+        for run in runs:
+            position = evidence.created[run.push]["position"]
+            if position is None or run.entered >= min(evidence.journals.retries.get(run.push, [math.inf])):
+                continue
+            if position < furthest:
+                yield Violation("push order", f"job {run.job_id} of {name} began after the later job {furthest_id}", run.push)
+            else:
+                furthest, furthest_id = position, run.job_id
+
+
+def check_turns(evidence: Evidence) -> Iterator[Violation]:
+    """
+    A job whose retry was written within its lease keeps its turn, also against older jobs that have become due.
+    """
+    for name, runs in _leased_runs_by_key(evidence).items():
+        last = {run.push: run for run in runs}
+        for before, after in pairwise(runs):
+            is_retrying = evidence.journals.retrying.get((before.job_id, before.attempt), math.inf) < before.held_until
+            is_between = after.push != before.push and last[before.push] is not before
+            if is_retrying and is_between and before.outcome == "raise" and before.push not in evidence.journals.retries:
+                yield Violation("turns", f"job {after.job_id} of {name} ran while job {before.job_id} waited for its retry", before.push)
 
 
 def _may_be_lost(run: Run, evidence: Evidence) -> bool:
@@ -806,5 +869,7 @@ CHECKS: Sequence[Callable[[Evidence], Iterator[Violation]]] = (
     check_batches,
     check_limits,
     check_order,
+    check_push_order,
+    check_turns,
     check_chunks,
 )

@@ -46,9 +46,12 @@ from tests.support.servers import NAMES, SCHEMES, Servers
 CLUSTERS = {"galera": galera, "postgresql-failover": postgresql_failover, "group-replication": group_replication, "citus": citus}
 PLACES = (*NAMES, *CLUSTERS)
 WORKERS = 4
+SERIAL_WORKERS = 2
 PRODUCERS = 3
 TICK = 0.05
 BLOWS_AFTER = (0.5, 2.0)
+SERIAL_BLOWS_AFTER = (2.0, 6.0)  # rarer, as a worker needs some quick runs before it leases a series
+LAST_BURST = 6.0  # seconds before the end. The jobs of a key run one by one, and would prolong the drain
 FREEZE = (LEASE * 1.1, LEASE * 2.2)
 SAMPLES_AFTER = 0.3
 STOP_PATIENCE = 180.0
@@ -122,6 +125,8 @@ class Storm:
     folder: Path
     servers_only: bool = False
     """No process is killed. A replacement would hide that a process has not recovered from the loss of a server."""
+    series_only: bool = False
+    """Nothing is pushed but bursts for one key."""
     actors: list[Actor] = field(default_factory=list)
     blows: Counter[str] = field(default_factory=Counter)
     violations: list[Violation] = field(default_factory=list)
@@ -138,6 +143,10 @@ class Storm:
         self.incidents.steady_commits = self.arena.steady_commits
         self.incidents.servers_only = self.servers_only
         self._started: Counter[str] = Counter()
+        self._bursts_until = 0.0
+        self._wanted = {("producer", True): 1} if self.series_only else {("producer", False): PRODUCERS, ("worker", False): WORKERS}
+        """How many actors there should be, by kind and `is_serial`."""
+        self._wanted["worker", True] = SERIAL_WORKERS
 
     def run(self, seconds: float) -> Report:
         """
@@ -166,25 +175,25 @@ class Storm:
     # --- the storm
 
     def _rage(self, seconds: float) -> None:
-        for _ in range(PRODUCERS):
-            self._start("producer")
+        self._bursts_until = time.time() + seconds - LAST_BURST
         self._start("operator")
         if self.arena.name == "sqlite":
             self._start("locker")
         until = time.monotonic() + seconds
-        next_blow = time.monotonic() + 1.0
+        next_blows = {False: time.monotonic() + 1.0, True: time.monotonic() + 3.0}
         while time.monotonic() < until:
             self._keep_up()
-            if time.monotonic() >= next_blow and not self.servers_only:
-                self._hit_somebody()
-                next_blow = time.monotonic() + self.dice.uniform(*BLOWS_AFTER)
+            for is_serial, next_blow in next_blows.items():
+                if time.monotonic() >= next_blow and not self.servers_only:
+                    self._hit_somebody(is_serial=is_serial)
+                    next_blows[is_serial] = time.monotonic() + self.dice.uniform(*(SERIAL_BLOWS_AFTER if is_serial else BLOWS_AFTER))
             time.sleep(TICK)
 
-    def _start(self, kind: str) -> None:
+    def _start(self, kind: str, *, is_serial: bool = False) -> None:
         self._started[kind] += 1
         number = self._started[kind]
         url = self.arena.urls[number % len(self.arena.urls)]
-        role = Role(f"{kind}-{number}", kind, url, str(self.seed), str(self.folder), may_die=not self.servers_only)
+        role = Role(f"{kind}-{number}", kind, url, str(self.seed), str(self.folder), not self.servers_only, is_serial, self._bursts_until)
         process = self.context.Process(target=actors.perform, args=(role,), daemon=True)
         process.start()
         self.actors.append(Actor(role, process, {POISONED} if kind == "worker" else {DIED_BEFORE_COMMIT}))
@@ -197,10 +206,9 @@ class Storm:
             if actor.thaws is not None and time.monotonic() >= actor.thaws:
                 self._thaw(actor)
         self._bury_the_dead()
-        while self._count("worker") < WORKERS:
-            self._start("worker")
-        while producing and self._count("producer") < PRODUCERS:
-            self._start("producer")
+        for (kind, is_serial), number in self._wanted.items():
+            while (producing or kind == "worker") and self._count(kind, is_serial=is_serial) < number:
+                self._start(kind, is_serial=is_serial)
 
     def _bury_the_dead(self) -> None:
         for actor in list(self.actors):
@@ -210,8 +218,8 @@ class Storm:
                 self.violations.append(Violation("shutdown", f"{actor.role.name} did not stop: {self._last_words(actor)}"))
                 self._kill(actor)
 
-    def _count(self, kind: str) -> int:
-        return sum(actor.role.kind == kind and actor.asked_to_stop is None for actor in self.actors)
+    def _count(self, kind: str, *, is_serial: bool) -> int:
+        return sum((actor.role.kind, actor.role.is_serial) == (kind, is_serial) and actor.asked_to_stop is None for actor in self.actors)
 
     def _bury(self, actor: Actor) -> None:
         code = actor.process.exitcode
@@ -232,7 +240,7 @@ class Storm:
 
     # --- blows
 
-    def _hit_somebody(self) -> None:
+    def _hit_somebody(self, *, is_serial: bool) -> None:
         blows: dict[Callable[[Actor], None], tuple[str, float]] = {
             self._kill: ("worker", 4),
             self._stop: ("worker", 2),
@@ -241,7 +249,7 @@ class Storm:
             self._kill_producer: ("producer", 1),
         }
         (blow,) = self.dice.choices(list(blows), [weight for _, weight in blows.values()])
-        victims = [actor for actor in self.actors if actor.works and actor.role.kind == blows[blow][0]]
+        victims = [actor for actor in self.actors if actor.works and (actor.role.kind, actor.role.is_serial) == (blows[blow][0], is_serial)]
         if victims:
             blow(self.dice.choice(victims))
 
@@ -273,7 +281,7 @@ class Storm:
         actor.signal(signal.SIGTERM)
 
     def _freeze(self, actor: Actor) -> None:
-        if any(other.thaws is not None for other in self.actors):
+        if any(other.thaws is not None and other.role.is_serial == actor.role.is_serial for other in self.actors):
             return
         self.blows["freezes"] += 1
         actor.froze = time.time()
@@ -400,6 +408,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=None, help="a random one if not given")
     parser.add_argument("--url", help="a database to use instead of a private server")
     parser.add_argument("--servers-only", action="store_true", help="disrupt only the servers, and let all other processes live")
+    parser.add_argument("--series-only", action="store_true", help="push nothing but bursts for one order key or limit")
     parser.add_argument("--shards", type=int, metavar="N", help="so many servers as the shards of one queue, of which one is killed")
     parser.add_argument("--network", action="store_true", help="cut workers and connections off silently, and disturb nothing else")
     parser.add_argument("--engines", default=",".join(ENGINES), metavar="KIND,…", help="with --network: whose engines the workers use")
@@ -412,7 +421,13 @@ def main() -> int:
     seed = secrets.randbelow(2**31) if options.seed is None else options.seed
     if options.network:
         engines = options.engines.split(",")
-        if options.url or options.shards or options.servers_only or not set(databases) <= {"postgresql", "mysql", "mariadb"}:
+        if (
+            options.url
+            or options.shards
+            or options.servers_only
+            or options.series_only
+            or not set(databases) <= {"postgresql", "mysql", "mariadb"}
+        ):
             parser.error("--network: alone, on private servers of --database postgresql, mysql or mariadb")
         if not set(engines) <= set(ENGINES):
             parser.error(f"--engines: some of {', '.join(ENGINES)}")
@@ -421,17 +436,19 @@ def main() -> int:
         if options.shards < 2 or options.url or options.database not in SCHEMES.keys() - {"sqlite"}:
             parser.error("--shards: at least 2, on private servers of one --database: postgresql, mysql or mariadb")
         return rage_with_shards(options.database, options.shards, options.minutes, seed)
+    only = {"servers_only": options.servers_only, "series_only": options.series_only}
     if len(databases) > 1:
-        return rage_together(databases, options.minutes, seed, servers_only=options.servers_only)
-    return rage(options.database, options.minutes, seed, options.url, servers_only=options.servers_only)
+        return rage_together(databases, options.minutes, seed, **only)
+    return rage(options.database, options.minutes, seed, options.url, **only)
 
 
-def rage_together(databases: Sequence[str], minutes: float, seed: int, *, servers_only: bool) -> int:
+def rage_together(databases: Sequence[str], minutes: float, seed: int, *, servers_only: bool, series_only: bool) -> int:
     """
     A storm over each of the databases, each in a process of its own.
     """
     command = [sys.executable, "-m", "tests.chaos.harness", "--minutes", str(minutes), "--seed", str(seed)]
     command += ["--servers-only"] if servers_only else []
+    command += ["--series-only"] if series_only else []
     storms = [subprocess.Popen([*command, "--database", database]) for database in databases]
     return max(storm.wait() for storm in storms)
 
@@ -446,14 +463,14 @@ def rage_with_shards(database: str, count: int, minutes: float, seed: int) -> in
     return 1 if violations else 0
 
 
-def rage(database: str, minutes: float, seed: int, url: str | None, *, servers_only: bool) -> int:
+def rage(database: str, minutes: float, seed: int, url: str | None, *, servers_only: bool, series_only: bool) -> int:
     """
     A storm over one database.
     """
     folder = Path(tempfile.mkdtemp(prefix="sqlqueue-chaos-"))
     print(f"chaos: {database}, seed {seed}: {minutes:g} minutes begin, logs are in {folder}", flush=True)
     with arena_of(database, url, folder) as arena:
-        report = Storm(arena, seed, folder, servers_only).run(minutes * 60)
+        report = Storm(arena, seed, folder, servers_only, series_only).run(minutes * 60)
     print(report, flush=True)
     if not report.violations:
         shutil.rmtree(folder)

@@ -25,7 +25,7 @@ from tests.support.servers import Database, Server
 SEED = 20240229
 SECONDS = 13.0
 
-ALONE = dict.fromkeys(("ordered_by", "follows", "batch", "part"))
+ALONE = dict.fromkeys(("ordered_by", "follows", "batch", "part", "position"))
 PUSH = ALONE | {
     "push": "p",
     "order_id": "o",
@@ -181,6 +181,31 @@ def test_the_checker_knows_the_order_of_jobs_with_one_key() -> None:
     assert not violations(line, ended("a", 100), ended("b", 101))
     assert violations(line, ended("a", 100), ended("b", 100.2)) == [("limits", "b"), ("order", "b")]
     assert violations(line, ended("a", 100, "raise"), ended("b", 101), ended("a", 102, attempt=2)) == [("order", "b")]
+
+
+def test_the_checker_lets_a_crash_repeat_only_the_latest_job_of_a_burst() -> None:
+    burst = {push: {"ordered_by": "k", "position": position} for position, push in enumerate("ab")}
+    killed = Incidents(killed={"w1"})
+    first, second, again = ended("a", 100), ended("b", 101), ended("a", 104, attempt=2)
+    assert not violations(burst, first, again, ended("b", 105), incidents=killed)
+    assert violations(burst, first, second, again, incidents=killed) == [("push order", "a")]
+    assert violations(burst, second, ended("a", 102)) == [("push order", "a")]
+    assert not violations(burst, second, replace(ended("a", 102), lease_left=-1))
+    assert not violations(burst, ended("a", 100, "fail"), second, ended("a", 103), operator=Journals(retries={"a": [102]}))
+
+
+def test_the_checker_knows_that_a_retrying_job_keeps_its_turn_against_older_ones() -> None:
+    line = {"a": {"ordered_by": "k"}, "b": {"ordered_by": "k"}}
+    runs = replace(ended("b", 100, "raise"), held_until=102), ended("a", 103), ended("b", 104, attempt=2)
+    assert violations(line, *runs, operator=Journals(retrying={(ord("b"), 1): 101})) == [("turns", "b")]
+    assert not violations(line, *runs, operator=Journals(retrying={(ord("b"), 1): 103.8}))
+
+
+def test_the_checker_counts_a_follower_against_a_limit_while_its_lease_is_renewed() -> None:
+    rows = {push: {"job": "serial-shared"} for push in "abc"}
+    long, others = replace(ended("a", 100), ended=104, is_follower=True), (ended("b", 103), ended("c", 103.1))
+    assert violations(rows, replace(long, held_until=105), *others) == [("limits", "c")]
+    assert not violations(rows, long, *others)
 
 
 def test_the_checker_counts_a_cancelled_handler_against_a_limit_until_its_lease_ends() -> None:
