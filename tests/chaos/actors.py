@@ -203,8 +203,9 @@ SERIAL_QUEUE = "serial"
 """It has workers of its own: no series forms where slow jobs keep all slots busy."""
 SERIAL_LENGTH = 40
 SERIAL_DELAYED = 10  # the first jobs. They are claimed while a series runs, and only its hold keeps them out
+LONGEST_SERIAL_DELAY = 12.0
 SERIAL_EVERY = 5  # transactions of a producer, on average
-MOST_SERIAL_WAITING = 80
+MOST_SERIAL_WAITING = 90
 PATIENCE = {"policy.settling.HANDOVER_SECONDS": 10.0, "policy.series.MAX_WAIT": 10.0, "series.MAX_WAIT": LEASE * 1.5}
 """Most serial workers have these, so that series form on a busy machine too. Neither order nor limits may depend on them."""
 
@@ -571,10 +572,13 @@ class Producer:
         self._dice = dice = random.Random(f"{self._role.seed}/{self._role.name}/{self._transactions}")
         time.sleep(dice.uniform(0, 0.15))
         (fate,) = dice.choices(("commit", "roll back", "die"), (80, 16, 2 if self._role.may_die else 0))
-        is_serial = self._role.is_serial or dice.randrange(SERIAL_EVERY) == 0
+        has_time = time.time() < self._role.bursts_until
+        if self._role.is_serial and not has_time:
+            return
+        is_serial = has_time and (self._role.is_serial or dice.randrange(SERIAL_EVERY) == 0)
         wishes = serial_burst(dice) if is_serial else self._wishes()
         try:
-            if (is_serial and time.time() > self._role.bursts_until) or self._is_behind(is_serial=is_serial):
+            if self._is_behind(is_serial=is_serial):
                 return
             self._transact(wishes, fate)
         except (DBAPIError, LockTimeout) as error:  # committed or not: the rows that came with it will tell
@@ -713,7 +717,7 @@ def serial_burst(dice: random.Random) -> list[Wish]:
     kinds = dict(zip(dice.sample(range(SERIAL_DELAYED + 4, SERIAL_LENGTH - 3), len(odd)), odd, strict=True))
     wishes = []
     for position in range(SERIAL_LENGTH):
-        delay = dice.uniform(0.3, 5.0) if position < SERIAL_DELAYED else 0.0
+        delay = dice.uniform(0.3, LONGEST_SERIAL_DELAY) if position < SERIAL_DELAYED else 0.0
         (attempts,) = dice.choices((5, 2, 1), (50, 2, 1))
         options: dict[str, Any] = {"queue": SERIAL_QUEUE, "max_attempts": attempts, "delay": delay}
         options |= {"ordered_by": f"burst-{burst}"} if is_ordered else {}

@@ -11,6 +11,7 @@ alone.
 from __future__ import annotations
 
 import argparse
+import math
 import multiprocessing
 import os
 import random
@@ -51,7 +52,8 @@ PRODUCERS = 3
 TICK = 0.05
 BLOWS_AFTER = (0.5, 2.0)
 SERIAL_BLOWS_AFTER = (2.0, 6.0)  # rarer, as a worker needs some quick runs before it leases a series
-LAST_BURST = 6.0  # seconds before the end. The jobs of a key run one by one, and would prolong the drain
+LAST_BURST = 15.0
+"""Seconds before the end. The jobs of a key run one by one and would prolong the drain, so a shorter storm has no bursts."""
 FREEZE = (LEASE * 1.1, LEASE * 2.2)
 SAMPLES_AFTER = 0.3
 STOP_PATIENCE = 180.0
@@ -146,7 +148,6 @@ class Storm:
         self._bursts_until = 0.0
         self._wanted = {("producer", True): 1} if self.series_only else {("producer", False): PRODUCERS, ("worker", False): WORKERS}
         """How many actors there should be, by kind and `is_serial`."""
-        self._wanted["worker", True] = SERIAL_WORKERS
 
     def run(self, seconds: float) -> Report:
         """
@@ -176,11 +177,12 @@ class Storm:
 
     def _rage(self, seconds: float) -> None:
         self._bursts_until = time.time() + seconds - LAST_BURST
+        self._wanted["worker", True] = SERIAL_WORKERS if seconds > LAST_BURST else 0
         self._start("operator")
         if self.arena.name == "sqlite":
             self._start("locker")
         until = time.monotonic() + seconds
-        next_blows = {False: time.monotonic() + 1.0, True: time.monotonic() + 3.0}
+        next_blows = {False: time.monotonic() + 1.0, True: time.monotonic() + 3.0 if seconds > LAST_BURST else math.inf}
         while time.monotonic() < until:
             self._keep_up()
             for is_serial, next_blow in next_blows.items():

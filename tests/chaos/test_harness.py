@@ -14,13 +14,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import sqlalchemy as sa
 
-from tests.chaos.actors import CLEARED
-from tests.chaos.checker import Evidence, Incidents, Journals, Run, judge
+from tests.chaos.actors import CLEARED, LIMITS, SERIAL_JOBS, SERIAL_QUEUE, Handler, Journal, Role, build_queue
+from tests.chaos.checker import Evidence, Incidents, Journals, Run, create_tables, judge, read_journals
 from tests.chaos.chunks import Call, ChunkEvidence
 from tests.chaos.cluster import Arena, restarts_of
 from tests.chaos.harness import Storm
+from tests.support.internals import tables_of
 from tests.support.servers import Database, Server
+from tests.support.stepped import SteppedWorker
 
 SEED = 20240229
 SECONDS = 13.0
@@ -279,6 +282,25 @@ def test_the_checker_compares_kept_jobs_with_their_runs_and_writes() -> None:
     assert not is_accepted()
     for name, wrong in (("result", '"other"'), ("result", None), ("attempts", 2), ("state", "skipped")):
         assert not is_accepted(record | {name: wrong})
+
+
+@pytest.mark.databases("sqlite")
+def test_the_jobs_of_bursts_form_series_and_are_noted_as_followers(
+    engine: sa.Engine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    role = Role("worker-1", "worker", str(engine.url), str(SEED), str(tmp_path))
+    monkeypatch.setattr(Handler, "current", Handler(role, Journal(role)))
+    queue, jobs = build_queue(engine)
+    create_tables(engine, tables_of(queue))
+    names = [name for group in SERIAL_JOBS for name in group]
+    with SteppedWorker(queue, [SERIAL_QUEUE]) as worker:
+        for number, name in enumerate(names, 1):
+            job = jobs[name].options(queue=SERIAL_QUEUE, max_attempts=5, ordered_by=None if name in LIMITS else name)
+            with queue.begin() as session:
+                queue.push_many(session, [job.bind(name, "instant")] * 12)
+            worker.run_until(lambda done=12 * number: worker.counts["done"] == done)  # type: ignore[misc]
+    queue.close()
+    assert {run.push for run in read_journals(tmp_path).runs if run.is_follower} == set(names)
 
 
 @pytest.mark.chaos
