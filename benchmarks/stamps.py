@@ -35,6 +35,11 @@ class Stamps:
         RECORD.pack_into(self._memory, RECORD.size * next(self._places), number, time.time())
 
 
+def _is_written(stamp: tuple[int, float]) -> bool:
+    """The exponent of the time is written last. Without it, the time would be almost zero."""
+    return stamp[1] > 1e9
+
+
 class Reader:
     """
     The stamps of all processes that write into a folder.
@@ -49,7 +54,7 @@ class Reader:
         for path in self.folder.glob("*.stamps"):
             with path.open("rb") as file:
                 file.seek(RECORD.size * self._read.get(path, 0))
-                new = list(itertools.takewhile(lambda stamp: stamp[1], RECORD.iter_unpack(file.read(RECORD.size * AT_ONCE))))
+                new = list(itertools.takewhile(_is_written, RECORD.iter_unpack(file.read(RECORD.size * AT_ONCE))))
             self.found += new
             self._read[path] = self._read.get(path, 0) + len(new)
         return len(self.found)
