@@ -89,7 +89,13 @@ class OutcomeWriter:
         """
         lease, tables = (member.id, member.token), self._database.tables
         note = partial(self._maybe_applied.setdefault, lease)
-        if is_done := self._database.write(lambda connection: complete_member(connection, tables, member), maybe_applied=note, alone=True):
+        try:
+            is_done = self._database.write(lambda connection: complete_member(connection, tables, member), maybe_applied=note, alone=True)
+        except Exception as error:
+            if not may_be_of_one_row(error):
+                raise
+            return False  # a server or a proxy may refuse only this statement
+        if is_done:
             self._maybe_applied.pop(lease, None)
         return is_done
 

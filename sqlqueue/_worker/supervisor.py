@@ -147,7 +147,7 @@ class Supervisor:
         self.services.stop(reason)
         if abort:
             self._aborted_because = reason
-        elif running := len(self.services.in_flight.running()):
+        elif running := sum(held.started is not None for held in self.services.in_flight.running()):
             log.info("%s: no more jobs are taken, %d are running", reason, running)
         self._main.wake()
 
