@@ -79,6 +79,9 @@ class Network:
 
     def _execute(self, execute: Callable[..., None], cursor: Any, statement: str, *rest: Any, **named: Any) -> None:
         context = named.get("context") or rest[-1]
+        if not context.root_connection._allow_autobegin:  # an engine's first connect, which holds a real lock, so no thread may switch
+            execute(cursor, statement, *rest, **named)
+            return
         execute(cursor, self._before_statement(context.root_connection, statement), *rest, **named)
         self._after_statement(context.root_connection, cursor, statement, getattr(context, "isinsert", False))
 

@@ -13,7 +13,7 @@ import socket
 import sys
 import types
 
-MODULES = ("sqlqueue.cli.work", "sqlqueue.install", "psycopg", "pymysql", "pydantic.main", "pydantic.fields")
+MODULES = ("sqlqueue.cli", "sqlqueue.install", "psycopg", "pymysql", "pydantic.main", "pydantic.fields")
 
 
 def serve(requests):
@@ -85,5 +85,6 @@ def run(arguments):
 if __name__ == "__main__":
     for name in MODULES:
         importlib.import_module(name)
+    sys.modules["sqlqueue.cli"].main.commands.get("work")  # imports the library. The first release has no module for that command
     gc.collect()  # or each fork would, and copy all pages
     run(serve(socket.socket(fileno=int(sys.argv[1]))))
