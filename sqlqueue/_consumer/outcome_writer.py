@@ -10,8 +10,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 import sqlalchemy as sa
+from sqlalchemy.exc import DBAPIError
 
-from .._database import MAX_IDS_PER_STATEMENT
+from .._database import MAX_IDS_PER_STATEMENT, ErrorKind, kind_of
 from .._database.errors import may_be_of_one_row
 from .._database.queue_database import QueueDatabase
 from .._jobs.delivery import Delivery
@@ -91,8 +92,8 @@ class OutcomeWriter:
         note = partial(self._maybe_applied.setdefault, lease)
         try:
             is_done = self._database.write(lambda connection: complete_member(connection, tables, member), maybe_applied=note, alone=True)
-        except Exception as error:
-            if not may_be_of_one_row(error):
+        except DBAPIError as error:
+            if kind_of(error) not in (ErrorKind.UNSUPPORTED, ErrorKind.OTHER):
                 raise
             return False  # a server or a proxy may refuse only this statement
         if is_done:
