@@ -2,6 +2,7 @@
 Whose turn it is among the jobs with one `ordered_by`.
 
 A row of `sqlqueue_turns` names that job, from its first claim through all its retries. The next one is the due job with the lowest id.
+During a series the row names the lead. A follower gets its own turn only when its worker settles it for a retry.
 
 While only a hold keeps the turn, the row has the id negated. So if a cancelled job is retried meanwhile, it does not inherit the turn.
 
