@@ -12,10 +12,9 @@ import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, nullcontext
 from itertools import islice
 from types import FrameType
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, ParamSpec, TypeVar
 
 from .._telemetry.logs import log
 from .._telemetry.tracing import untraced
@@ -32,7 +31,7 @@ T = TypeVar("T")
 STUCK_AFTER = 30.0
 """Seconds that a handler has to react before it counts as stuck."""
 BUSY_PAUSE = 0.05
-"""Seconds until the next try to interrupt a handler that must not be interrupted now."""
+"""Seconds between two looks at a handler that is past its timeout."""
 MAX_FRAMES = 12
 
 
@@ -47,9 +46,13 @@ class Watch:
         self.delivery = delivery
         self.text = f"the handler ran longer than its timeout of {seconds:g} s"
         self.due = math.inf
-        """When to interrupt the handler, or to report that it has not reacted."""
+        """When to look at the handler."""
+        self.stuck_at: float | None = None
+        """When to report that it has not reacted."""
         self.fired = False
         """The handler has run too long, and was interrupted."""
+        self.was_dropped = False
+        """The interruption has not reached the handler, and has to be repeated."""
 
     def start(self) -> None:
         self.due = time.monotonic() + self.seconds
@@ -77,12 +80,15 @@ class ThreadWatch(Watch):
 
     Python raises such an exception with a delay. Without care it would come when the handler has returned and our own code runs, or in
     the middle of a renewal. So it is only sent while the handler runs and the lock is free.
+
+    If it comes in a finalizer, Python drops it. Only then is it sent again, so at most one reaches ordinary code.
     """
 
     def __init__(self, timeouts: Timeouts, seconds: float, delivery: Delivery) -> None:
         super().__init__(timeouts, seconds, delivery)
         self._thread = threading.get_ident()
-        self._lock = threading.Lock()
+        # Reentrant: the exception may come when `with` has taken the lock and not begun its block. Then the lock is never released.
+        self._lock = threading.RLock()
         self._is_running = False
 
     def run(self, call: Callable[[], T]) -> T:
@@ -118,7 +124,7 @@ class ThreadWatch(Watch):
         def call_shielded(*args: P.args, **kwargs: P.kwargs) -> T:
             if threading.get_ident() != self._thread:
                 return call(*args, **kwargs)
-            with self._uninterrupted():
+            with self._lock:
                 time.sleep(0)  # a JobTimeout that was sent before is raised here
                 return call(*args, **kwargs)
 
@@ -126,7 +132,9 @@ class ThreadWatch(Watch):
 
     def interrupt(self) -> bool:
         if self._lock.acquire(blocking=False):
-            if self._is_running and not self.fired:
+            if self._is_running and (self.was_dropped or not self.fired):
+                self.was_dropped = False
+                _DropNotice.register(self._thread, self)
                 _set_async_exception(self._thread, JobTimeout)
                 self.fired = True
             self._lock.release()
@@ -139,19 +147,35 @@ class ThreadWatch(Watch):
         """
         From here on nothing is sent, and what was sent has been raised.
         """
-        with self._uninterrupted():
+        with self._lock:
             self._is_running = False
         if self.fired:
             _flush(self._thread)
+            _DropNotice.interrupted.pop(self._thread, None)
 
-    def _uninterrupted(self) -> AbstractContextManager[object]:
-        """
-        Keep JobTimeout from being sent.
 
-        It is sent once, and after that the lock must not be taken again. The exception may have come when `with` had taken the lock and not
-        begun its block. Then the lock is never released.
-        """
-        return nullcontext() if self.fired else self._lock
+class _DropNotice:
+    """
+    A `sys.unraisablehook` that tells a watch when Python has dropped its JobTimeout. The hook before it gets all other errors.
+    """
+
+    interrupted: ClassVar[dict[int, Watch]] = {}
+    """By thread."""
+
+    def __init__(self) -> None:
+        self._previous = sys.unraisablehook
+
+    @classmethod
+    def register(cls, thread: int, watch: Watch) -> None:
+        cls.interrupted[thread] = watch
+        if not isinstance(sys.unraisablehook, cls):
+            sys.unraisablehook = cls()
+
+    def __call__(self, unraisable: sys.UnraisableHookArgs) -> None:
+        if unraisable.exc_type is JobTimeout and (watch := self.interrupted.get(threading.get_ident())) is not None:
+            watch.was_dropped = True  # last: an exception that came in this hook would be lost too
+        else:
+            self._previous(unraisable)
 
 
 class AsyncWatch(Watch):
@@ -240,16 +264,21 @@ class Timeouts:
             self._next_due = math.inf  # a handler that is added from now on wakes this thread
             now = time.monotonic()
             for watch in list(self._running):
-                if watch.due > now:
-                    continue
-                if watch.fired:
-                    watch.due = math.inf
-                    self._report(watch)
-                else:
-                    watch.due = now + (STUCK_AFTER if watch.interrupt() else BUSY_PAUSE)
+                if watch.due <= now:
+                    self._enforce(watch, now)
             self._next_due = min((watch.due for watch in list(self._running)), default=math.inf)
             self._changed.wait(min(max(self._next_due - time.monotonic(), 0.0), threading.TIMEOUT_MAX))
             self._changed.clear()
+
+    def _enforce(self, watch: Watch, now: float) -> None:
+        watch.due = now + BUSY_PAUSE
+        if watch.was_dropped or not watch.fired:
+            watch.interrupt()
+        if watch.stuck_at is None:
+            watch.stuck_at = now + STUCK_AFTER if watch.fired else None
+        elif now >= watch.stuck_at:
+            watch.stuck_at = math.inf
+            self._report(watch)
 
     def _report(self, watch: Watch) -> None:
         """

@@ -15,6 +15,7 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -141,6 +142,91 @@ def test_an_unrelated_error_after_it_was_caught_is_none(plain: Queue) -> None:
     assert run(plain, handler, timeout=SHORT, fail_on_timeout=True).status is Status.RETRYING
 
 
+def outlast_the_timeout() -> None:
+    for _ in range(2000):
+        time.sleep(0.001)
+
+
+class SlowToFree:
+    def __del__(self) -> None:
+        outlast_the_timeout()
+
+
+def suspended() -> Iterator[None]:
+    try:
+        yield
+    finally:
+        outlast_the_timeout()
+
+
+FINALIZERS = {
+    "del": SlowToFree,
+    "weak reference": lambda: weakref.finalize(Gate(), outlast_the_timeout),
+    "generator": lambda: next(suspended()),
+    "twice": lambda: [SlowToFree(), SlowToFree()],
+}
+
+
+@pytest.mark.parametrize("finalizer", FINALIZERS)
+def test_it_comes_again_if_python_drops_it_in_a_finalizer(plain: Queue, finalizer: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The garbage collector may start one at any moment."""
+    reported: list[Any] = []
+    monkeypatch.setattr(sys, "unraisablehook", reported.append)
+
+    def handler() -> None:
+        FINALIZERS[finalizer]()
+        outlast_the_timeout()
+
+    assert "JobTimeout" in error_of(run(plain, handler, timeout=SHORT))
+    assert reported == []
+
+
+def test_a_handler_that_catches_it_after_a_finalizer_gets_no_further_one(plain: Queue) -> None:
+    def handler() -> None:
+        with contextlib.suppress(JobTimeout):
+            SlowToFree()
+            outlast_the_timeout()
+            raise AssertionError
+        time.sleep(4 * timeouts.BUSY_PAUSE)
+
+    assert run(plain, handler, timeout=SHORT).status is Status.DONE
+
+
+def test_other_errors_of_finalizers_are_still_reported(plain: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
+    reported: list[type] = []
+    monkeypatch.setattr(sys, "unraisablehook", lambda unraisable: reported.append(unraisable.exc_type))
+
+    def handler() -> None:
+        with contextlib.suppress(JobTimeout):
+            wait_for_ever()
+        weakref.finalize(Gate(), lambda: 1 / 0)
+
+    hooks = set()
+    for _ in range(2):
+        assert run(plain, handler, timeout=SHORT).status is Status.DONE
+        hooks.add(sys.unraisablehook)
+    assert reported == [ZeroDivisionError] * 2
+    assert len(hooks) == 1
+
+
+def test_a_renewal_after_a_finalizer_is_not_interrupted(plain: Queue) -> None:
+    steps = []
+    watch = ThreadWatch(clock := Timeouts(), SHORT, delivery())
+
+    def renew() -> None:
+        time.sleep(4 * timeouts.BUSY_PAUSE)
+        steps.append("renewed")
+
+    def handler() -> None:
+        SlowToFree()
+        watch.shielded(renew)()
+        outlast_the_timeout()
+
+    with contextlib.closing(clock), pytest.raises(JobTimeout):
+        watch.run(handler)
+    assert steps == ["renewed"]
+
+
 def test_a_handler_that_is_quick_hears_nothing(plain: Queue) -> None:
     assert run(plain, lambda: None, timeout=60).status is Status.DONE
     assert not any(thread.name == "sqlqueue-timeouts" for thread in threading.enumerate())
@@ -193,7 +279,7 @@ class Hammer(Timeouts):
 
 @pytest.fixture
 def no_garbage() -> Iterator[None]:
-    """Nothing is collected: an exception that comes into the callback of a weak reference is printed and forgotten."""
+    """Nothing is collected: these tests have no clock that would send an exception again after a finalizer has dropped it."""
     gc.disable()
     yield
     gc.enable()
