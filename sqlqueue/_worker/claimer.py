@@ -98,7 +98,7 @@ class Claimer:
         request = self._intake.begin_claim(claim.free, claim.prefetch, best_effort=True, max_jobs=load.jobs_left)
         try:
             with self._outages.asking("claim"):
-                deliveries, was_announced = self._lease(request, announced_first=claim.announced)
+                deliveries, was_announced = self._lease(request, claim, lane := listener.take_announced())
             if not deliveries and settings.stop_when_empty and self._is_empty():
                 self._finish("empty")
                 return
@@ -115,6 +115,7 @@ class Claimer:
             gated=len([job for job in gated(deliveries) if job.chunk is None]),
             all_may_wait=all(map(attrgetter("may_wait"), deliveries)),
             was_announced=was_announced,
+            missed_announced=lane is not None and not deliveries,
             may_have_more=has_begun_to_listen or self._consumer.finder.lookahead > 0,
             due_in=self._consumer.finder.soonest(settings.queues),
             is_listening=listener.is_listening,
@@ -124,15 +125,14 @@ class Claimer:
         )
         self._policy.observe(self._environment.clock(), claim, found)
 
-    def _lease(self, request: ClaimRequest, *, announced_first: bool) -> tuple[list[Delivery], bool]:
+    def _lease(self, request: ClaimRequest, claim: Claim, lane: tuple[str, int] | None) -> tuple[list[Delivery], bool]:
         """
         Also returns whether the search for lanes was left out.
         """
-        lane = self._listener.take_announced()
-        if announced_first and (deliveries := self._listener.claim(lane, request)):
+        if claim.announced and lane is not None and ((deliveries := self._listener.claim(lane, request)) or not claim.must_search):
             return deliveries, True
         # An empty search may only have been postponed.
-        return self._consumer.source.claim(request) or self._listener.claim(None if announced_first else lane, request), False
+        return self._consumer.source.claim(request) or self._listener.claim(None if claim.announced else lane, request), False
 
     def _is_empty(self) -> bool:
         """

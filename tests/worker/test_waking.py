@@ -176,6 +176,28 @@ def test_a_stream_of_announced_jobs_does_not_hold_back_a_job_with_a_key(runs, en
 
 
 @pytest.mark.databases("postgresql")
+def test_a_worker_that_keeps_losing_announced_jobs_saves_searches_until_one_finds_a_job(runs, engine):
+    def announce(*, is_taken=False, **options):
+        with engine.begin() as connection:
+            runs.queue.push_named(connection, "note", {}, **options)
+            if is_taken:
+                connection.execute(sa.delete(tables_of(runs.queue).jobs))
+        worker.hear(PATIENCE)
+        worker.advance(0.0005)
+
+    with asleep(runs.queue) as worker:
+        with statements_of(own_database(runs.queue).engine) as statements:
+            for _ in range(20):
+                announce(is_taken=True)
+        assert sum("WITH RECURSIVE lane" in statement for statement, _ in statements) == 10
+        announce(unique="one")
+        worker.advance(0.02)
+        assert runs.count == 1
+        announce(unique="two")
+        assert runs.count == 2
+
+
+@pytest.mark.databases("postgresql")
 def test_an_announced_job_is_claimed_when_the_ordinary_claim_is_due_and_may_not_search(runs, engine):
     with asleep(runs.queue, None, searches_take=1.0) as worker:
         worker.stalled.add("claimer")

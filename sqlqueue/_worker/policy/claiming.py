@@ -48,6 +48,7 @@ MAX_NOTIFIED_POLL = 3.0
 NOTIFIED_BACKOFF = 0.5  # while pushes notify, polls back off as if no job had come for so many seconds
 WAKEUP_DELAY_GROWTH, MAX_WAKEUP_DELAY = 0.05, 0.05  # likewise, after a wakeup for nothing
 BUSY_AFTER = 0.25  # seconds without an empty claim after which pushes need not notify this worker
+LOST_RACES = 10  # so many searches in vain after announced claims mean that other workers take the announced jobs
 ERROR_PAUSE = 0.5
 RECHECK_BUSY, RECHECK_FREE = 0.1, 1.0  # the longest sleep without and with free slots, for changes that send no wakeup
 
@@ -104,7 +105,9 @@ class Found(NamedTuple):
     """How many have an order key or a limit."""
     all_may_wait: bool = True
     was_announced: bool = False
-    """They were taken without a search for lanes."""
+    """The search for lanes was left out."""
+    missed_announced: bool = False
+    """The announced lane had no job."""
     may_have_more: bool = False
     """Claim again at once, whatever was found."""
     due_in: float | None = None
@@ -124,6 +127,8 @@ class Claim:
     prefetch: int
     announced: bool = False
     """Try the lane that a notification has named, before a search."""
+    must_search: bool = True
+    """Search if that lane has no job. Its job may have a key, which a claim of announced jobs passes over."""
 
 
 @dataclass(slots=True)
@@ -180,6 +185,7 @@ class ClaimPolicy:
         self._could_wait = 0
         """How many jobs have come since the last one that may not wait."""
         self._busy_since = self._listening_since = self._search_by = math.inf  # infinite while they do not apply
+        self._searched_at, self._lost_races = -math.inf, 0
         self._was_woken = False
         self._is_gated = False
         """Most jobs of the last claim have an order key or a limit."""
@@ -205,7 +211,8 @@ class ClaimPolicy:
         is_saturated = self.mode is Mode.SATURATED
         if wanted and (now >= self._next_poll or (is_saturated and (prefetch or not busy))):
             # After a full claim there may be more urgent jobs than the announced ones.
-            return Claim(free, wanted - free, announced=not is_saturated and now < self._search_by)
+            announced = not is_saturated and now < self._search_by
+            return Claim(free, wanted - free, announced, must_search=self._lost_races < LOST_RACES or now >= self._searched_at + MIN_POLL)
         until = min(now + (RECHECK_FREE if free else RECHECK_BUSY), load.start_by, listen_until, self._next_poll if wanted else math.inf)
         return Wait(until, self._wake_at(free, prefetch), for_pushes=wanted > 0 and not is_saturated)
 
@@ -238,8 +245,11 @@ class ClaimPolicy:
     def observe(self, now: float, claim: Claim, found: Found) -> None:
         self._busy_since = min(self._busy_since, now) if found.jobs else math.inf
         self._listening_since = min(self._listening_since, now) if found.is_listening else math.inf
-        # Claims of announced jobs pass over other lanes and over jobs with keys, so they do not put off the next poll.
-        self._search_by = min(self._search_by, now + MIN_POLL) if found.was_announced else math.inf
+        if found.was_announced:  # such claims pass over other lanes and over jobs with keys, so they do not put off the next poll
+            self._search_by = min(self._search_by, now + MIN_POLL)
+        else:
+            self._search_by, self._searched_at = math.inf, now
+            self._lost_races = 0 if found.jobs else self._lost_races + found.missed_announced
         self._window = max(self._concurrency, found.jobs) + MIN_SAMPLES  # in a large claim, a few jobs wait long for the GIL
         if found.jobs:
             self._last_found, self._is_gated = now, 2 * found.gated > found.jobs
@@ -251,14 +261,14 @@ class ClaimPolicy:
             self.mode = Mode.SATURATED
             delay = interval = min(found.took, MAX_WAKEUP_DELAY)  # slots that become free meanwhile share the next claim
         elif found.jobs:
-            self.mode, delay, interval = Mode.POLLING, 0.0, min(self._interval(0.0, found), self._search_by - now)
+            self.mode, delay, interval = Mode.POLLING, 0.0, self._interval(0.0, found)
         else:
             self.mode, silence = Mode.IDLE, now - self._last_found
             delay = min(silence * WAKEUP_DELAY_GROWTH, MAX_WAKEUP_DELAY) if self._was_woken else 0.0
             # Once every push notifies, frequent polls find nothing, and a notification would have to wait for them.
             interval = self._interval(max(silence, min(now - self._listening_since, NOTIFIED_BACKOFF)), found)
         self._not_before, self._was_woken = now + delay, False
-        self._next_poll = now if found.may_have_more else now + interval
+        self._next_poll = now if found.may_have_more else min(now + interval, self._search_by)
 
     def observe_error(self, now: float) -> None:
         self.mode = Mode.BACKING_OFF

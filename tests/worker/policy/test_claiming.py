@@ -276,6 +276,41 @@ def test_a_search_follows_claims_of_announced_jobs_however_many_there_are():
     assert policy.decide(T + 1, Load()).announced
 
 
+def after_lost_races(count):
+    policy = after(Found(0, is_listening=True))
+    for _ in range(count):
+        policy.observe(T, Claim(10, 0), Found(0, missed_announced=True, is_listening=True))
+    policy.observe_wakeup()
+    return policy
+
+
+@pytest.mark.parametrize(("races", "seconds", "must_search"), [(9, 0.01, True), (10, 0.01, False), (10, 0.02, True)])
+def test_a_worker_that_keeps_losing_announced_jobs_searches_at_most_once_in_20_ms(races, seconds, must_search):
+    assert after_lost_races(races).decide(T + seconds, Load()).must_search is must_search
+
+
+def test_a_search_that_was_left_out_follows_within_20_ms():
+    policy = after_lost_races(10)
+    policy.observe(T + 5, Claim(10, 0), Found(0, was_announced=True, missed_announced=True, is_listening=True))
+    assert next_claim(policy, T + 5) == pytest.approx(5.02)
+
+
+@pytest.mark.parametrize(("found", "must_search"), [(Found(1), True), (Found(1, was_announced=True), False), (Found(0), False)])
+def test_no_search_is_left_out_after_one_has_found_a_job(found, must_search):
+    policy = after_lost_races(10)
+    policy.observe(T, Claim(10, 0), found)
+    policy.observe_wakeup()
+    assert policy.decide(T + 0.01, Load()).must_search is must_search
+
+
+def test_empty_polls_are_no_lost_races():
+    policy = after_lost_races(0)
+    for _ in range(20):
+        policy.observe(T, Claim(10, 0), Found(0))
+    policy.observe_wakeup()
+    assert policy.decide(T + 0.01, Load()).must_search
+
+
 # --- limits
 
 
