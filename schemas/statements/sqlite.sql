@@ -611,7 +611,7 @@ COMMIT;
 
 DELETE
 FROM sqlqueue_jobs
-WHERE id = (SELECT id FROM sqlqueue_jobs WHERE id = :id AND reserved_token = :token AND reserved_until IS NOT NULL);
+WHERE id = (SELECT id FROM sqlqueue_jobs WHERE id = ? AND reserved_token = ? AND reserved_until IS NOT NULL);
 
 COMMIT;
 
@@ -700,18 +700,18 @@ FROM sqlqueue_jobs
 WHERE id = (
     SELECT id
     FROM sqlqueue_jobs
-    WHERE id = :id AND reserved_token = :token AND reserved_until IS NOT NULL
+    WHERE id = ? AND reserved_token = ? AND reserved_until IS NOT NULL
         AND (
             SELECT 1
             FROM sqlqueue_keys AS waiter
-            WHERE waiter.key > :prefix AND waiter.key < :own AND substr(waiter.key, 1, length(:prefix)) = :prefix
+            WHERE waiter.key > ? AND waiter.key < ? AND substr(waiter.key, 1, length(?)) = ?
             ORDER BY waiter.key
             LIMIT 1
         ) IS NULL
         AND (
             SELECT 1
             FROM sqlqueue_jobs AS keyed
-            WHERE keyed.fair_key > :low AND keyed.fair_key < :high
+            WHERE keyed.fair_key > ? AND keyed.fair_key < ?
             ORDER BY keyed.fair_key
             LIMIT 1
         ) IS NULL

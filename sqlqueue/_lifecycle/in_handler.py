@@ -11,7 +11,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, table_name
-from .._database.connections.cursors import count_changed
+from .._database.cursors import count_changed, for_driver
 from .._database.dialects.postgresql import AT_PLACE
 from .._database.schema import Query, Tables, built_once
 from .._jobs.delivery import Delivery
@@ -152,15 +152,5 @@ def _about_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, 
     """
     id, token, place = lease
     jobs, plan = table_name(connection, tables.jobs), database_of(connection.dialect).plan_comment()
-    sql, order = _for_driver(tables, connection.dialect, statement, jobs=jobs, plan=plan, ours=OURS_AT_PLACE if place else OURS)
-    values = {"job": id, "token": token, "place": place} if place else {"job": id, "token": token}
-    return sql, values if order is None else tuple(values[name] for name in order)
-
-
-@built_once
-def _for_driver(tables: Tables, /, dialect: sa.Dialect, statement: str, **parts: str) -> tuple[str, Sequence[str] | None]:
-    """
-    A statement with the parameters as this driver writes them, and their order if they have no names.
-    """
-    compiled: Any = sa.text(statement.format(**parts)).compile(dialect=dialect)
-    return str(compiled), compiled.positiontup
+    statement = statement.format(jobs=jobs, plan=plan, ours=OURS_AT_PLACE if place else OURS)
+    return for_driver(connection, tables, statement, {"job": id, "token": token, "place": place})

@@ -51,6 +51,7 @@ from sqlqueue._database import (
     before,
     consumer_engine,
     consumer_url,
+    cursors,
     database_label,
     database_of,
     is_failover,
@@ -59,8 +60,8 @@ from sqlqueue._database import (
     sockets,
 )
 from sqlqueue._database import Database as ServerKind
-from sqlqueue._database.connections import cursors, forks, keeping, pools, silence, transactions
 from sqlqueue._database.connections import engines as database_engines
+from sqlqueue._database.connections import forks, keeping, pools, silence, transactions
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT

@@ -17,6 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
 from ...errors import NotTransactional
+from ..cursors import count_changed, for_driver
 from ..expressions import json_rows, on_conflict, rows_as_json
 from ..schema import EARLIEST, Instant, Query, Tables, built_for, built_once
 from .claim_filter import ClaimFilter
@@ -475,7 +476,7 @@ class Database(ABC):
         """
         jobs, conditions = table_name(connection, tables.jobs), "".join(f" AND ({query}) IS NULL" for query in unless)
         ours = f"SELECT id FROM {jobs} WHERE {IS_OURS}{conditions}{' FOR UPDATE SKIP LOCKED' if self.locks_rows else ''}"
-        return connection.execute(text(f"DELETE FROM {jobs} WHERE id = ({ours})"), values).rowcount == 1
+        return count_changed(connection, *for_driver(connection, tables, f"DELETE FROM {jobs} WHERE id = ({ours})", values)) == 1
 
     @abstractmethod
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:

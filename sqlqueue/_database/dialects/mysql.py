@@ -26,6 +26,7 @@ from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator
 
 from ...errors import UnusableDatabase
+from ..cursors import count_changed, for_driver
 from ..errors import ErrorKind, kind_of
 from ..expressions import JsonRows, after, before, now, render_as
 from ..listening import listen_once
@@ -234,7 +235,7 @@ class MySQL(Database):
         )
         ours = f"SELECT id FROM {jobs} FORCE INDEX (PRIMARY) WHERE {IS_OURS}{conditions} LIMIT 1 FOR UPDATE SKIP LOCKED"
         statement = f"DELETE job FROM ({ours}) AS ours STRAIGHT_JOIN {jobs} AS job FORCE INDEX (PRIMARY) ON job.id = ours.id"
-        return connection.execute(text(statement), values).rowcount == 1
+        return count_changed(connection, *for_driver(connection, tables, statement, values)) == 1
 
     def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
         statement = f"""

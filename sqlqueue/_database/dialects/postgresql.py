@@ -26,6 +26,7 @@ from sqlalchemy.sql.functions import FunctionElement
 
 from ...migrations._create_all import POSTGRESQL_STORAGE
 from ...migrations.v3 import LANES
+from ..cursors import fetch_all, for_driver
 from ..expressions import JsonRows, after, before, now, now_read, render_as
 from ..schema import EARLIEST, LATEST, Query, Readable, Tables
 from ..sockets import SILENCE, enable_keepalive
@@ -43,7 +44,7 @@ from .base import (
     table_name,
     text,
 )
-from .claim_filter import CLAIMED, LEASED, ClaimFilter
+from .claim_filter import CLAIMED, ClaimFilter
 from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener
@@ -280,7 +281,8 @@ class PostgreSQL(Database):
             fair_key=wanted.fair_key("job.fair_key", table_name(connection, tables.jobs)),
         )
         lengths = {name: timedelta(microseconds=lease[name]) for name in ("lease", "reach")}
-        rows = connection.execute(statement, {**wanted.values, **lease, **lengths, "ids": _id_array(wanted.ids)}).all()
+        values = {**wanted.values, **lease, **lengths, "ids": _id_array(wanted.ids)}
+        rows = fetch_all(connection, *for_driver(connection, tables, statement, values))
         return sorted(rows, key=itemgetter(CLAIMED.index("due"), CLAIMED.index("id")))
 
     def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
@@ -408,7 +410,7 @@ def _without_streaming(connection: sa.Connection) -> Iterator[None]:
 
 
 @lru_cache(maxsize=128)
-def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, limit: str, fair_key: str) -> Any:
+def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, limit: str, fair_key: str) -> str:
     """
     Find, lock and lease rows in one statement.
 
@@ -421,7 +423,7 @@ def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, lim
         "deadline": _readable("job.deadline"),
         "chained": "job.chain IS NOT NULL",
     }
-    statement = f"""
+    return f"""
         WITH due AS MATERIALIZED (
             SELECT id, ctid AS place, {", ".join(old)} FROM {jobs}
             WHERE {conditions}
@@ -435,7 +437,6 @@ def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, lim
         RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now,
             CASE WHEN job.created_at <> due.{due_column} THEN {_readable("job.created_at")} END AS created,
             CAST(job.ctid AS text) AS place, {fair_key} AS fair_key"""
-    return text(statement, *LEASED)
 
 
 def _id_array(ids: Iterable[int]) -> str:

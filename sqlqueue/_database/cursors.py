@@ -1,0 +1,84 @@
+"""
+Sends the most frequent statements through the driver's cursor, which saves SQLAlchemy's context, result and rows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from types import SimpleNamespace
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy.engine.default import DefaultDialect
+
+from .schema import Tables, built_once
+
+__all__ = ["count_changed", "fetch_all", "for_driver"]
+
+CURSOR = "sqlqueue_cursor"
+
+
+def for_driver(connection: sa.Connection, tables: Tables, statement: str, values: Mapping[str, Any]) -> tuple[str, Any]:
+    """
+    A statement with `:name` parameters and its values, as this driver wants them. The values are not converted.
+    """
+    sql, names, is_positional = _compiled(tables, connection.dialect, statement)
+    return sql, tuple([values[name] for name in names]) if is_positional else {name: values[name] for name in names}
+
+
+@built_once
+def _compiled(tables: Tables, /, dialect: sa.Dialect, statement: str) -> tuple[str, Sequence[str], bool]:
+    compiled: Any = sa.text(statement).compile(dialect=dialect)
+    return str(compiled), compiled.positiontup or list(compiled.binds), compiled.positional
+
+
+def count_changed(connection: sa.Connection, statement: str, parameters: Any) -> int:
+    """
+    `exec_driver_sql(…).rowcount`. The cursor is kept with the connection.
+    """
+    if _needs_sqlalchemy(connection):
+        return connection.exec_driver_sql(statement, parameters).rowcount
+    pooled, cursor = connection.connection, None
+    try:
+        cursor = pooled.info.pop(CURSOR, None) or pooled.cursor()  # an error closes it
+        _execute(connection, cursor, statement, parameters)
+    except BaseException as error:
+        connection._handle_dbapi_exception(error, statement, parameters, cursor, None)  # noqa: SLF001  # nothing public translates errors
+    pooled.info[CURSOR] = cursor
+    return cursor.rowcount
+
+
+def fetch_all(connection: sa.Connection, statement: str, parameters: Any) -> Sequence[Any]:
+    """
+    `exec_driver_sql(…).all()`, whose rows may be plain tuples. The cursor is not kept, as it would keep the payloads.
+    """
+    if _needs_sqlalchemy(connection):
+        return connection.exec_driver_sql(statement, parameters).all()
+    try:
+        with closing(connection.connection.cursor()) as cursor:
+            _execute(connection, cursor, statement, parameters)
+            return cursor.fetchall()
+    except BaseException as error:
+        connection._handle_dbapi_exception(error, statement, parameters, None, None)  # noqa: SLF001  # as above
+
+
+def _execute(connection: sa.Connection, cursor: Any, statement: str, parameters: Any) -> None:
+    context: Any = SimpleNamespace(root_connection=connection)  # tells the watch for silence which connection waits
+    connection.dialect.do_execute(cursor, statement, parameters, context)
+
+
+def _needs_sqlalchemy(connection: sa.Connection) -> bool:
+    """
+    Whether a log, a listener or a dialect of the application's has to see the statement, or SQLAlchemy may have to begin or refuse.
+    """
+    dialect, events = connection.dialect, connection.dispatch
+    may_listen = connection._has_events or connection.engine._has_events  # noqa: SLF001  # a connection builds its lists on first use
+    return bool(
+        connection._echo  # noqa: SLF001  # covers both `echo` and the logger's level
+        or (may_listen and (events.before_cursor_execute or events.after_cursor_execute))
+        or dialect.dispatch.do_execute
+        or type(dialect).do_execute is not DefaultDialect.do_execute
+        or not connection.in_transaction()
+        or connection.get_nested_transaction()
+    )
