@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NoReturn
 
 import sqlalchemy as sa
 from sqlalchemy.engine.default import DefaultDialect
@@ -44,7 +44,7 @@ def count_changed(connection: sa.Connection, statement: str, parameters: Any) ->
         cursor = pooled.info.pop(CURSOR, None) or pooled.cursor()  # an error closes it
         _execute(connection, cursor, statement, parameters)
     except BaseException as error:
-        connection._handle_dbapi_exception(error, statement, parameters, cursor, None)  # noqa: SLF001  # nothing public translates errors
+        _raise_translated(connection, error, statement, parameters, cursor)
     pooled.info[CURSOR] = cursor
     return cursor.rowcount
 
@@ -60,12 +60,18 @@ def fetch_all(connection: sa.Connection, statement: str, parameters: Any) -> Seq
             _execute(connection, cursor, statement, parameters)
             return cursor.fetchall()
     except BaseException as error:
-        connection._handle_dbapi_exception(error, statement, parameters, None, None)  # noqa: SLF001  # as above
+        _raise_translated(connection, error, statement, parameters, None)
 
 
 def _execute(connection: sa.Connection, cursor: Any, statement: str, parameters: Any) -> None:
     context: Any = SimpleNamespace(root_connection=connection)  # tells the watch for silence which connection waits
     connection.dialect.do_execute(cursor, statement, parameters, context)
+
+
+def _raise_translated(connection: sa.Connection, error: BaseException, statement: str, parameters: Any, cursor: Any) -> NoReturn:
+    # Given a statement without a context, SQLAlchemy would also wrap errors that are not the driver's.
+    named = statement if isinstance(error, connection.dialect.loaded_dbapi.Error) else None
+    connection._handle_dbapi_exception(error, named, parameters, cursor, None)  # noqa: SLF001  # nothing public translates errors
 
 
 def _needs_sqlalchemy(connection: sa.Connection) -> bool:

@@ -81,7 +81,7 @@ class ThreadWatch(Watch):
     Python raises such an exception with a delay. Without care it would come when the handler has returned and our own code runs, or in
     the middle of a renewal. So it is only sent while the handler runs and the lock is free.
 
-    If it comes in a finalizer, Python drops it. Only then is it sent again, so at most one reaches ordinary code.
+    If it comes in a finalizer, Python drops it. Only then is it sent again, so at most one reaches our own code.
     """
 
     def __init__(self, timeouts: Timeouts, seconds: float, delivery: Delivery) -> None:

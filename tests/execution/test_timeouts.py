@@ -201,11 +201,15 @@ def test_other_errors_of_finalizers_are_still_reported(plain: Queue, monkeypatch
             wait_for_ever()
         weakref.finalize(Gate(), lambda: 1 / 0)
 
+    def raise_timeout() -> None:
+        raise JobTimeout
+
     hooks = set()
     for _ in range(2):
         assert run(plain, handler, timeout=SHORT).status is Status.DONE
         hooks.add(sys.unraisablehook)
-    assert reported == [ZeroDivisionError] * 2
+    weakref.finalize(Gate(), raise_timeout)  # in the handlers' thread, after their end
+    assert reported == [ZeroDivisionError, ZeroDivisionError, JobTimeout]
     assert len(hooks) == 1
 
 
@@ -452,6 +456,27 @@ def test_wherever_it_is_raised_nothing_is_left_of_it(kind: str) -> None:
             there_are_more = run.left <= 0
     assert ends["interrupted"] >= 2
     assert ends["raised" if kind == "raises" else "returned"] >= 3
+
+
+def test_a_run_ends_although_the_exception_has_left_the_lock_taken() -> None:
+    ended = threading.Event()
+
+    def work() -> None:
+        watch = ThreadWatch(NoClock(), 1, delivery())
+        watch.run(watch._lock.acquire)
+        ended.set()
+
+    threading.Thread(target=work, daemon=True).start()
+    assert ended.wait(PATIENCE)
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_handler_is_not_stuck_before_it_could_be_interrupted() -> None:
+    stuck: list[Delivery] = []
+    with contextlib.closing(Timeouts(stuck.append)) as clock, contextlib.suppress(JobTimeout):
+        watch = ThreadWatch(clock, SHORT, delivery())
+        watch.run(watch.shielded(lambda: time.sleep(0.8)))
+    assert stuck == []
 
 
 def test_the_context_that_a_handler_renews_with_is_shielded(plain: Queue) -> None:
