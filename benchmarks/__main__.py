@@ -73,7 +73,8 @@ class Bench:
             self.on(name)
         if self.sleepers:
             print("idle", flush=True)
-            measure_idle(self.sleepers, self.asked.silence, self.figures)
+            for _ in range(self.asked.runs):
+                measure_idle(self.sleepers, self.asked.silence, self.figures)
         for name, version in self.products.items():
             print(f"\n{name} {version}\n{self.figures.table(name)}")
 
@@ -97,7 +98,7 @@ class Bench:
     def grow(self, name: str, url: str) -> None:
         growth = Growth(name, url, self.figures)
         try:
-            growth.backlog(self.asked.rows)
+            growth.backlog(self.asked.rows, self.asked.runs)
         except DBAPIError as error:  # as a full disk; what was measured before is not to be lost for it
             print(f"\nthe rest of W5 is left out: {error.orig}")
         finally:

@@ -32,12 +32,14 @@ class Growth:
         self.ours.queue.configure(url)
         self.engine = engine_for(url)
 
-    def backlog(self, rows: int) -> None:
+    def backlog(self, rows: int, rounds: int) -> None:
         few, many = (f"W5 claim of {GROUP} among {count:,}" for count in (FEW, rows))
         for workload, count in ((few, FEW), (many, rows)):
-            self.ours.clear()
-            self.fill(count)
-            self.measure(workload)
+            for number in range(rounds):
+                if count == FEW or not number:  # a round hardly shortens the long queue
+                    self.ours.clear()
+                    self.fill(count)
+                self.measure(workload)
         self.figures.compare(self.database, f"W5 {rows:,} to {FEW:,}", many, few)
         self.ours.clear()
 

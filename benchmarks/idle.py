@@ -1,5 +1,5 @@
 """
-W6: what a worker costs that has nothing to do. All databases are silent at the same time, so that it takes a minute once.
+W6: what a worker costs that has nothing to do. All databases are silent at the same time, so that a round takes the silence once.
 """
 
 from __future__ import annotations

@@ -115,7 +115,7 @@ def compare(found: Medians, url: str, broker: brokers.RabbitMQ, count: int) -> N
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--messages", type=int, default=20_000)
-    parser.add_argument("--memory", type=int, nargs="?", const=1_000_000, metavar="MESSAGES", help="one long run after the rounds")
+    parser.add_argument("--memory", type=int, nargs="?", const=1_000_000, metavar="MESSAGES", help="also a long run in each round")
     options = parse_arguments(parser)
     if (program := brokers.RabbitMQ.find()) is None:
         parser.error("RabbitMQ is not installed")
@@ -129,10 +129,10 @@ def main() -> None:
         for _ in range(options.rounds):
             compare(found, url, broker, options.messages)
         found.products[PEER] = version_of(PEER)
-        if options.memory:
+        for _ in range(options.rounds if options.memory else 0):
             *_, memory = measure("relay, no key", options.memory, url, broker)
             for moment, size in (("after a tenth", memory[0]), ("at the end", memory[-1])):
-                found.add(f"one run of {options.memory:,} messages, {moment}", "memory (MiB)", size)
+                found.add(f"{options.memory:,} messages, {moment}", "memory (MiB)", size)
 
 
 if __name__ == "__main__":

@@ -17,11 +17,11 @@ from typing import Any
 
 from ..arena import ENTRIES, OURS, ROOT, Entry, chosen, installable
 from ..environments import commit, hardware
-from ..sections import replace_section
+from ..sections import MIN_ROUNDS, check_publishable, replace_section
 from ..stamps import CAPACITY
 from .chart import draw
 from .load import Load, measure, private_server
-from .report import summary
+from .report import median_of, summary
 
 RESULTS = ROOT / "benchmarks/results"
 CHART = ROOT / "docs/images/sustained.svg"
@@ -49,12 +49,16 @@ def run(asked: argparse.Namespace) -> dict[str, Any]:
         "peers": peers,
         "load": asdict(load) | {"held_from": load.held_from, "at_once": asked.at_once},
     }
-    with private_server() as server:
-        groups = [pairs[start : start + asked.at_once] for start in range(0, len(pairs), asked.at_once)]
-        return report | {"version": server.version, "runs": [one for group in groups for one in measure(server, group, load)]}
+    groups, rounds = [pairs[start : start + asked.at_once] for start in range(0, len(pairs), asked.at_once)], []
+    for _ in range(asked.rounds):
+        with private_server() as server:
+            rounds.append([one for group in groups for one in measure(server, group, load)])
+            report["version"] = server.version
+    return report | {"rounds": asked.rounds, "runs": median_of(rounds)}
 
 
 def publish(report: dict[str, Any]) -> None:
+    check_publishable(report["rounds"])
     image = f"![Backlog, wait, buffers, WAL, table size and memory over time, for each kind of job](../images/{CHART.name})"
     replace_section("sustained", f"{image}\n\n{summary(report)}")
     CHART.write_text(draw(report))
@@ -64,6 +68,7 @@ def publish(report: dict[str, Any]) -> None:
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m benchmarks.sustained", description=__doc__)
     parser.add_argument("--seconds", type=int, default=600, help="the duration (default: %(default)s)")
+    parser.add_argument("--rounds", type=int, default=MIN_ROUNDS, help="of which the medians are taken (default: %(default)s)")
     parser.add_argument("--snapshot", type=int, help="seconds in the middle for which it is held (default: two fifths)")
     parser.add_argument("--window", type=int, help="seconds between two samples (default: a sixtieth of the duration)")
     parser.add_argument("--rate", type=int, default=300, help="jobs a second for each queue and kind (default: %(default)s)")
@@ -81,8 +86,10 @@ def arguments() -> argparse.Namespace:
     asked.kind = asked.kind or KINDS
     asked.snapshot = asked.seconds * 2 // 5 if asked.snapshot is None else asked.snapshot
     asked.window = max(asked.seconds // 60, 1) if asked.window is None else asked.window
-    if min(asked.window, asked.rate, asked.commits, asked.keys, asked.at_once) < 1:
-        parser.error("--window, --rate, --commits, --keys and --at-once must be at least 1")
+    if asked.publish and not asked.report:
+        check_publishable(asked.rounds)
+    if min(asked.rounds, asked.window, asked.rate, asked.commits, asked.keys, asked.at_once) < 1:
+        parser.error("--rounds, --window, --rate, --commits, --keys and --at-once must be at least 1")
     if not asked.window <= asked.snapshot <= asked.seconds - 3 * asked.window:
         parser.error("--snapshot must last a --window, and leave three of them in --seconds")
     if asked.rate * (asked.seconds + 30) > CAPACITY:

@@ -7,6 +7,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
+from statistics import median
 from textwrap import fill
 from typing import Any, NamedTuple
 
@@ -65,6 +66,18 @@ def figures(
     return {"phases": {name: over(span) for name, span in phases.items()}, "windows": [over(pair) for pair in pairwise(samples)]}
 
 
+def median_of(rounds: Sequence[Any]) -> Any:
+    """
+    The results of one round, with each number replaced by its median over all rounds.
+    """
+    first = rounds[0]
+    if isinstance(first, dict):
+        return {name: median_of([one[name] for one in rounds]) for name in first}
+    if isinstance(first, list):
+        return [median_of(values) for values in zip(*rounds, strict=True)]
+    return first if isinstance(first, str) else median(rounds)
+
+
 COLUMNS = (
     ("largest backlog", "backlog", ("before", "under")),
     ("p99 wait (ms)", "p99_wait_ms", ("before", "under")),
@@ -94,6 +107,7 @@ def summary(report: dict[str, Any]) -> str:
         + f", for {load['seconds']} s, with {load['keys']} keys and a snapshot of {load['snapshot']} s. "
         f"They ran {load['at_once']} at a time, and the machine was up to {max(run['machine_busy'] for run in runs):.0%} busy."
     )
-    origin = f"PostgreSQL {report['version']}, commit {report['commit']}, {report['date']}, {report['hardware']}{peers}."
+    origin = f"Medians of {report['rounds']} rounds, also at each point of the chart. "
+    origin += f"PostgreSQL {report['version']}, commit {report['commit']}, {report['date']}, {report['hardware']}{peers}."
     head = ["jobs", "queue", *(title for title, _, _ in COLUMNS)]
     return f"{table(head, rows)}\n\n{fill(notes, 140)}\n\n{fill(origin, 140)}\n`{report['command']}`"

@@ -13,6 +13,7 @@ import pytest
 
 from benchmarks import page, publish, sections
 from benchmarks.rounds import KINDS
+from benchmarks.sustained.report import median_of
 
 
 @pytest.fixture
@@ -68,6 +69,11 @@ def test_a_smaller_benchmark_publishes_the_medians_of_enough_rounds(report, monk
         for value in (100, 900, 300, 200, 400):
             found.add("row", "column", value)
     assert "<!-- shards -->\n\n|  | column |\n| --- | --- |\n| row | 300 |\n\nMedians of 5 rounds." in sections.PAGE.read_text()
+
+
+def test_the_sustained_load_takes_the_median_of_each_figure():
+    rounds = [[{"kind": "plain", "windows": [{"backlog": a}, {"backlog": b}]}] for a, b in ((1, 70), (9, 50), (2, 10))]
+    assert median_of(rounds) == [{"kind": "plain", "windows": [{"backlog": 2}, {"backlog": 50}]}]
 
 
 @pytest.mark.parametrize(("code", "sections", "words"), [("abc with changes", [], "commit the changes"), ("abc", ["none"], "unknown")])
