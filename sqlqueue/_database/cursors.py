@@ -42,7 +42,7 @@ def count_changed(connection: sa.Connection, statement: str, parameters: Any) ->
     pooled, cursor = connection.connection, None
     try:
         cursor = pooled.info.pop(CURSOR, None) or pooled.cursor()  # an error closes it
-        _execute(connection, cursor, statement, parameters)
+        _send(connection, cursor, statement, parameters)
     except BaseException as error:
         _raise_translated(connection, error, statement, parameters, cursor)
     pooled.info[CURSOR] = cursor
@@ -57,13 +57,13 @@ def fetch_all(connection: sa.Connection, statement: str, parameters: Any) -> Seq
         return connection.exec_driver_sql(statement, parameters).all()
     try:
         with closing(connection.connection.cursor()) as cursor:
-            _execute(connection, cursor, statement, parameters)
+            _send(connection, cursor, statement, parameters)
             return cursor.fetchall()
     except BaseException as error:
         _raise_translated(connection, error, statement, parameters, None)
 
 
-def _execute(connection: sa.Connection, cursor: Any, statement: str, parameters: Any) -> None:
+def _send(connection: sa.Connection, cursor: Any, statement: str, parameters: Any) -> None:
     context: Any = SimpleNamespace(root_connection=connection)  # tells the watch for silence which connection waits
     connection.dialect.do_execute(cursor, statement, parameters, context)
 
