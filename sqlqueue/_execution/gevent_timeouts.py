@@ -63,6 +63,9 @@ class GreenletWatch(Watch):
 
         return call_shielded
 
+    def was_raised_here(self) -> bool:
+        return self.fired and not self._may_raise and self._gevent.getcurrent() is self._greenlet
+
     def interrupt(self) -> bool:
         self.fired = True
         self._loop.run_callback_threadsafe(self._throw)  # only the hub may switch to another greenlet

@@ -278,7 +278,7 @@ class _Call:
                 return self._checked(handler())
             kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
             self._watch = watch = kind(self._timeouts, self._timeout, self._held.delivery)
-            self._run.shielded = watch.shielded
+            self._run.shielded, self._run.was_interrupted = watch.shielded, watch.was_raised_here
             return self._checked(watch.run(handler))
         except BaseException as error:
             self._handler_raised(error, Discard)

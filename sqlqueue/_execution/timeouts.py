@@ -130,6 +130,9 @@ class ThreadWatch(Watch):
 
         return call_shielded
 
+    def was_raised_here(self) -> bool:
+        return self.fired and threading.get_ident() == self._thread
+
     def interrupt(self) -> bool:
         if self._lock.acquire(blocking=False):
             if self._is_running and (self.was_dropped or not self.fired):

@@ -105,6 +105,8 @@ class HandlerRun:
     shielded: Callable[[Callable[..., Any]], Callable[..., Any]] = lambda call: call
     """Keeps a timeout from interrupting a call half-way, on a connection that the worker uses next."""
 
+    was_interrupted: Callable[[], bool] | None = None
+    """Whether JobTimeout has been raised in the calling thread. None without a timeout, and for an async handler."""
     in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] | None = None
     """Makes a blocking call in a thread, for the middleware of an async handler. None for a plain handler."""
     on_loop: Callable[[Awaitable[Any]], Any] | None = None

@@ -29,10 +29,10 @@ import sqlalchemy as sa
 from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, JobTimeout, OptionError, Queue, Reason, Release, Worker
+from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, JobTimeout, OptionError, Queue, Reason, Release, Worker, current_job
 from tests.acceptance.processes import Site, site_on
 from tests.execution.test_executor import error_of, run
-from tests.support.internals import HeldJob, Status, ThreadWatch, Timeouts, run_one, timeouts
+from tests.support.internals import HeldJob, Status, ThreadWatch, Timeouts, run_one, timeouts, watching
 from tests.support.internals import TimeoutWatch as Watch
 from tests.support.producers import ORDERS, make_orders
 from tests.support.servers import Database
@@ -726,6 +726,52 @@ def test_a_connection_that_was_in_an_exchange_is_not_used_again(queue: Queue, en
         assert ends(work_off_in_threads(queue, concurrency=1)) == {"failed": 2, "done": 1}
     assert answers == [0, 1, 2]
     assert {row["reason"] for row in failures(observer, queue)} == {"timed_out"}
+
+
+@pytest.mark.databases("postgresql", "mysql", "mariadb")
+@pytest.mark.parametrize("where", ["mark", "listener"])
+def test_a_checkout_does_not_swallow_it(queue: Queue, engine: Engine, where: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The pool and its listeners take any error for that of a connection, and carry on."""
+    armed: list[bool] = []
+
+    def linger(*_: object) -> None:
+        if current_job() is not None and armed and armed.pop():
+            outlast_the_timeout()
+
+    def ping(*_: object) -> None:
+        try:
+            linger()
+        except OSError as error:
+            raise sa.exc.DisconnectionError from error
+
+    if where == "mark":
+        mark_session = watching.mark_session
+        monkeypatch.setattr(watching, "mark_session", lambda *arguments: linger() or mark_session(*arguments))
+    else:
+        sa.event.listen(engine.pool, "checkout", ping)
+
+    @queue.job(name="connect", timeout=0.5, max_attempts=1)
+    def connect() -> None:
+        armed.append(True)
+        engine.connect().close()
+
+    push(queue, "connect")
+    assert ends(work_off_in_threads(queue)) == {"failed": 1}
+    assert [job.reason for job in queue.failed.list()] == [Reason.TIMED_OUT]
+    assert engine.pool.checkedout() == 0  # type: ignore[attr-defined]
+
+
+@pytest.mark.databases("postgresql")
+def test_a_handler_may_connect_to_clean_up(queue: Queue, engine: Engine) -> None:
+    @queue.job(name="clean", timeout=SHORT, max_attempts=1)
+    def clean() -> None:
+        try:
+            wait_for_ever()
+        except JobTimeout:
+            engine.connect().close()
+
+    push(queue, "clean")
+    assert ends(work_off_in_threads(queue)) == {"done": 1}
 
 
 # --- handlers that do not react

@@ -61,7 +61,7 @@ from sqlqueue._database import (
 )
 from sqlqueue._database import Database as ServerKind
 from sqlqueue._database.connections import engines as database_engines
-from sqlqueue._database.connections import forks, keeping, pools, silence, transactions
+from sqlqueue._database.connections import forks, keeping, pools, silence, transactions, watching
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
@@ -312,6 +312,7 @@ __all__ = [
     "unique_keys",
     "wakeups",
     "watch_quickly",
+    "watching",
 ]
 
 

@@ -21,6 +21,7 @@ from sqlalchemy.util import greenlet_spawn
 
 from ..._jobs.context import current_run
 from ..._telemetry.logs import log
+from ...errors import JobTimeout
 from ..dialects.server_sessions import mark_session
 from ..dialects.urls import database_of, has_server
 from ..errors import first_line
@@ -97,10 +98,19 @@ def _watch_checkouts() -> None:
 
     @wraps(check_out)
     def raw_connection(engine: sa.Engine) -> sa.PoolProxiedConnection:
-        if (watch := vars(engine.dialect).get("sqlqueue_watch")) is None or (run := current_run()) is None or run.host.worker is None:
+        if (run := current_run()) is None or run.host.worker is None:
             return check_out(engine)
-        with Wait(watch, loop=asyncio.get_running_loop() if engine.dialect.is_async else None):
-            return check_out(engine)
+        may_be_interrupted = run.was_interrupted is not None and not run.was_interrupted()
+        if (watch := vars(engine.dialect).get("sqlqueue_watch")) is None:
+            connection = check_out(engine)
+        else:
+            with Wait(watch, loop=asyncio.get_running_loop() if engine.dialect.is_async else None):
+                connection = check_out(engine)
+        # The pool or a listener may have taken the timeout for an error of a connection, and carried on.
+        if may_be_interrupted and run.was_interrupted is not None and run.was_interrupted():
+            connection.close()
+            raise JobTimeout
+        return connection
 
     sa.Engine.raw_connection = raw_connection  # type: ignore[method-assign, assignment]
 
