@@ -19,6 +19,7 @@ from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
 from .._waiting.gates import rivals_of
 from .._waiting.holds import start_hold
+from .._waiting.releases import WITHOUT_HOLDS, has_worker_of
 from .lanes import Lane
 from .leases import undo_lease
 from .requests import ClaimRequest
@@ -39,7 +40,7 @@ def lease_followers(
         take: leases and screens jobs that may wait in memory.
     """
     connection, tables = transition.connection, transition.tables
-    if not (ids := _next_in_line(transition, request, lead)):
+    if not (ids := _next_in_line(transition, request, lead)) or has_worker_of(connection, tables, WITHOUT_HOLDS):
         return []
     leased = {job.id: job for job in take(Lane(lead.queue, lead.priority), ids)}
     if request.find_limits is not None:

@@ -14,19 +14,19 @@ from collections import Counter, deque
 
 import sqlalchemy as sa
 
-from .._database import after, database_of
+from .._database import database_of
 from .._database.connections.transactions import Run
 from .._database.schema import Tables
 from .._database.versions import serves_older_releases
 from .holds import start_hold
 from .journal import FORWARDED, OWNER, Entry
+from .releases import WITHOUT_JOURNAL, has_worker_of
 
 __all__ = ["SnapshotWatch"]
 
 MIN_XID_AGE, MAX_SAMPLES = 200, 3  # a snapshot is old after so many transactions, if it is older than all samples
 BUSY_USES = 4  # transactions of this worker that lock a key, between two renewals of the fence
 FENCE_SECONDS, RENEW_EVERY = 900.0, 60.0
-ALIVE_FOR = 60 * 1_000_000  # microseconds after a heartbeat
 
 
 class SnapshotWatch:
@@ -98,10 +98,7 @@ class SnapshotWatch:
 
 
 def _has_earlier_release(connection: sa.Connection, tables: Tables) -> bool:
-    workers = tables.workers.c
-    is_alive = workers.heartbeat > after(sa.literal(-ALIVE_FOR, sa.BigInteger()))
-    is_earlier = sa.func.substr(workers.version, 1, 4).in_(("0.2.", "0.3."))
-    return serves_older_releases(connection, tables) or bool(connection.scalar(sa.select(sa.exists().where(is_alive, is_earlier))))
+    return serves_older_releases(connection, tables) or has_worker_of(connection, tables, WITHOUT_JOURNAL)
 
 
 def _renew_fence(connection: sa.Connection, tables: Tables) -> None:

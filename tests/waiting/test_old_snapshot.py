@@ -26,6 +26,9 @@ ENTRIES_READ = """
     SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid)) FROM pg_stat_user_indexes WHERE indexrelname !~ 'ready|lanes'"""
 
 
+STARTING = {"release 0.2 starts": "0.1.0", "release 0.3 starts": "0.3.0"}  # with the versions that they report
+
+
 def claim(queue, name="default"):
     return claim_as_worker(queue, (name,), 10, 3600, find_limits=partial(find_limits, registry_of(queue)))
 
@@ -203,7 +206,7 @@ def test_a_worker_finds_the_waiters_of_a_holder_that_was_deleted_by_hand(queue, 
 
 
 @one_at_a_time
-@pytest.mark.parametrize("reason", ["the snapshot ends", "the key is idle", "release 0.3 starts", "it is switched off"])
+@pytest.mark.parametrize("reason", ["the snapshot ends", "the key is idle", "it is switched off", *STARTING])
 def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, busy, snapshot, monkeypatch, request, options, reason):
     busy(**options)
     pushed = push(queue, "job", 3)
@@ -218,7 +221,7 @@ def test_a_key_returns_to_its_row_with_its_holder_and_waiters(queue, observer, b
             request.getfixturevalue("upgraded")
         else:
             with observer.connect() as connection:
-                connection.execute(sa.update(tables_of(queue).workers).values(version="0.3.0"))
+                connection.execute(sa.update(tables_of(queue).workers).values(version=STARTING[reason]))
         worker.run_until(lambda: not forwarded(observer, queue), within=4)
         snapshot.close()
         look_without_snapshot(queue)
