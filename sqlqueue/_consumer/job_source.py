@@ -97,7 +97,7 @@ class JobSource:
             search, work = self._locked.write(take)
         except DBAPIError as error:
             if claims and (kind_of(error) is ErrorKind.LOST or is_failover(error)):
-                self._writer.note_lost(claims[-1])
+                self._writer.note_lost(claims[-1].admitted.deliveries)
             raise
         claim = claims[-1]
         try:
@@ -106,7 +106,7 @@ class JobSource:
                 claim.screening.report(self._listeners)
             self._repairs.follow_up(work)
         except BaseException:
-            self._writer.note_lost(claim)
+            self._writer.note_lost(claim.admitted.deliveries)
             raise
         return claim
 

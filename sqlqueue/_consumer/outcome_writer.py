@@ -116,7 +116,7 @@ class OutcomeWriter:
             while len(maybe_applied) > MAX_MAYBE_APPLIED:  # some never ask again
                 del maybe_applied[next(iter(maybe_applied))]
             if claims:
-                self.note_lost(claims[-1])
+                self.note_lost(claims[-1].admitted.deliveries)
 
         def write(connection: sa.Connection) -> tuple[Results, FollowUp]:
             repeated = {job.id for job, _, _ in group if (job.id, job.token) in maybe_applied} if maybe_applied else frozenset()
@@ -145,11 +145,11 @@ class OutcomeWriter:
                 maybe_applied.pop((job.id, job.token), None)
         return results
 
-    def note_lost(self, claim: Claim) -> None:
+    def note_lost(self, deliveries: Sequence[Delivery]) -> None:
         """
         A claim may have been committed. Nobody would run its jobs, and when their leases end they would count as abandoned.
         """
-        returns = [Settlement(delivery, RETURNED) for delivery in claim.admitted.deliveries]
+        returns = [Settlement(delivery, RETURNED) for delivery in deliveries]
         self._lost_claims.append((self._clock() + LOST_CLAIM_TIME, returns))
 
     def return_lost_claims(self) -> None:

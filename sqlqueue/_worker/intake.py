@@ -4,7 +4,6 @@ How jobs enter a worker, from a claim or from the settlement of their predecesso
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -101,10 +100,12 @@ class Intake:
         if not deliveries:
             return
         if not self.is_open:  # returned here, as the settler may have ended
-            with contextlib.suppress(*DATABASE_ERRORS):  # then they come back when their leases end
+            try:
                 returns = [Settlement(delivery, RETURNED) for delivery in deliveries]
                 results = self._consumer.writer.settle(returns, worker=self._settings.name)
                 self._in_flight.count(Status.RETURNED, len(results.settled))
+            except DATABASE_ERRORS:
+                self._consumer.writer.note_lost(deliveries)
             return
         jobs = [HeldJob(delivery, delivery.claimed_at) for delivery in deliveries]
         if members := [held for held in jobs if held.delivery.lead is not None]:

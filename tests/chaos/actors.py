@@ -56,7 +56,7 @@ from sqlqueue.middleware import WithoutOverlapping
 from tests.chaos import chunks
 from tests.chaos.operators import FOLLOW_UP, Operator
 from tests.support.encryption import key
-from tests.support.internals import ErrorKind, is_failover, keeping, kind_of, maintenance, run_of, tables_of
+from tests.support.internals import ErrorKind, OutcomeWriter, is_failover, keeping, kind_of, maintenance, run_of, tables_of
 
 for driver in ("psycopg", "pymysql", "asyncpg", "asyncmy", "aiomysql", "aiosqlite"):
     with contextlib.suppress(ImportError):
@@ -368,6 +368,7 @@ def work(role: Role) -> int:
 
     logging.getLogger("sqlqueue").addFilter(partial(note_loss, journal))
     logging.getLogger("sqlqueue.jobs").addFilter(partial(note_settlement, journal))
+    note_unanswered_claims(journal)
     maintenance.CLEAN_EVERY = 3.0  # workers find what dead ones have left, many times in a storm
     if role.may_die:  # or transactional jobs would be too far apart to pass a connection on
         keeping.PING_AFTER_IDLE = 5.0
@@ -390,6 +391,20 @@ def note_loss(journal: Journal, record: logging.LogRecord) -> bool:
         job_id, _, attempt, _ = record.args  # type: ignore[misc]
         journal.note("lost", job_id=job_id, attempt=attempt)
     return True
+
+
+def note_unanswered_claims(journal: Journal) -> None:
+    """
+    The worker logs no job of a claim whose COMMIT got no answer, as it does not know whether it has them.
+    """
+    note_lost = OutcomeWriter.note_lost
+
+    def noting(writer, deliveries):
+        for delivery in deliveries:
+            journal.note("unanswered", job_id=delivery.id, attempt=delivery.attempt)
+        note_lost(writer, deliveries)
+
+    patch.object(OutcomeWriter, "note_lost", noting).start()
 
 
 def note_settlement(journal: Journal, record: logging.LogRecord) -> bool:

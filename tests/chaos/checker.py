@@ -101,6 +101,8 @@ class Journals:
     """When the operator began to put a failed job back, by push."""
     lost: set[tuple[int, int]] = field(default_factory=set)
     """Jobs and attempts that somebody else had taken from a worker by the time that it could say how they ended."""
+    unanswered: set[tuple[int, int]] = field(default_factory=set)
+    """Jobs and attempts that a worker may have leased, and tried to return because the database went away."""
     retrying: dict[tuple[int, int], float] = field(default_factory=dict)
     """By job and attempt, when a worker had written that it is to be tried again."""
     cancelled: set[str] = field(default_factory=set)
@@ -329,8 +331,8 @@ def read_journals(folder: Path) -> Journals:
                 journals.calls.append(chunks.Call(**note))
             case "retrying":
                 journals.retrying[note["job_id"], note["attempt"]] = note["written"]
-            case "lost":
-                journals.lost.add((note["job_id"], note["attempt"]))
+            case "lost" | "unanswered" as what:
+                getattr(journals, what).add((note["job_id"], note["attempt"]))
             case what if "pushes" in note:
                 journals.undone |= dict.fromkeys(note["pushes"], what)
             case what:
@@ -782,7 +784,9 @@ def _fits(reason: str, row: Row, run: Run | None, evidence: Evidence) -> bool:
             return run is not None and run.outcome == "fail"
         case "worker_lost":
             # A worker may die between its claim and the handler, or find no database for it until the lease has ended.
-            lost = evidence.incidents.lost(row["worker"]) or (row["id"], row["attempts"]) in evidence.journals.lost
+            # If the answer to its claim was lost too, another worker may come before it can return the job.
+            claim, journals = (row["id"], row["attempts"]), evidence.journals
+            lost = evidence.incidents.lost(row["worker"]) or claim in journals.lost or claim in journals.unanswered
             return (used or row["name"] == "once") and (run is not None or lost)
     return False
 

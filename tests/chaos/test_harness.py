@@ -57,6 +57,7 @@ def found(
     """The checks that fail on the story of one push, which committed unless told otherwise."""
     facts: dict[str, Any] = {"jobs": [], "failed": [], "keys": [], "effects": [], "incidents": Incidents()} | given
     journals = Journals(runs=list(runs), retries={"p": list(retries)} if retries else {}, lost=set(lost))
+    journals.unanswered.update(facts.pop("unanswered", ()))
     return {violation.check for violation in judge(Evidence(pushes={"p": push} if push else {}, journals=journals, **facts))}
 
 
@@ -78,6 +79,8 @@ def test_the_checker_accepts_what_was_done_to_the_workers() -> None:
         assert not found(failed=[LOST], incidents=incidents)
         assert found(failed=[LOST | {"worker": "w2"}], incidents=incidents) == {"failed"}
     assert not found(failed=[LOST], lost=[(1, 2)])
+    assert not found(failed=[LOST], unanswered=[(1, 2)])
+    assert found(failed=[LOST], unanswered=[(1, 1), (2, 2)]) == {"failed"}
 
 
 def test_a_frozen_worker_may_enter_a_handler_after_its_job_failed_and_was_retried() -> None:

@@ -141,6 +141,36 @@ def test_a_claim_that_nobody_heard_of_before_its_lease_ended_costs_nothing_eithe
     assert failed_in(observer, queue) == {}
 
 
+def test_another_worker_that_comes_first_after_that_lease_fails_a_job_that_is_not_to_be_repeated(queue, observer, database):
+    """It cannot know that the job has not started."""
+    (id,) = put(observer, queue, name="once")
+    with at_commit(own_database(queue).engine, Trap(apply_and_lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
+        queue.claim(lease=1)
+    Clock(queue).advance(2)
+    with Queue(database.url) as other:
+        other.job(name="once", on_worker_lost="fail")(lambda: None)
+        assert other.claim() == []
+    assert queue.claim() == []
+    assert [(job.id, job.reason) for job in queue.failed.list()] == [(id, "worker_lost")]
+
+
+def test_a_worker_that_stops_during_a_claim_returns_its_jobs_although_the_first_try_fails(queue, observer, monkeypatch):
+    def stop_and_fail(deliveries):
+        worker.services.stop("asked to")
+        with at_statement(own_database(queue).engine, Trap(lose, times=100)) as trap:
+            start(deliveries)
+        assert deliveries
+        assert trap.sprung
+
+    put(observer, queue, max_attempts=1)
+    with SteppedWorker(queue) as worker:
+        start = worker.services.intake.start
+        with monkeypatch.context() as patch:
+            patch.setattr(worker.services.intake, "start", stop_and_fail)
+            worker.step("claimer")
+    assert [(row["attempts"], row["reserved_until"]) for row in jobs_in(observer, queue).values()] == [(0, None)]
+
+
 def test_a_claim_that_was_rolled_back_leaves_nothing_to_give_back(queue: Queue, observer: Engine) -> None:
     (id,) = put(observer, queue)
     with at_commit(own_database(queue).engine, Trap(lose, at=claims_commit(queue))), pytest.raises(DBAPIError):
