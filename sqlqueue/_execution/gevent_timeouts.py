@@ -39,6 +39,9 @@ class GreenletWatch(Watch):
         self.start()
         try:
             return call()
+        except JobTimeout as error:
+            error.args = error.args or (self.text,)  # a checkout raises it without a text
+            raise
         finally:
             self._may_raise = False
             self.stop()

@@ -131,7 +131,10 @@ class ThreadWatch(Watch):
         return call_shielded
 
     def was_raised_here(self) -> bool:
-        return self.fired and threading.get_ident() == self._thread
+        if threading.get_ident() != self._thread:
+            return False
+        with self._lock:  # the exception may arrive before `interrupt` has set `fired`
+            return self.fired and not self.was_dropped
 
     def interrupt(self) -> bool:
         if self._lock.acquire(blocking=False):

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import dis
 import gc
 import logging
@@ -771,6 +772,98 @@ def test_a_handler_may_connect_to_clean_up(queue: Queue, engine: Engine) -> None
             engine.connect().close()
 
     push(queue, "clean")
+    assert ends(work_off_in_threads(queue)) == {"done": 1}
+
+
+@pytest.mark.databases("postgresql")
+def test_a_handler_may_connect_to_clean_up_before_the_clock_has_carried_on(
+    queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The thread that sends the exception may lose the GIL right afterwards."""
+    send, caught = timeouts._set_async_exception, []
+
+    def send_and_pause(thread: int, kind: type[BaseException]) -> None:
+        send(thread, kind)
+        if kind is JobTimeout:
+            time.sleep(0.2)
+
+    monkeypatch.setattr(timeouts, "_set_async_exception", send_and_pause)
+    sa.event.listen(engine.pool, "checkout", lambda *_: time.sleep(0.4 if caught and current_job() else 0))
+
+    @queue.job(name="clean", timeout=SHORT, max_attempts=1)
+    def clean() -> None:
+        try:
+            wait_for_ever()
+        except JobTimeout:
+            caught.append(True)
+            engine.connect().close()
+
+    push(queue, "clean")
+    assert ends(work_off_in_threads(queue)) == {"done": 1}
+
+
+@pytest.mark.databases("postgresql")
+def test_it_comes_once_if_a_finalizer_drops_it_in_a_checkout(queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(timeouts, "BUSY_PAUSE", 0.2)  # the checkout ends before it is sent again
+    garbage: list[SlowToFree] = []
+    sa.event.listen(engine.pool, "checkout", lambda *_: current_job() and garbage.clear())
+
+    @queue.job(name="clean", timeout=0.5, max_attempts=1)
+    def clean() -> None:
+        garbage.append(SlowToFree())
+        with contextlib.suppress(JobTimeout):
+            engine.connect().close()
+            outlast_the_timeout()
+            raise AssertionError
+        time.sleep(3 * timeouts.BUSY_PAUSE)
+
+    push(queue, "clean")
+    assert ends(work_off_in_threads(queue)) == {"done": 1}
+
+
+@pytest.mark.databases("postgresql")
+def test_a_checkout_does_not_swallow_it_when_it_comes_again(queue: Queue, engine: Engine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(timeouts, "BUSY_PAUSE", 0.5)  # the checkout begins before it is sent again
+    armed: list[bool] = []
+
+    @sa.event.listens_for(engine.pool, "checkout")
+    def swallow(*_: object) -> None:
+        if current_job() is not None and armed:
+            with contextlib.suppress(OSError):
+                outlast_the_timeout()
+
+    @queue.job(name="connect", timeout=SHORT, max_attempts=1)
+    def connect() -> None:
+        SlowToFree()
+        armed.append(True)
+        engine.connect().close()
+
+    push(queue, "connect")
+    assert ends(work_off_in_threads(queue)) == {"failed": 1}
+    assert [job.reason for job in queue.failed.list()] == [Reason.TIMED_OUT]
+
+
+@pytest.mark.databases("postgresql")
+def test_the_checkout_of_a_helper_thread_is_not_interrupted(queue: Queue, engine: Engine) -> None:
+    connecting, timed_out = threading.Event(), threading.Event()
+
+    @sa.event.listens_for(engine.pool, "checkout")
+    def linger(*_: object) -> None:
+        if threading.current_thread().name.startswith("helper"):
+            connecting.set()
+            timed_out.wait(PATIENCE)
+
+    @queue.job(name="delegate", timeout=0.5, max_attempts=1)
+    def delegate() -> None:
+        with ThreadPoolExecutor(thread_name_prefix="helper") as pool:
+            helper = pool.submit(contextvars.copy_context().run, lambda: engine.connect().close())
+            with contextlib.suppress(JobTimeout):
+                connecting.wait(PATIENCE)
+                wait_for_ever()
+            timed_out.set()
+            helper.result()
+
+    push(queue, "delegate")
     assert ends(work_off_in_threads(queue)) == {"done": 1}
 
 
