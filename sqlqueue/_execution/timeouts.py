@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, ParamSpec, TypeVar
 from .._telemetry.logs import log
 from .._telemetry.tracing import untraced
 from ..errors import JobTimeout
+from .fragile_code import is_fragile
 
 if TYPE_CHECKING:
     from .._jobs.delivery import Delivery
@@ -79,7 +80,7 @@ class ThreadWatch(Watch):
     Raises JobTimeout in the thread of a handler, once, between two bytecodes.
 
     Python raises such an exception with a delay. Without care it would come when the handler has returned and our own code runs, or in
-    the middle of a renewal. So it is only sent while the handler runs and the lock is free.
+    the middle of a renewal. So it is only sent while the handler runs, the lock is free, and the thread is in no fragile code.
 
     If it comes in a finalizer, Python drops it. Only then is it sent again, so at most one reaches our own code.
     """
@@ -138,7 +139,7 @@ class ThreadWatch(Watch):
 
     def interrupt(self) -> bool:
         if self._lock.acquire(blocking=False):
-            if self._is_running and (self.was_dropped or not self.fired):
+            if self._is_running and (self.was_dropped or not self.fired) and not is_fragile(_frames_of_thread(self._thread)):
                 self.was_dropped = False
                 _DropNotice.register(self._thread, self)
                 _set_async_exception(self._thread, JobTimeout)

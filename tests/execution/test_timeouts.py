@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from queue import Queue as Items
 from queue import SimpleQueue
 from typing import Any
 
@@ -865,6 +866,93 @@ def test_the_checkout_of_a_helper_thread_is_not_interrupted(queue: Queue, engine
 
     push(queue, "delegate")
     assert ends(work_off_in_threads(queue)) == {"done": 1}
+
+
+def pooled(**options: Any) -> Engine:
+    return sa.create_engine("sqlite://", poolclass=sa.QueuePool, connect_args={"check_same_thread": False}, **options)
+
+
+def outlast_in(queue: Queue, lock: Any, call: Callable[[], object]) -> None:
+    """The timeout of a handler ends while this call of it waits for the lock."""
+    is_due, is_locked = threading.Event(), threading.Event()
+
+    def hold() -> None:
+        is_due.wait(PATIENCE)
+        with lock:
+            is_locked.set()
+            time.sleep(0.7)
+
+    @queue.job(name="contend", timeout=0.5, max_attempts=1)
+    def contend() -> None:
+        is_due.set()
+        is_locked.wait(PATIENCE)
+        call()
+        wait_for_ever()
+
+    push(queue, "contend")
+    with ThreadPoolExecutor() as pool:
+        pool.submit(hold)
+        assert ends(work_off_in_threads(queue)) == {"failed": 1}
+    assert [job.reason for job in queue.failed.list()] == [Reason.TIMED_OUT]
+
+
+@pytest.mark.parametrize("owner", ["a pool", "a log handler", "a queue"])
+def test_it_leaves_no_lock_behind_that_was_just_being_taken(queue: Queue, owner: str) -> None:
+    other, handler, items = pooled(), logging.Handler(), Items[int]()
+    lock, call = {
+        "a pool": (other.pool._pool.mutex, lambda: other.connect().close()),
+        "a log handler": (handler.lock, lambda: (handler.acquire(), handler.release())),
+        "a queue": (items.mutex, lambda: items.put(1)),
+    }[owner]
+    outlast_in(queue, lock, call)
+    is_free = lock.acquire(timeout=0)
+    handler.createLock()  # Python takes it at its exit
+    assert is_free
+    lock.release()
+    other.dispose()
+
+
+def test_it_costs_a_pool_none_of_its_connections(queue: Queue) -> None:
+    other = pooled(pool_size=1, max_overflow=1)
+    outlast_in(queue, other.pool._overflow_lock, lambda: other.connect().close())
+    assert other.pool.checkedout() == 0
+    other.dispose()
+
+
+def test_it_waits_for_all_that_a_pool_calls_except_the_driver() -> None:
+    def look(frame: Any, event: str, argument: object) -> None:
+        modules = [str(outer.f_globals.get("__name__")) for outer in timeouts.frames_from(frame)]
+        if "sqlalchemy.pool.base" in modules and not any(module.startswith("sqlalchemy.engine.default") for module in modules):
+            verdicts[modules[0]] = timeouts.is_fragile(timeouts.frames_from(frame))
+
+    engine, verdicts, before = pooled(), {}, sys.getprofile()
+    engine.connect().close()
+    gc.disable()  # finalizers would be taken for calls of the pool
+    sys.setprofile(look)
+    try:
+        engine.connect().close()
+    finally:
+        sys.setprofile(before)
+        gc.enable()
+    engine.dispose()
+    assert verdicts["threading"]
+    assert [module for module, is_fragile in verdicts.items() if not is_fragile] == []
+
+
+@pytest.mark.parametrize("awaited", ["an event", "a full pool"])
+def test_a_handler_that_waits_again_and_again_is_interrupted(queue: Queue, awaited: str) -> None:
+    other = pooled(pool_size=1, max_overflow=0, pool_timeout=0.5)
+
+    @queue.job(name="wait", timeout=SHORT, max_attempts=1)
+    def wait() -> None:
+        for _ in range(4):
+            with contextlib.suppress(sa.exc.TimeoutError):
+                threading.Event().wait(0.5) if awaited == "an event" else other.connect()
+
+    push(queue, "wait")
+    with other.connect():
+        assert ends(work_off_in_threads(queue)) == {"failed": 1}
+    other.dispose()
 
 
 # --- handlers that do not react
