@@ -594,6 +594,8 @@ WHERE (
 ORDER BY sqlqueue_jobs.id
 LIMIT :count OFFSET :param_1;
 
+SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
+
 -- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
@@ -633,6 +635,8 @@ DELETE FROM sqlqueue_controls WHERE sqlqueue_controls.name IN (...);
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
 
 -- as in «Order key»: SELECT sqlqueue_jobs.id, sqlqueue_jobs.ordered_by, sqlqueue_jobs.name, ...
+
+SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
 
 -- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
@@ -679,6 +683,8 @@ WHERE sqlqueue_keys."key" > :after AND sqlqueue_keys."key" <= :last
     AND length(sqlqueue_keys."key") = length(:prefix) + :length_1
 ORDER BY sqlqueue_keys."key"
 LIMIT :count OFFSET :param_1;
+
+SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
 
 -- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
@@ -741,6 +747,8 @@ DELETE FROM sqlqueue_controls WHERE sqlqueue_controls.name IN (...);
 -- as in «Order key»: UPDATE sqlqueue_jobs SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ...
 
 -- as in «Limit»: SELECT sqlqueue_keys."key", sqlqueue_keys.job_id, (SELECT sqlqueue_jobs.reserved_by ...
+
+SELECT sqlqueue_workers.id FROM sqlqueue_workers WHERE sqlqueue_workers.version LIKE :version_1;
 
 -- as in «Order key»: SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, ...
 
