@@ -25,7 +25,7 @@ COMMANDS = {
     "schedules": "benchmarks.schedules postgresql",
     "dashboard": "benchmarks.dashboard",
     "fairness": "benchmarks.fairness behind-1 behind-10 behind-10-of-100k plain 1k-keys 100k-keys weighted",
-    "sustained": "benchmarks.sustained --kind plain limited transactional ordered --seconds 300 --snapshot 240 --rate 100 --at-once 3",
+    "sustained": "benchmarks.sustained --kind plain limited transactional ordered --seconds 300 --snapshot 240 --at-once 3",
     "upgrade": "benchmarks.upgrade",
 }
 
