@@ -306,7 +306,7 @@ class _Call:
 
     def _commit_page(self, commit: CommitPage, operation: Callable[[Any, Any], object]) -> None:
         if self._watch is not None and (self._watch.fired or time.monotonic() >= self._watch.due):
-            self._watch.fired = True
+            self._watch.fired, self._watch.is_pending = True, False
             raise JobTimeout(self._watch.text)
         commit(operation)
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import ctypes
+import gc
 import math
 import sys
 import threading
@@ -51,9 +52,9 @@ class Watch:
         self.stuck_at: float | None = None
         """When to report that it has not reacted."""
         self.fired = False
-        """The handler has run too long, and was interrupted."""
-        self.was_dropped = False
-        """The interruption has not reached the handler, and has to be repeated."""
+        """The handler has run too long."""
+        self.is_pending = False
+        """The interruption was held back or dropped, and has to be tried again."""
 
     def start(self) -> None:
         self.due = time.monotonic() + self.seconds
@@ -135,14 +136,15 @@ class ThreadWatch(Watch):
         if threading.get_ident() != self._thread:
             return False
         with self._lock:  # the exception may arrive before `interrupt` has set `fired`
-            return self.fired and not self.was_dropped
+            return self.fired and not self.is_pending
 
     def interrupt(self) -> bool:
         if self._lock.acquire(blocking=False):
-            if self._is_running and (self.was_dropped or not self.fired) and not is_fragile(_frames_of_thread(self._thread)):
-                self.was_dropped = False
-                _DropNotice.register(self._thread, self)
-                _set_async_exception(self._thread, JobTimeout)
+            if self._is_running and (self.is_pending or not self.fired):
+                self.is_pending = is_fragile(_frames_of_thread(self._thread))
+                if not self.is_pending:
+                    _DropNotice.register(self._thread, self)
+                    _set_async_exception(self._thread, JobTimeout)
                 self.fired = True
             self._lock.release()
         return self.fired
@@ -180,7 +182,7 @@ class _DropNotice:
 
     def __call__(self, unraisable: sys.UnraisableHookArgs) -> None:
         if unraisable.exc_type is JobTimeout and (watch := self.interrupted.get(threading.get_ident())) is not None:
-            watch.was_dropped = True  # last: an exception that came in this hook would be lost too
+            watch.is_pending = True  # last: an exception that came in this hook would be lost too
         else:
             self._previous(unraisable)
 
@@ -279,7 +281,7 @@ class Timeouts:
 
     def _enforce(self, watch: Watch, now: float) -> None:
         watch.due = now + BUSY_PAUSE
-        if watch.was_dropped or not watch.fired:
+        if watch.is_pending or not watch.fired:
             watch.interrupt()
         if watch.stuck_at is None:
             watch.stuck_at = now + STUCK_AFTER if watch.fired else None
@@ -324,7 +326,15 @@ def _set_async_exception(thread: int, kind: type[BaseException]) -> None:
 
 
 def _frames_of_thread(thread: int) -> Iterator[FrameType]:
-    return frames_from(sys._current_frames().get(thread))  # noqa: SLF001  # documented by Python
+    # In Python 3.11, a garbage collection inside this call can deadlock the interpreter: https://github.com/python/cpython/issues/106883
+    pauses_collector = sys.version_info < (3, 12) and gc.isenabled()
+    if pauses_collector:
+        gc.disable()
+    try:
+        return frames_from(sys._current_frames().get(thread))  # noqa: SLF001  # documented by Python
+    finally:
+        if pauses_collector:
+            gc.enable()
 
 
 def frames_from(frame: FrameType | None) -> Iterator[FrameType]:

@@ -919,6 +919,91 @@ def test_it_costs_a_pool_none_of_its_connections(queue: Queue) -> None:
     other.dispose()
 
 
+@pytest.fixture
+def looked(monkeypatch):
+    """Set when the clock has found a handler past its timeout."""
+    looked, interrupt = threading.Event(), ThreadWatch.interrupt
+
+    def look(watch):
+        result = interrupt(watch)
+        looked.set()
+        return result
+
+    monkeypatch.setattr(ThreadWatch, "interrupt", look)
+    return looked
+
+
+def work_off_while_locked_until(looked, lock, queue):
+    with ThreadPoolExecutor() as pool:
+        with lock:
+            worked = pool.submit(work_off_in_threads, queue)
+            assert looked.wait(PATIENCE)
+        return ends(worked.result())
+
+
+@pytest.mark.parametrize("commits", ["at the end", "with a checkpoint"])
+def test_a_transactional_handler_commits_nothing_although_its_timeout_had_to_wait(queue, observer, looked, monkeypatch, commits):
+    monkeypatch.setattr(timeouts, "BUSY_PAUSE", 2 * PATIENCE)  # the handler is quicker than the next look
+    make_orders(observer)
+    items = Items()
+
+    @queue.job(name="write", timeout=1, max_attempts=1)
+    def write(context: JobContext, session: Session):
+        session.execute(ORDERS.insert().values(id=1, note=""))
+        items.put(1)
+        if commits == "with a checkpoint":
+            context.checkpoint(1)
+
+    push(queue, "write")
+    assert work_off_while_locked_until(looked, items.mutex, queue) == {"failed": 1}
+    assert [job.reason for job in queue.failed.list()] == [Reason.TIMED_OUT]
+    with observer.connect() as connection:
+        assert list(connection.scalars(sa.select(ORDERS.c.id))) == []
+
+
+def test_a_timeout_that_had_to_wait_does_not_come_again_after_a_checkpoint_has_raised_it(queue, looked):
+    items, cleaned = Items(), []
+
+    @queue.job(name="write", timeout=1, max_attempts=1)
+    def write(context: JobContext, session: Session):
+        try:
+            items.put(1)
+            context.checkpoint(1)
+        finally:
+            time.sleep(4 * timeouts.BUSY_PAUSE)
+            cleaned.append(True)
+
+    push(queue, "write")
+    assert work_off_while_locked_until(looked, items.mutex, queue) == {"failed": 1}
+    assert cleaned == [True]
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_handler_is_reported_as_stuck_while_its_timeout_has_to_wait(queue, caplog):
+    items = Items()
+    queue.job(name="blocked", timeout=0.5, max_attempts=1)(lambda: items.put(1))
+    push(queue, "blocked")
+    with caplog.at_level(logging.ERROR, "sqlqueue"), contextlib.ExitStack() as stack, items.mutex:
+        stack.enter_context(working(queue))
+        line = eventually(lambda: next((text for text in caplog.messages if "is stuck" in text), None))
+    assert "Condition.__enter__" in line
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="later versions collect only between bytecodes")
+@pytest.mark.parametrize("collecting", [True, False])
+def test_no_garbage_is_collected_while_the_stacks_of_threads_are_read(plain, monkeypatch, collecting):
+    seen, current_frames = [], sys._current_frames
+    monkeypatch.setattr(sys, "_current_frames", lambda: seen.append(gc.isenabled()) or current_frames())
+    if not collecting:
+        gc.disable()
+    try:
+        run(plain, wait_for_ever, timeout=SHORT)
+        assert gc.isenabled() is collecting
+    finally:
+        gc.enable()
+    assert set(seen) == {False}
+
+
 def test_it_waits_for_all_that_a_pool_calls_except_the_driver() -> None:
     def look(frame: Any, event: str, argument: object) -> None:
         modules = [str(outer.f_globals.get("__name__")) for outer in timeouts.frames_from(frame)]
