@@ -65,7 +65,7 @@ class Watch:
 
     def interrupt(self) -> bool:
         """
-        Interrupt the handler. Returns False if that is not possible right now.
+        Interrupt the handler, or note that as pending. Returns False if neither is possible right now.
         """
         raise NotImplementedError
 
@@ -141,8 +141,8 @@ class ThreadWatch(Watch):
     def interrupt(self) -> bool:
         if self._lock.acquire(blocking=False):
             if self._is_running and (self.is_pending or not self.fired):
-                self.is_pending = is_fragile(_frames_of_thread(self._thread))
-                if not self.is_pending:
+                self.is_pending = must_wait = is_fragile(_frames_of_thread(self._thread))
+                if not must_wait:
                     _DropNotice.register(self._thread, self)
                     _set_async_exception(self._thread, JobTimeout)
                 self.fired = True
