@@ -18,7 +18,7 @@ import pytest
 from tests.model.simulation.tables import Tables
 from tests.model.simulation.workloads import WORKLOADS
 from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, World, first_of
-from tests.support.internals import FairLane, search
+from tests.support.internals import FairLane, keeping, search
 from tests.support.servers import Database
 
 SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}
@@ -101,6 +101,15 @@ def test_the_checks_notice_faults_in_series(simulate, monkeypatch, fault):
     with pytest.raises(AssertionError, match=f"^({promise}) "):  # noqa: PT012
         for round in range(20):
             simulate(list(WORKLOADS).index("series") + round * (len(WORKLOADS) + 1))
+
+
+@pytest.mark.nightly
+@pytest.mark.databases("postgresql")
+def test_the_checks_notice_when_two_jobs_share_a_kept_connection(simulate, monkeypatch):
+    monkeypatch.setattr(keeping.KeepingPool, "take_kept", lambda pool, terms: pool._kept[-1][0] if pool._kept else None)
+    with pytest.raises(AssertionError, match="^two running handlers share a connection"):  # noqa: PT012
+        for seed in SEEDS["postgresql"]:
+            simulate(seed)
 
 
 @pytest.mark.slow

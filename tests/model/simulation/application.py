@@ -5,7 +5,8 @@ The application that every process runs: its queue, and handlers that do what th
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
 from typing import TYPE_CHECKING, Annotated, Any
 
 import sqlalchemy as sa
@@ -55,6 +56,7 @@ class Application:
             with self.queue.begin() as session:
                 world.network.attach(session.get_bind())
         self._handlers = self._register()
+        self._drivers_in_use: list[object] = []
         if world.has_listeners:
             self.queue.on(FinalEvent)(lambda event: world.check(starts.check_event, event))
 
@@ -130,7 +132,8 @@ class Application:
         runs: list[Run] = world.check(starts.begin, jobs, context)
         ending = "raise"  # if its write fails
         try:
-            has_seen_lost = self._work(act, context, holds_lock=session is not None and self.locks_first(jobs[0]))
+            with nullcontext() if session is None else self._alone_on(session.connection()):
+                has_seen_lost = self._work(act, context, holds_lock=session is not None and self.locks_first(jobs[0]))
             if session is not None:
                 self._count_shortcuts(session.connection())
                 session.execute(sa.insert(effects), [{"label": job.label} for job in jobs])
@@ -144,6 +147,18 @@ class Application:
             starts.end(world, runs, "shared" if ending == "raise" and len(jobs) > 1 else ending)
         if ending in RAISED:
             raise RAISED[ending]()
+
+    @contextmanager
+    def _alone_on(self, connection: sa.Connection) -> Iterator[None]:
+        """Handlers write only at their end, so their rows would not show that two of them share a connection."""
+        driver = connection.connection.dbapi_connection
+        if driver in self._drivers_in_use:
+            self._world.scheduler.abort(AssertionError("two running handlers share a connection"))
+        self._drivers_in_use.append(driver)
+        try:
+            yield
+        finally:
+            self._drivers_in_use.remove(driver)
 
     def _count_shortcuts(self, connection: sa.Connection) -> None:
         """A checkout makes a new proxy, so one that an earlier job has had was kept."""
