@@ -107,7 +107,7 @@ def test_the_checks_notice_faults_in_series(simulate, monkeypatch, fault):
 @pytest.mark.databases("postgresql")
 def test_the_checks_notice_when_two_jobs_share_a_kept_connection(simulate, monkeypatch):
     monkeypatch.setattr(keeping.KeepingPool, "take_kept", lambda pool, terms: pool._kept[-1][0] if pool._kept else None)
-    with pytest.raises(AssertionError, match="^two running handlers share a connection"):  # noqa: PT012
+    with pytest.raises(AssertionError, match=r"^two running handlers share a connection"):  # noqa: PT012
         for seed in SEEDS["postgresql"]:
             simulate(seed)
 
