@@ -62,6 +62,7 @@ from ._jobs.options import (
     check_job_name,
     check_middleware,
     check_queue_name,
+    check_shard_name,
     read_options,
 )
 from ._jobs.parsing import parse_timezone
@@ -139,6 +140,7 @@ class Queue(QueueNames):
         default_queue: the queue of jobs whose push, route and decorator name none.
         max_attempts: how often a job may start if its push, route and decorator do not say it.
         backoff: the pause after a failed attempt if the job's route and decorator do not set one.
+        retry_on: the exceptions that are retried if the job's route and decorator do not name any. Without it, all. Not for relays.
         timeout: how long a handler may run if its push, route and decorator do not say it. Not for relays.
         timezone: that of cron schedules that name none, as a name or a ZoneInfo.
         keep: for how long finished jobs and their results are kept, in seconds or as a timedelta. Without it they are deleted at once.
@@ -185,6 +187,7 @@ class Queue(QueueNames):
         default_queue: str = DEFAULT_QUEUE,
         max_attempts: int = DEFAULT_ATTEMPTS,
         backoff: Backoff = DEFAULT_BACKOFF,
+        retry_on: type[BaseException] | Sequence[type[BaseException]] | None = None,
         timeout: float | timedelta | None = None,
         timezone: str | tzinfo = "UTC",
         keep: float | timedelta | None = None,
@@ -203,7 +206,8 @@ class Queue(QueueNames):
         if not isinstance(queue_middleware, Mapping | None):
             raise OptionError('queue_middleware: lists by the names of queues, as in {"mail": […]}')
         tables = build_tables(metadata, prefix=prefix, schema=schema)
-        defaults, code = read_options({"priority": 0, "max_attempts": max_attempts, "backoff": backoff, "timeout": timeout, "keep": keep})
+        of_handlers = {"backoff": backoff, "retry_on": retry_on, "timeout": timeout, "keep": keep}
+        defaults, code = read_options({"priority": 0, "max_attempts": max_attempts, **of_handlers})
         self._listeners = Listeners()
         self._registry = Registry(
             imports,
@@ -437,6 +441,8 @@ class Queue(QueueNames):
                 - `isolated`: True to run the handler in a child process, which a timeout or a cancellation kills. False keeps it in
                   the worker's process also under `sqlqueue work --isolated`.
                 - `on_worker_lost`: `"retry"` or `"fail"` when the worker has died or lost the lease while it had the job.
+                - `on_deadline`: `"fail"`, or `"discard"` to delete a job that has missed its deadline, as `Discard` does.
+                - `sensitive`: the names of parameters that count as `Sensitive`, for a signature that cannot be annotated.
                 - `keep`: for how long the finished job and its result are kept, instead of the queue's `keep`. 0 keeps nothing.
                 - `aliases`: former names of the job. Rows with these names run it.
                 - `middleware`: callables `(context, call_next)` that run around the handler, the first one outermost. See
@@ -605,7 +611,7 @@ class Queue(QueueNames):
         made = make_schedule("schedule", name, what, every, zone, default_zone=default, catch_up=catch_up, overlap=overlap)
         if len(named := {shard, self._database.shard, *shards_in(made.work())} - {None}) > 1:
             raise OptionError(f"shard: schedule {name} and its jobs name different shards")
-        self._declared.add(replace(made, shard=check_queue_name(named.pop(), "shard")) if named else made)
+        self._declared.add(replace(made, shard=check_shard_name(named.pop())) if named else made)
 
     def route(self, job: Job[..., Any] | str, **options: Unpack[JobOptionValues]) -> None:
         """

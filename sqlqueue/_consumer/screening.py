@@ -67,8 +67,9 @@ class Screening:
         """The ids of jobs to leave. Those that were put back for a moment may be due again before this claim ends."""
         self.has_locked_keys = False
         self.removed = 0
-        """How many jobs were failed or skipped."""
+        """How many jobs were failed, discarded or skipped."""
         self._rejected: Rejected = []
+        self._discarded: Rejected = []
         self._skipped: list[ClaimedRow] = []
         """Jobs whose batch has been cancelled or stopped."""
         self._quarantine = request.quarantine
@@ -143,6 +144,8 @@ class Screening:
             verdict = judge(row, lane, lease, now=now, quarantine=self._quarantine, never_rerun=self._request.never_rerun)
             if isinstance(verdict, Delivery):
                 candidates.append(Candidate(precedence, row.due, row.id, verdict, row))
+                if verdict.deadline is not None:
+                    verdict.is_discarded_if_late = self._discards_if_late(row)
                 if verdict.reclaimed_from is not None:
                     self._quarantine = max(self._quarantine, quarantine_of([verdict]))
             elif verdict is None:
@@ -162,12 +165,27 @@ class Screening:
         abandoned = (row for row in rows if row.reserved_until is not None and row.id not in ids)
         intact = (row for row in abandoned if type(row.attempts) is int and type(row.reserved_by) is str)
         append_errors(self._connection, self._tables, {row.id: (row.attempts, row.reserved_by, WORKER_LOST) for row in intact})
+        late = [(row, why) for row, why in failures if why.reason is Reason.DEADLINE_EXCEEDED and self._discards_if_late(row)]
+        self._discard(lane, late, now)
+        ids = {row.id for row, _ in late}
+        failures = [(row, failure) for row, failure in failures if row.id not in ids]
         endings = [
             ending_of(row, lane.priority, failure, row.reserved_by if failure.reason is Reason.WORKER_LOST else self._request.worker)
             for row, failure in failures
         ]
         staying = self._remove(endings, rows, now)
         self._rejected += [(lane.queue, row, failure) for row, failure in failures if row.id not in staying]
+
+    def _discards_if_late(self, row: ClaimedRow) -> bool:
+        return self._transition.registry.handler_options(row.name).on_deadline == "discard"
+
+    def _discard(self, lane: Lane, jobs: Failures, now: datetime) -> None:
+        """
+        End jobs as if their handlers had raised `Discard`.
+        """
+        endings = [ending_of(row, lane.priority, why)._replace(status=Status.DISCARDED, is_chained=bool(row.chained)) for row, why in jobs]
+        staying = self._remove(endings, [row for row, _ in jobs], now)
+        self._discarded += [(lane.queue, row, why) for row, why in jobs if row.id not in staying]
 
     def _postpone_locked_keys(self, candidates: list[Candidate], now: datetime) -> list[Candidate]:
         """
@@ -216,8 +234,10 @@ class Screening:
             self._request.count_failed(self._rejected)
         for batch, number in Counter(row.batch_id for row in self._skipped).items():
             log.info("%d jobs of batch %s are skipped: it was cancelled, or stopped after a failure", number, batch)
+        for queue, row, why in self._discarded:
+            log_ended(logging.INFO, Status.DISCARDED, f": {one_line(why.message)}", _fields_of(queue, row))
         for queue, row, failure in self._rejected:
-            job = {"job_id": row.id, "job_name": row.name, "queue": queue, "attempt": row.attempts}
+            job = _fields_of(queue, row)
             log_ended(logging.ERROR, "failed", f": {one_line(failure.message)}", job)
             report_failure(job, Outcome(Status.FAILED, failure=failure))
             if JobFailed in listeners.kinds:
@@ -228,3 +248,7 @@ class Screening:
                 about: dict[str, Any] = {"id": row.id, "name": row.name, "queue": queue, "headers": headers, "worker": self._request.worker}
                 about |= {"attempt": row.attempts, "max_attempts": row.max_attempts, "reason": failure.reason}
                 listeners.emit(JobFailed, failure=failure, **about)
+
+
+def _fields_of(queue: str, row: ClaimedRow) -> dict[str, Any]:
+    return {"job_id": row.id, "job_name": row.name, "queue": queue, "attempt": row.attempts}

@@ -18,7 +18,7 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from .._jobs.options import check_queue_name
+from .._jobs.options import check_shard_name
 from ..errors import NotConfigured, NotTransactional, OptionError
 from . import consumer_url, producer_engine, schema_of
 from .connections import zope
@@ -106,7 +106,7 @@ class QueueDatabase:
             raise NotConfigured(f"this queue is configured for {self} already")
         shards: dict[str, QueueDatabase] = {}
         for name, engine in engines.items():
-            shard = self.shards.get(check_queue_name(name, "shards: each key")) or copy(self)
+            shard = self.shards.get(check_shard_name(name, "shards: each key")) or copy(self)
             if shard.shard is None:
                 shard.shard, shard.lost_claims = name, []
             try:

@@ -50,6 +50,9 @@ class ChunkSignature(Signature):
         self.list_parameter = parameters[0].name
         return [parameters[0].replace(name=ITEM, default=Parameter.empty)]
 
+    def _is_marked(self, parameter: Parameter) -> bool:
+        return self.list_parameter in self._marked
+
     def _annotation_of(self, parameter: Parameter) -> Any:
         whole = self._evaluate(parameter)
         if whole is Parameter.empty:

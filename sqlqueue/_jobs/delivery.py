@@ -106,6 +106,8 @@ class Delivery:
     """As the claim has read it."""
     lead: int | None = field(default=None, repr=False, compare=False)
     """The id of the first job of its series, whose turn or slot it uses."""
+    is_discarded_if_late: bool = field(default=False, repr=False, compare=False)
+    """It has a deadline, and `on_deadline="discard"`."""
 
     @property
     def is_gated(self) -> bool:

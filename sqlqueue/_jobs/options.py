@@ -46,12 +46,14 @@ __all__ = [
     "check_key",
     "check_middleware",
     "check_queue_name",
+    "check_shard_name",
     "check_text",
     "read_options",
 ]
 
 JOB_NAME = re.compile(r"[A-Za-z0-9_.:-]{1,190}")
-QUEUE_NAME = re.compile(r"[A-Za-z0-9_-]{1,80}")
+QUEUE_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,79}")  # ".." could not be part of a URL
+SHARD_NAME = re.compile(r"[A-Za-z0-9_-]{1,80}")
 MAX_ATTEMPTS = 1_000_000
 MAX_LIMIT = 1000  # a row each
 HEADERS_LENGTH = 16 * 1024
@@ -113,6 +115,16 @@ def check_queue_name(name: object, option: str = "queue") -> str:
         OptionError: not a queue name.
     """
     if not isinstance(name, str) or not QUEUE_NAME.fullmatch(name):
+        raise _refusal(option, "a name of 1 to 80 of the characters A-Z a-z 0-9 _ . - that does not begin with a dot", name, str)
+    return name
+
+
+def check_shard_name(name: object, option: str = "shard") -> str:
+    """
+    Raises:
+        OptionError: not a shard name.
+    """
+    if not isinstance(name, str) or not SHARD_NAME.fullmatch(name):
         raise _refusal(option, "a name of 1 to 80 of the characters A-Z a-z 0-9 _ -", name, str)
     return name
 
@@ -215,6 +227,12 @@ def _check_aliases(value: object, name: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(check_job_name(alias, name) for alias in value))
 
 
+def _check_parameters(value: Any, name: str) -> tuple[str, ...]:
+    if not isinstance(value, list | tuple | set | frozenset) or not all(isinstance(item, str) for item in value):
+        raise _refusal(name, 'a tuple of the names of parameters, as in ("body",)', value, tuple)
+    return tuple(value)
+
+
 def check_middleware(value: object, name: str = "middleware") -> tuple[Layer, ...]:
     """
     Raises:
@@ -285,7 +303,7 @@ class PushOptions:
     timeout: float | None = _option(_check_timeout)
     """Only that of a push. A decorator's or a route's is read from the code."""
     fair_by: str | None = _option(lambda value, name: check_text(value, name, "a non-empty string"))
-    shard: str | None = _option(check_queue_name)
+    shard: str | None = _option(check_shard_name)
     """Where the row is written. It is not stored."""
 
     @property
@@ -354,6 +372,8 @@ class HandlerOptions:
     keep: float | None = _option(seconds)
     limit: int | None = _option(partial(check_integer, most=MAX_LIMIT))
     limit_key: str | Key | Callable[[JobContext], str | int] | None = _option(check_key)
+    sensitive: tuple[str, ...] | None = _option(_check_parameters)
+    on_deadline: Literal["fail", "discard"] | None = _option(_choice("fail", "discard"))
 
     def with_defaults(self, defaults: HandlerOptions) -> HandlerOptions:
         """
@@ -400,6 +420,8 @@ class JobOptionValues(PushOptionValues, total=False):
     keep: float | timedelta
     limit: int
     limit_key: str | Key | Callable[[JobContext], str | int]
+    sensitive: Sequence[str]
+    on_deadline: Literal["fail", "discard"]
 
 
 _Checks = Mapping[str, Callable[[Any, str], object]]

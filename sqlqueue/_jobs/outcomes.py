@@ -140,11 +140,13 @@ def cause_of(error: BaseException) -> BaseException:
 
 def fail_if_too_late(delivery: Delivery, outcome: Outcome) -> Outcome:
     """
-    Return the outcome, or a failure if the job's deadline passes before it would be due again.
+    Return the outcome, or what `on_deadline` says if the job's deadline passes before it would be due again.
     """
     if outcome.status not in (Status.RETRYING, Status.RELEASED) or not delivery.expires_within(outcome.delay):
         return outcome
     text = "its deadline comes before the next attempt"
+    if delivery.is_discarded_if_late:
+        return Outcome(Status.DISCARDED, note=text if outcome.failure is None else f"{text}: {one_line(outcome.failure.last_error)}")
     if outcome.failure is None:
         last = f"; the last error was: {delivery.last_error}" if delivery.last_error else ""
         return replace(outcome, status=Status.FAILED, failure=Failure(Reason.DEADLINE_EXCEEDED, None, text + last), note=text)

@@ -55,7 +55,7 @@ class Registry:
 
     Args:
         defaults: the options of pushes for which nothing else says more.
-        handler_defaults: the backoff, timeout and `keep` of jobs that have none.
+        handler_defaults: the backoff, `retry_on`, timeout and `keep` of jobs that have none.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class Registry:
         self._imported = False
         self._defaults = defaults
         self._backoff = handler_defaults.backoff or DEFAULT_BACKOFF
-        self._timeout = HandlerOptions(timeout=handler_defaults.timeout)
+        self._handler_defaults = HandlerOptions(timeout=handler_defaults.timeout, retry_on=handler_defaults.retry_on)
         self._keep = handler_defaults.keep or 0.0
         self.keeps_jobs: bool = self._keep > 0
         """False if no job has a `retention`."""
@@ -147,6 +147,8 @@ class Registry:
                     raise RegistrationError(f"{name}: the alias {alias} is the name of {'itself' if owner == name else f'the job {owner}'}")
             for known_as in (name, *(code.aliases or ())):
                 merged = _merge(routes, job, known_as, name)
+                if merged.sensitive:
+                    job.signature.mark_sensitive({*merged.sensitive, *(job.code.sensitive or ())})
                 if isinstance(job, ChunkedJob):
                     job.check_options(merged)
                     chunk_sizes[known_as] = job.size
@@ -297,7 +299,7 @@ class Registry:
             current = self._renamed.get(name, name)
             found = _merge(self._routes, self._jobs.get(current), name, current)
             if current not in self.outlets:  # a relay limits its own waits, and must not be interrupted in a send
-                found = found.with_defaults(self._timeout)
+                found = found.with_defaults(self._handler_defaults)
             if current in self._jobs:  # there may be any number of unknown names
                 remembered[name] = found
         return found

@@ -7,7 +7,7 @@ from __future__ import annotations
 import functools
 import inspect
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Set
 from inspect import Parameter
 from threading import RLock
 from types import GenericAlias, UnionType
@@ -95,6 +95,8 @@ class Signature:
         self._keywords: Serializer | None = None
         """That of `**kwargs`."""
         self._result: Serializer | None = None
+        self._marked: frozenset[str] = frozenset()
+        """The names that the option `sensitive` has given."""
         self._check_function()
         self.is_resolved: bool = False
         """Whether every annotation has been read."""
@@ -107,7 +109,7 @@ class Signature:
     @property
     def sensitive(self) -> frozenset[str]:
         """
-        The parameters with ``Sensitive`` anywhere in their annotation.
+        The parameters with ``Sensitive`` anywhere in their annotation, and those that were marked.
         """
         if not self.is_resolved:
             self.resolve()
@@ -119,7 +121,24 @@ class Signature:
         """
         self.resolve()
         serializer = self._serializer_of(name)
-        return serializer is not None and not serializer.is_sensitive
+        return serializer is not None and not serializer.is_sensitive and name not in self._marked
+
+    def mark_sensitive(self, names: Set[str]) -> None:
+        """
+        Treat these parameters, or these entries of `**kwargs`, as if they were annotated with ``Sensitive``. It cannot be undone.
+
+        Raises:
+            RegistrationError: the function takes no argument of such a name.
+        """
+        if names <= self._marked:
+            return
+        parameters = self._read_parameters()
+        unknown = set(names).difference(parameter.name for parameter in parameters)
+        if unknown and not any(parameter.kind is Parameter.VAR_KEYWORD for parameter in parameters):
+            raise RegistrationError(f"{self._name}: sensitive names {shown_name(min(unknown))}, which is none of its parameters")
+        with self._lock:
+            self._marked |= names
+            self._read(is_final=False)
 
     def resolve(self) -> None:
         """
@@ -214,13 +233,14 @@ class Signature:
         for name in sorted(source._defaults.keys() & self._defaults.keys()):  # a default is not stored
             if source._defaults[name] is not self._defaults[name] and source._defaults[name] != self._defaults[name]:
                 raise RegistrationError(f"{self._name}: parameter {name!r} needs the same default as in {source._name}")
-        pairs = [(name, source._serializer_of(name), self._serializer_of(name)) for name in source._serializers | self._serializers]
+        names = [*(source._serializers | self._serializers), *sorted(source._marked)]
+        pairs = [(name, source._serializer_of(name), self._serializer_of(name)) for name in names]
         for name, theirs, ours in (*pairs, ("**kwargs", source._keywords, self._keywords)):
             if theirs is None:
                 continue
             if ours is None:
                 raise RegistrationError(f"{self._name}: it has to take {name!r}, as {source._name} does")
-            if theirs.is_sensitive and not ours.is_sensitive:
+            if (theirs.is_sensitive or name in source._marked) and not (ours.is_sensitive or name in self._marked):
                 raise RegistrationError(f"{self._name}: parameter {name!r} has to be Sensitive, as it is in {source._name}")
             if not fits(theirs.annotation, ours.annotation):
                 raise RegistrationError(f"{self._name}: parameter {name!r} has to be annotated as it is in {source._name}")
@@ -347,7 +367,7 @@ class Signature:
     def _store(self, arguments: list[Parameter], serializers: dict[str, Serializer]) -> None:
         named = [parameter for parameter in arguments if parameter.kind not in VARIADIC]
         self._names = tuple(serializers)
-        self._sensitive = frozenset(name for name, serializer in serializers.items() if serializer.is_sensitive)
+        self._sensitive = frozenset(name for name, serializer in serializers.items() if serializer.is_sensitive) | self._marked
         self._variadic: dict[object, str] = {parameter.kind: parameter.name for parameter in arguments if parameter.kind in VARIADIC}
         self._keywords = serializers.pop(self._variadic.get(Parameter.VAR_KEYWORD, ""), None)
         self._serializers = {REST if name in self._variadic.values() else name: serializer for name, serializer in serializers.items()}
@@ -360,6 +380,9 @@ class Signature:
         What a push takes, given the parameters after the context and the session.
         """
         return parameters
+
+    def _is_marked(self, parameter: Parameter) -> bool:
+        return parameter.name in self._marked
 
     def _annotation_of(self, parameter: Parameter) -> Any:
         return self._evaluate(parameter)
@@ -402,7 +425,9 @@ class Signature:
                 annotation = Annotated[Any, annotation]  # it may hold the mark Sensitive
             if parameter.kind is Parameter.VAR_POSITIONAL:
                 annotation = GenericAlias(list, annotation)
-            return Serializer(f"{self._name}(): {parameter.name}", annotation)
+            serializer = Serializer(f"{self._name}(): {parameter.name}", annotation)
+            serializer.is_sensitive |= self._is_marked(parameter)
+            return serializer
         except UnsupportedAnnotation as unsupported:
             raise RegistrationError(f"{place}: {unsupported}") from None
         except (NameError, AttributeError) as error:  # a name that is not defined yet, or a module that is still being imported
