@@ -84,7 +84,7 @@ from .relay._relay import OUTAGE_BACKOFF, add_relay
 if TYPE_CHECKING:
     from typing import Unpack
 
-    from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
+    from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_scoped_session
 
     from ._jobs.session_types import AnyAsyncSession
     from .testing import Death, Drained, InlineRuns, Pushes
@@ -378,6 +378,26 @@ class Queue(QueueNames):
             with await self._database.pin_async(session):
                 async with session.begin():
                     yield session
+
+    def joining(self, session: AnySession | AsyncSession | async_scoped_session[Any], /) -> AbstractContextManager[None]:
+        """
+        Let Celery's and Dramatiq's sends in this block be part of the session's transaction, until that or the block ends. Afterwards each
+        commits by itself again. `enqueue` uses this session too. A job that runs inside the block does not inherit it.
+
+        With an AsyncSession a send is checked at once, and written before the commit.
+
+        Raises:
+            TypeError: not a Session, an AsyncSession or a Connection.
+
+        Example:
+            ```python
+            with Session(engine) as session, session.begin(), queue.joining(session):
+                session.add(order)
+                session.flush()
+                send_receipt.delay(order.id)
+            ```
+        """
+        return self._pusher.enqueuer.joining(session)
 
     # --- jobs -------------------------------------------------------------------------------------------------------------
 

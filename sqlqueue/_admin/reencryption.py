@@ -174,7 +174,7 @@ class _Rewriter:
 
     def _payload(self, name: str, payload: str, place: str) -> str:
         registry = self._registry
-        is_sensitive = registry.is_sensitive(name)
+        is_sensitive = registry.is_sensitive(name) or registry.is_task(name)
         if not registry.knows(name) and payload != "{}":
             self._report.unknown_jobs.add(name)
         if not is_sensitive and RESERVED not in payload:

@@ -148,7 +148,7 @@ def _merged(payload: Mapping[str, Any], inner: Mapping[str, Any]) -> dict[str, A
     if RESERVED in inner:
         entries["types"] = entries.get("types", {}) | inner[RESERVED]["types"]
     arguments = {name: value for name, value in {**payload, **inner}.items() if name != RESERVED}
-    return arguments | {RESERVED: entries} if entries else arguments
+    return {RESERVED: entries} | arguments if entries else arguments  # first, as a task's payload has to begin with it
 
 
 def _checked(keys: object) -> list[bytes]:

@@ -5,7 +5,7 @@ Each annotation has a codec. The codec of a list, dict, union or dataclass is ma
 does what is not written here.
 
 A payload is a JSON object of arguments by name. What else a worker needs to read them stands under the key `RESERVED`, in entries by
-subject: "types" and "encrypted". A worker refuses a payload with an entry that it does not know, and releases up to 0.3 refuse the
+subject: "types", "encrypted" and "task". A worker refuses a payload with an entry that it does not know, and releases up to 0.3 refuse the
 key as an unknown parameter. Either way the job is retried, and never runs with wrong values.
 """
 
@@ -24,7 +24,10 @@ from .untyped import UNTYPED_CODEC, restore, split
 
 __all__ = [
     "HIDDEN",
+    "MESSAGE",
     "RESERVED",
+    "REST",
+    "TASK",
     "Sensitive",
     "Serializer",
     "encode_untyped",
@@ -38,6 +41,10 @@ __all__ = [
 ]
 
 RESERVED = "$sqlqueue"
+REST = "*args"
+"""The key in a payload of what `*args` takes, whatever the function calls it. What `**kwargs` takes stands beside the other arguments."""
+TASK, MESSAGE = "task", "$message"
+"""See `task_payloads.py`."""
 HIDDEN = "(sensitive)"
 TYPED_PREFIX = "typed:"
 
@@ -173,7 +180,9 @@ def without_reserved(payload: Mapping[str, JSON]) -> dict[str, JSON]:
     """
     Only the arguments of a payload, as plain JSON.
     """
-    return {name: value for name, value in payload.items() if name != RESERVED}
+    entries = payload.get(RESERVED)
+    others = (RESERVED, MESSAGE) if isinstance(entries, dict) and TASK in entries else (RESERVED,)
+    return {name: value for name, value in payload.items() if name not in others}
 
 
 def with_types(payload: Mapping[str, JSON], place: str) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
+from .._arguments.serialization import RESERVED
 from .._database import ClaimFilter
 from .._database.schema import in_utc
 from .._finished.attempts import WORKER_LOST, append_errors
@@ -21,6 +22,7 @@ from .._jobs.faults import RETRY_DELAY
 from .._jobs.outcomes import Outcome, Status
 from .._jobs.own_headers import without_own_headers
 from .._lifecycle.cancelling import ending_of
+from .._lifecycle.revoking import REVOKED, find_revoked
 from .._lifecycle.transition import Transition
 from .._telemetry.event_bus import Listeners
 from .._telemetry.logs import log, log_ended
@@ -97,6 +99,9 @@ class Screening:
         candidates, failures, quarantined = self._judge(lane, rows, lease, now)
         if len(candidates) < len(rows) or self._quarantine:
             self._set_aside(lane, rows, failures, quarantined, now)
+        if revoked := self._revoked(candidates):
+            self._discard(lane, [(job.row, REVOKED) for job in candidates if job.id in revoked], now)
+            candidates = [job for job in candidates if job.id not in revoked]
         candidates = self._postpone_locked_keys(candidates, now)
         if self._transition.admission.locked_keys:
             candidates = self._postpone_blocked(candidates, now)
@@ -107,7 +112,12 @@ class Screening:
         """
         `screen` without a write, for fresh rows that have no unique key and no batch. The caller has to put the others back.
         """
-        return self._judge(lane, rows, lease, in_utc(rows[0].now))[0] if rows else []
+        candidates = self._judge(lane, rows, lease, in_utc(rows[0].now))[0] if rows else []
+        return [job for job in candidates if job.id not in revoked] if (revoked := self._revoked(candidates)) else candidates
+
+    def _revoked(self, candidates: Sequence[Candidate]) -> set[int]:
+        tasks = [job.delivery for job in candidates if RESERVED in job.delivery.payload]
+        return find_revoked(self._connection, self._tables, tasks) if tasks else set()
 
     def _renew_own(self, rows: Sequence[ClaimedRow], now: datetime) -> Sequence[ClaimedRow]:
         """

@@ -22,6 +22,7 @@ from .._jobs.endings import LEAVING, Ending
 from .._jobs.outcomes import Outcome, Status
 from .._lifecycle.failed_rows import failed_tokens
 from .._lifecycle.findings import store_findings
+from .._lifecycle.rewriting import rewrite_rows
 from .._lifecycle.transition import Transition, needs_row
 from .._runs.report import NO_REPORT, RunReport
 from .._waiting.admission import Admission
@@ -148,6 +149,8 @@ def _end_leases(connection: sa.Connection, tables: Tables, staying: Sequence[Set
     store_findings(connection, tables, learned)
     if released:
         connection.execute(_releasing(tables), released)
+    if rewrites := [(job, outcome.rewrite) for job, outcome, _ in staying if outcome.rewrite is not None]:
+        rewrite_rows(connection, tables, rewrites)
     if returned:
         connection.execute(_returning(tables), [{"row": job.id, "by": job.reclaimed_from, "proof": _proof(job)} for job in returned])
         wake_workers(connection, tables, {job.queue for job in returned})

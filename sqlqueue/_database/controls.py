@@ -16,6 +16,7 @@ __all__ = [
     "CANCEL",
     "PAUSE",
     "RESTART",
+    "TERMINATE",
     "TROUBLE",
     "delete_old_controls",
     "list_controls",
@@ -24,7 +25,7 @@ __all__ = [
     "set_control",
 ]
 
-PAUSE, CANCEL, RESTART, TROUBLE = "pause:", "cancel:", "restart", "trouble:"
+PAUSE, CANCEL, RESTART, TROUBLE, TERMINATE = "pause:", "cancel:", "restart", "trouble:", "terminate:"
 CANCELS_KEPT = 600 * 1_000_000
 """Microseconds after which every worker has seen that a job was cancelled."""
 
@@ -62,10 +63,10 @@ def remove_control(connection: sa.Connection, tables: Tables, name: str) -> bool
 
 def delete_old_controls(connection: sa.Connection, tables: Tables) -> None:
     """
-    Forget which jobs were cancelled while they ran, and the trouble of workers that are gone.
+    Forget which jobs were cancelled or terminated while they ran, and the trouble of workers that are gone.
     """
     controls = tables.controls.c
     is_old = controls.created_at < after(sa.literal(-CANCELS_KEPT, sa.BigInteger()))
-    is_passing = controls.name.like(f"{CANCEL}%") | controls.name.like(f"{TROUBLE}%")
+    is_passing = sa.or_(*(controls.name.like(f"{prefix}%") for prefix in (CANCEL, TROUBLE, TERMINATE)))
     if old := connection.scalars(sa.select(controls.name).where(is_passing, is_old)).all():
         connection.execute(sa.delete(tables.controls).where(controls.name.in_(old)))

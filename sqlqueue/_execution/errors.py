@@ -12,7 +12,7 @@ from .._jobs.backoff import InvalidDelay, read_delay
 from .._jobs.failure import Failure, Reason, chain, one_line
 from .._jobs.faults import retry_for_free, use_attempt
 from .._jobs.findings import EXCUSED, Fault
-from .._jobs.outcomes import Discard, Fail, NotStarted, Outcome, Release, Retry, Status, cause_of, fail_if_too_late
+from .._jobs.outcomes import Discard, Fail, NotStarted, Outcome, Release, Resent, Retry, Status, cause_of, fail_if_too_late
 from .._jobs.registry import Registry
 from .._runs.held_job import HeldJob
 from ..errors import JobTimeout, StaleDelivery
@@ -55,6 +55,9 @@ def judge_error(
     failure = Failure.from_exception(error, reason, with_message=not is_sensitive)
     if (origin := cause_of(error)) is not error:
         failure = replace(Failure.from_exception(origin, reason, with_message=not is_sensitive), traceback=failure.traceback)
+    if type(error) is Resent:
+        note = f"again in {error.delay:.1f} s: {one_line(failure.last_error)}"
+        return Outcome(Status.RETRYING, error.delay or 0.0, failure, note, rewrite=error.rewrite)
     if fault in EXCUSED:
         return retry_for_free(registry, jobs, fault, one_line(failure.last_error), delay=delay)[0]
     return use_attempt(registry, delivery, failure, is_final=is_final, delay=delay)

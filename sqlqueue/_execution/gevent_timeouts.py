@@ -57,7 +57,7 @@ class GreenletWatch(Watch):
             time.sleep(0)  # let the clock be watched: the handler may wait nowhere else
             if self.fired and self._may_raise and not self._shields:
                 self._may_raise = False
-                raise JobTimeout(self.text)
+                raise self.error(self.text)
             self._shields += 1
             try:
                 return call(*args, **kwargs)
@@ -82,4 +82,4 @@ class GreenletWatch(Watch):
             self._loop.timer(BUSY_PAUSE).start(self._throw)
         elif self._may_raise:
             self._may_raise = False
-            self._greenlet.throw(JobTimeout(self.text))
+            self._greenlet.throw(self.error(self.text))

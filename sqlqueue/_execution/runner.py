@@ -34,6 +34,7 @@ from .._jobs.outcomes import DONE, RETURNED, Discard, Fail, Outcome, Release, St
 from .._jobs.own_headers import CHECKPOINT
 from .._jobs.registry import Registry
 from .._jobs.signature import Signature
+from .._jobs.tasks import Interrupted, Task
 from .._lifecycle.in_handler import complete_in_handler
 from .._producer.run_sessions import sessions_of
 from .._runs.handler_run import CommitPage, HandlerRun
@@ -155,6 +156,7 @@ class _Call:
     # Defaults of the class, as most runs set none of them.
     _chunked: ChunkedJob | None = None
     _watch: Watch | None = None
+    _interruption: type[BaseException] = JobTimeout
     _trace: tracing.RunTrace | None = None
     _is_sensitive = _has_begun = _has_raised = False
     _is_committed = False
@@ -189,6 +191,8 @@ class _Call:
             arguments = job.decode_items(self._payloads())
         else:
             arguments = signature.decode(self._payloads()[0] if RESERVED in delivery.payload else delivery.payload)
+            if type(job) is Task:
+                self._interruption = Interrupted
         # Not before: an error about arguments that do not fit may be recorded, as it quotes no values.
         self._is_sensitive = bool(signature.sensitive)
         run.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
@@ -277,9 +281,12 @@ class _Call:
             if self._timeout is None:
                 return self._checked(handler())
             kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
-            self._watch = watch = kind(self._timeouts, self._timeout, self._held.delivery)
+            self._watch = watch = kind(self._timeouts, self._timeout, self._held.delivery, self._interruption)
             self._run.shielded, self._run.was_interrupted = watch.shielded, watch.was_raised_here
-            return self._checked(watch.run(handler))
+            try:
+                return self._checked(watch.run(handler))
+            except Interrupted as interrupted:
+                raise JobTimeout(watch.text).with_traceback(interrupted.__traceback__) from None
         except BaseException as error:
             self._handler_raised(error, Discard)
             raise

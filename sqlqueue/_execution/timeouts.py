@@ -40,10 +40,14 @@ MAX_FRAMES = 12
 class Watch:
     """
     One run of a handler that has a timeout.
+
+    Args:
+        error: what is raised in a plain handler.
     """
 
-    def __init__(self, timeouts: Timeouts, seconds: float, delivery: Delivery) -> None:
+    def __init__(self, timeouts: Timeouts, seconds: float, delivery: Delivery, error: type[BaseException] = JobTimeout) -> None:
         self._timeouts = timeouts
+        self.error = error
         self.seconds = seconds
         self.delivery = delivery
         self.text = f"the handler ran longer than its timeout of {seconds:g} s"
@@ -86,8 +90,8 @@ class ThreadWatch(Watch):
     If it comes in a finalizer, Python drops it. Only then is it sent again, so at most one reaches our own code.
     """
 
-    def __init__(self, timeouts: Timeouts, seconds: float, delivery: Delivery) -> None:
-        super().__init__(timeouts, seconds, delivery)
+    def __init__(self, timeouts: Timeouts, seconds: float, delivery: Delivery, error: type[BaseException] = JobTimeout) -> None:
+        super().__init__(timeouts, seconds, delivery, error)
         self._thread = threading.get_ident()
         # Reentrant: the exception may come when `with` has taken the lock and not begun its block. Then the lock is never released.
         self._lock = threading.RLock()
@@ -109,7 +113,7 @@ class ThreadWatch(Watch):
             self._finish()
         except BaseException as late:  # raised in the lines above. There is no second one, so nothing interrupts what follows
             self._finish()
-            if type(late) is not JobTimeout or not (returned or raised):
+            if type(late) is not self.error or not (returned or raised):
                 raised[:] = [late]
         self.stop()
         if not raised:
@@ -144,7 +148,7 @@ class ThreadWatch(Watch):
                 self.is_pending = must_wait = is_fragile(_frames_of_thread(self._thread))
                 if not must_wait:
                     _DropNotice.register(self._thread, self)
-                    _set_async_exception(self._thread, JobTimeout)
+                    _set_async_exception(self._thread, self.error)
                 self.fired = True
             self._lock.release()
         return self.fired
@@ -181,7 +185,7 @@ class _DropNotice:
             sys.unraisablehook = cls()
 
     def __call__(self, unraisable: sys.UnraisableHookArgs) -> None:
-        if unraisable.exc_type is JobTimeout and (watch := self.interrupted.get(threading.get_ident())) is not None:
+        if (watch := self.interrupted.get(threading.get_ident())) is not None and unraisable.exc_type is watch.error:
             watch.is_pending = True  # last: an exception that came in this hook would be lost too
         else:
             self._previous(unraisable)

@@ -38,6 +38,8 @@ class Ending(NamedTuple):
     """`reserved_by` of a row without a lease, which may name what it is parked for."""
     priority: int = 0
     report: RunReport = NO_REPORT
+    is_task: bool = False
+    """Its payload is that of a task. Only known without a delivery."""
 
     @staticmethod
     def of(job: Delivery, outcome: Outcome, worker: str | None = None, report: RunReport = NO_REPORT) -> Ending:

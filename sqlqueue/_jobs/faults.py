@@ -79,6 +79,7 @@ def blame(registry: Registry, jobs: Sequence[HeldJob], cause: Fault | None) -> F
 
 def _may_retry_for_free(registry: Registry, job: HeldJob, cause: Fault) -> bool:
     starts_once = job.delivery.max_attempts == 1 or registry.handler_options(job.delivery.name).on_worker_lost == "fail"
+    starts_once |= registry.is_task(job.delivery.name)  # its library has decided on the error already
     # A handler may have effects outside its transaction. After a failover even these jobs run again, as the manual promises.
     return job.findings.free_retries < MAX_FREE_RETRIES and not (starts_once and cause is not Fault.FAILOVER)
 

@@ -5,8 +5,9 @@ How a run of a job ends: what a handler can say, and what is written, logged and
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from enum import StrEnum
+from typing import NamedTuple
 
 from .backoff import read_delay
 from .delivery import Delivery
@@ -21,7 +22,9 @@ __all__ = [
     "NotStarted",
     "Outcome",
     "Release",
+    "Resent",
     "Retry",
+    "Rewrite",
     "Status",
     "cause_of",
     "fail_if_too_late",
@@ -56,6 +59,27 @@ class Retry(Exception):
     def __init__(self, delay: float | timedelta | str | None = None) -> None:
         self.delay: float | None = None if delay is None else read_delay(delay)
         super().__init__("its handler has asked for another attempt")
+
+
+class Rewrite(NamedTuple):
+    """
+    What a task's own retry writes into its row.
+    """
+
+    payload: str
+    queue: str
+    priority: int
+    deadline: datetime | None
+
+
+class Resent(Retry):
+    """
+    A task has sent its own message again. Its library counts the retries, so the row gains an attempt.
+    """
+
+    def __init__(self, delay: float, rewrite: Rewrite) -> None:
+        super().__init__()
+        self.delay, self.rewrite = delay, rewrite  # a countdown may be longer than a `Retry` can ask for
 
 
 class Fail(Exception):
@@ -121,6 +145,7 @@ class Outcome:
     """The run has sent its failure to an error tracker."""
     lacked_connection: bool = False
     """The run could not connect to the database."""
+    rewrite: Rewrite | None = field(default=None, repr=False)
 
 
 DONE = Outcome(Status.DONE)

@@ -15,6 +15,7 @@ from .._arguments.annotations import UnsupportedAnnotation, is_event_class
 from .._arguments.argument_keys import arguments_key, literal_arguments_key
 from .._arguments.encryption import Keyring, is_encrypted
 from .._arguments.serialization import RESERVED, Serializer, from_json, to_json
+from .._arguments.task_payloads import arguments_only, task_entry
 from ..errors import OptionError, RegistrationError, UnknownJob
 from .backoff import Backoff
 from .chunked import ChunkedJob
@@ -24,6 +25,7 @@ from .middleware import is_async_layer
 from .options import DEFAULT_BACKOFF, JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
 from .signature import UnresolvedAnnotations
 from .stored_keys import Spellings, stored_key
+from .tasks import Library, Task
 
 __all__ = ["Registry", "check_event"]
 
@@ -104,20 +106,29 @@ class Registry:
         self.keyring: Keyring = Keyring()
         self.header_readers: list[Layer] = []
         """The outermost middleware, from the deprecated `queue.headers.read`."""
+        self.libraries: list[Library] = []
+        """Those that define tasks for this queue."""
 
     # --- jobs and routes --------------------------------------------------------------------------------------------------
 
-    def add(self, job: Job[..., Any]) -> None:
+    def add(self, *added: Job[..., Any]) -> None:
         """
+        A native job takes over the name of a task, whichever comes first.
+
         Raises:
             RegistrationError: another function has the name, or an alias is another job's.
             OptionError: an earlier route gives a key for a limit that the job does not have.
         """
         with self._lock:
-            known = self._jobs.get(job.name)
-            if known is not None and _place_of(known.function) != _place_of(job.function):
-                raise RegistrationError(f"two jobs are named {job.name}: {_place_of(known.function)} and {_place_of(job.function)}")
-            self._change({**self._jobs, job.name: job}, self._routes)
+            jobs = dict(self._jobs)
+            for job in added:
+                if (known := jobs.get(job.name)) is not None and not isinstance(known, Task):
+                    if isinstance(job, Task):
+                        continue
+                    if _place_of(known.function) != _place_of(job.function):
+                        raise RegistrationError(f"two jobs are named {job.name}: {_place_of(known.function)} and {_place_of(job.function)}")
+                jobs[job.name] = job
+            self._change(jobs, self._routes)
 
     def route(self, name: str, row: PushOptions, code: HandlerOptions) -> None:
         """
@@ -137,6 +148,9 @@ class Registry:
         """
         Replace jobs and routes, if they fit together.
         """
+        if self.libraries:
+            taken = {alias for name, job in jobs.items() for alias in _merge(routes, job, name).aliases or () if not isinstance(job, Task)}
+            jobs = {name: job for name, job in jobs.items() if not (name in taken and isinstance(job, Task))}
         renamed: dict[str, str] = {}
         chunk_sizes: dict[str, int] = {}
         for name, job in jobs.items():
@@ -219,6 +233,8 @@ class Registry:
         is_secret = RESERVED in payload and is_encrypted(from_json(payload))
         if is_secret:
             payload = to_json(self.keyring.decrypt(from_json(payload)))
+        if RESERVED in payload and task_entry(stored := from_json(payload)):
+            payload, is_secret = arguments_only(stored), is_secret and (self.is_sensitive(name) or not self.knows(name))
         plain, literal = (stored_key(key, name) for key in (self.arguments_key(name, payload), literal_arguments_key(payload)))
         former = [literal, *self.keyring.keyed(literal)] if literal != plain else []
         if not (keyed := self.keyring.keyed(plain)):
@@ -260,6 +276,16 @@ class Registry:
         """
         return name in self._jobs or name in self._renamed
 
+    def is_task(self, name: str) -> bool:
+        return isinstance(self._jobs.get(name), Task)
+
+    def may_hold_secrets(self) -> bool:
+        """
+        Whether the application has any use for `Sensitive`.
+        """
+        own = (name for name in list(self._jobs) if not name.startswith("sqlqueue."))
+        return bool(self.keyring) or any(code.sensitive for _, code in self._routes.values()) or any(map(self.is_sensitive, own))
+
     def stray_routes(self) -> list[str]:
         """
         The names that have a route and that no job has or has had.
@@ -280,14 +306,19 @@ class Registry:
         return options
 
     def _merged(self, name: str, given: PushOptions) -> PushOptions:
-        current = self._renamed.get(name, name)
-        job = self._jobs.get(current)
-        for known_as in dict.fromkeys((name, current)):
-            if known_as in self._routes:
-                given = given.with_defaults(self._routes[known_as][0])
-        if job is not None:
+        given = self.routed(name, given)
+        if (job := self._jobs.get(self._renamed.get(name, name))) is not None:
             given = given.with_defaults(job.decorated)
         return given.with_defaults(self._defaults)
+
+    def routed(self, name: str, given: PushOptions) -> PushOptions:
+        """
+        The options of a push, and those of its route.
+        """
+        for known_as in dict.fromkeys((name, self._renamed.get(name, name))):
+            if known_as in self._routes:
+                given = given.with_defaults(self._routes[known_as][0])
+        return given
 
     def handler_options(self, name: str) -> HandlerOptions:
         """
@@ -385,7 +416,7 @@ class Registry:
 
     def import_all(self) -> None:
         """
-        Import the queue's own modules, if that has not been done.
+        Import the queue's own modules and those of its libraries, if that has not been done.
 
         Raises:
             ImportError: a module is missing. Whatever else an import raises reaches the caller, too.
@@ -394,6 +425,8 @@ class Registry:
             for module in self._imports:
                 importlib.import_module(module)
             self._imported = True
+        for library in self.libraries:
+            library.load()
 
     def load(self, modules: Iterable[str] = ()) -> None:
         """
@@ -406,6 +439,8 @@ class Registry:
         self.import_all()
         for module in modules:
             importlib.import_module(module)
+        for library in self.libraries:  # again, as these modules may define tasks
+            library.load()
         unresolved: list[str] = []
         for job in list(self._jobs.values()):
             try:

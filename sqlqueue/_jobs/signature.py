@@ -7,7 +7,7 @@ from __future__ import annotations
 import functools
 import inspect
 import sys
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from inspect import Parameter
 from threading import RLock
 from types import GenericAlias, UnionType
@@ -17,15 +17,14 @@ from .._arguments.annotation_fit import fits
 from .._arguments.annotations import UnsupportedAnnotation, evaluate, unwrap
 from .._arguments.argument_keys import arguments_key
 from .._arguments.json_codecs import JSON, type_name
-from .._arguments.serialization import RESERVED, Serializer, shown_name, with_types
+from .._arguments.serialization import MESSAGE, RESERVED, REST, Serializer, shown_name, with_types
+from .._arguments.task_payloads import native_call, task_entry
 from .._telemetry.logs import warn
 from ..errors import ArgumentError, RegistrationError
 
 __all__ = ["Signature", "UnresolvedAnnotations", "signature_of", "supplies"]
 
 F = TypeVar("F", bound=Callable[..., Any])
-REST = "*args"
-"""The key in a payload of what `*args` takes, whatever the function calls it. What `**kwargs` takes stands beside the other arguments."""
 SUPPLIED = "_sqlqueue_supplied"
 VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 BY_POSITION = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
@@ -84,6 +83,8 @@ class Signature:
     """The class of the session or Connection that comes before the arguments. None if there is none."""
     required: frozenset[str]
     """The arguments that have no default. Known even while annotations are unresolved."""
+    positional: tuple[str, ...]
+    """The arguments that can be given by position. Known once it is resolved."""
 
     def __init__(self, function: Callable[..., Any], *, context_type: type) -> None:
         self._function = function
@@ -121,7 +122,7 @@ class Signature:
         """
         self.resolve()
         serializer = self._serializer_of(name)
-        return serializer is not None and not serializer.is_sensitive and name not in self._marked
+        return serializer is not None and not serializer.is_sensitive and name not in self._marked and name != MESSAGE
 
     def mark_sensitive(self, names: Set[str]) -> None:
         """
@@ -160,9 +161,9 @@ class Signature:
             RegistrationError: there is none, or there are others that have no default.
         """
         self.resolve()
-        if not self._positional or not self.required <= {self._positional[0]}:
+        if not self.positional or not self.required <= {self.positional[0]}:
             raise RegistrationError(f"{self._name}: it has to take one argument, the event; others need a default")
-        parameter = next(parameter for parameter in self._read_parameters() if parameter.name == self._positional[0])
+        parameter = next(parameter for parameter in self._read_parameters() if parameter.name == self.positional[0])
         return parameter.name, unwrap(self._evaluate(parameter))
 
     def encode(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, JSON]:
@@ -174,21 +175,24 @@ class Signature:
         """
         if not self.is_resolved:
             self.resolve()
-        given = dict(zip(self._positional, args, strict=False))
-        if len(args) > len(self._positional):
+        given, serializers = self._by_name(args, kwargs), self._serializers
+        if given.keys() != serializers.keys():
+            serializers = self._serializers_for(given)
+        return {name: serializers[name].encode(value) for name, value in given.items()}
+
+    def _by_name(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> dict[str, Any]:
+        given = dict(zip(self.positional, args, strict=False))
+        if len(args) > len(self.positional):
             if REST not in self._serializers:
-                raise ArgumentError(f"{self._name}() takes {len(self._positional)} positional arguments, {len(args)} were given")
-            given[REST] = list(args[len(self._positional) :])
+                raise ArgumentError(f"{self._name}() takes {len(self.positional)} positional arguments, {len(args)} were given")
+            given[REST] = list(args[len(self.positional) :])
         for name in kwargs:
             if name in given:
                 raise ArgumentError(f"{self._name}() was given the argument {shown_name(name)} twice")
             if name == REST:
                 raise ArgumentError(f"{self._name}() has no parameter {REST!r}")
         given.update(kwargs)
-        serializers = self._serializers
-        if given.keys() != serializers.keys():
-            serializers = self._serializers_for(given)
-        return {name: serializers[name].encode(value) for name, value in given.items()}
+        return given
 
     def decode(self, payload: Mapping[str, JSON]) -> dict[str, Any]:
         """
@@ -202,7 +206,7 @@ class Signature:
         serializers = self._serializers
         if payload.keys() != serializers.keys():
             if RESERVED in payload:
-                payload = with_types(payload, f"{self._name}()")
+                payload = self._by_name(*native_call(payload)) if task_entry(payload) else with_types(payload, f"{self._name}()")
             serializers = self._serializers_for(payload)
         values = {name: serializers[name].decode(value) for name, value in payload.items()}
         return self._gathered(values) if self._variadic else values
@@ -214,7 +218,7 @@ class Signature:
         if not self._needs_positions:
             return functools.partial(function, *first, **arguments)
         named = self.complete(arguments)
-        args = [named.pop(name) for name in self._positional]
+        args = [named.pop(name) for name in self.positional]
         args += named.pop(self._variadic.get(Parameter.VAR_POSITIONAL, ""), ())
         extra = named.pop(self._variadic.get(Parameter.VAR_KEYWORD, ""), {})
         return lambda *session: function(*first, *session, *args, **named, **extra)
@@ -371,7 +375,7 @@ class Signature:
         self._variadic: dict[object, str] = {parameter.kind: parameter.name for parameter in arguments if parameter.kind in VARIADIC}
         self._keywords = serializers.pop(self._variadic.get(Parameter.VAR_KEYWORD, ""), None)
         self._serializers = {REST if name in self._variadic.values() else name: serializer for name, serializer in serializers.items()}
-        self._positional = tuple(parameter.name for parameter in named if parameter.kind in BY_POSITION)
+        self.positional = tuple(parameter.name for parameter in named if parameter.kind in BY_POSITION)
         self._needs_positions = any(parameter.kind in (Parameter.POSITIONAL_ONLY, *VARIADIC) for parameter in arguments)
         self._defaults = {parameter.name: parameter.default for parameter in named if parameter.default is not Parameter.empty}
 

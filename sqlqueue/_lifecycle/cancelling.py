@@ -9,6 +9,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from .._arguments.task_payloads import PREFIX
 from .._database import database_of, now
 from .._database.controls import CANCEL, set_control
 from .._database.schema import Query, Tables
@@ -18,6 +19,7 @@ from .._jobs.outcomes import Status
 from .._runs.held_job import CANCELLED
 from .._waiting.holds import start_hold
 from ..errors import LockTimeout
+from .notices import NOTICE_NAMES
 from .transition import Transition
 
 __all__ = ["cancel_job", "clear_jobs", "ending_of", "reading"]
@@ -39,6 +41,7 @@ def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: s
         ordered_by=row.ordered_by,
         waited_for=row.reserved_by if row.reserved_until is None else None,
         priority=priority,
+        is_task=type(row.payload) is str and row.payload.startswith(PREFIX),
     )
 
 
@@ -70,12 +73,12 @@ def cancel_job(transition: Transition, id: int) -> bool:
 
 def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
     """
-    Skip those of up to 500 jobs that still wait in this queue and are not locked. Returns how many.
+    Skip those of up to 500 jobs that still wait in this queue and are not locked. Returns how many. Notices stay.
     """
     connection, tables = transition.connection, transition.tables
     waiting = reading(tables).add_columns(tables.jobs.c.queue).where(tables.jobs.c.reserved_until.is_(None))
     rows = connection.execute(database_of(connection.dialect).lock_by_key(waiting, tables.jobs), {"ids": ids})
-    endings = [ending_of(row, row.priority) for row in rows if row.queue == queue]
+    endings = [ending_of(row, row.priority) for row in rows if row.queue == queue and row.name not in NOTICE_NAMES.values()]
     return len(endings) - len(transition.remove(endings))
 
 
@@ -84,4 +87,5 @@ def reading(tables: Tables) -> Query:
     The columns that `ending_of` needs.
     """
     names = ("id", "name", "priority", "attempts", "batch_id", "ordered_by", "unique_key", "reserved_by", "reserved_until")
-    return sa.select(*(tables.jobs.c[name] for name in names))
+    beginning = sa.func.substr(tables.jobs.c.payload, sa.literal_column("1"), sa.literal_column(str(len(PREFIX))))
+    return sa.select(*(tables.jobs.c[name] for name in names), beginning.label("payload"))

@@ -10,6 +10,7 @@ from contextlib import suppress
 import sqlalchemy as sa
 
 from .._arguments.serialization import from_json
+from .._arguments.task_payloads import ended, task_entry
 from .._database import database_of
 from .._database.schema import Tables
 from .._jobs.endings import Ending
@@ -35,7 +36,7 @@ def failure_jobs(connection: sa.Connection, tables: Tables, registry: Registry, 
     query = sa.select(jobs.id, jobs.payload, jobs.headers).where(database_of(connection.dialect).among(jobs.id))
     for row in sorted(connection.execute(query, {"ids": sorted(targets)})):
         with suppress(ArgumentError):  # it is damaged, and its deadline has passed before a claim could notice
-            from_json(row.payload)
-            payload = registry.encrypted(targets[row.id].name, row.payload)
+            stored = from_json(row.payload)
+            payload = registry.encrypted(targets[row.id].name, ended(stored, {}) if task_entry(stored) else row.payload)
             bound.append(targets[row.id].bind_failure(row.id, payload, from_json(row.headers or "{}")))
     return bound

@@ -29,6 +29,7 @@ from .._workflows.chains import read_chains
 from .._workflows.counts import count_endings
 from .enqueue import enqueue
 from .failed_rows import copy_to_failed
+from .notices import notice_jobs
 from .on_failure import failure_jobs
 
 __all__ = ["FollowUp", "Transition", "needs_row"]
@@ -90,7 +91,7 @@ class Transition:
     def remove(self, endings: Sequence[Ending], *, ignore_locked_keys: bool = False) -> set[int]:
         """
         Remove jobs that this transaction has locked. This frees their unique keys, records them as failed or finished, writes the next
-        links of their chains and their `on_failure` jobs, counts them in their batches, and hands on their turns and slots.
+        links of their chains, their `on_failure` jobs and their notices, counts them in their batches, and hands on their turns and slots.
 
         Returns:
             The ids of the jobs that have to stay, because an open transaction has locked their unique key.
@@ -104,7 +105,8 @@ class Transition:
                 continue
             failed = [ending for ending in leaving if ending.status is Status.FAILED]
             copy_to_failed(self.connection, self.tables, failed, keys.until_started)
-            if following := failure_jobs(self.connection, self.tables, self.registry, failed):
+            following = failure_jobs(self.connection, self.tables, self.registry, failed)
+            if following := following + notice_jobs(self.connection, self.tables, leaving):
                 enqueue(self.connection, self.tables, [(job, None) for job in following])
                 self._has_pushed = True
             if self.registry.keeps_jobs:

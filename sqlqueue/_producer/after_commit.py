@@ -25,7 +25,7 @@ __all__ = ["LocalWakeups", "OpenTransaction", "calling_line", "follow_transactio
 
 Action = Callable[[], object]
 
-LIBRARIES = ("sqlqueue", "sqlalchemy")
+LIBRARIES = ("sqlqueue", "sqlalchemy", "celery", "dramatiq")
 
 
 class OpenTransaction:

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from typing import Any, TypeAlias, cast
 
@@ -23,7 +23,9 @@ from .._jobs.job import Pushable, Pushed
 from .._jobs.workflows import Workflow, shards_in, with_shard
 from ..errors import LockTimeout, NotTransactional, OptionError
 from .after_commit import OpenTransaction, following
+from .joining import current_block, joining
 from .late_pushes import mark_closed_sessions, refuse_if_ended, warn_if_closed
+from .pending_sends import add_send, watch_commit
 from .run_sessions import RunSessions, sessions_of
 
 __all__ = ["CurrentSession", "Enqueuer", "check_current_session"]
@@ -67,6 +69,22 @@ class Enqueuer:
         if self._warns_if_closed:
             mark_closed_sessions()
 
+    def joining(self, session: object) -> AbstractContextManager[None]:
+        if is_async_instance(session, "AsyncSession") or is_async_instance(session, "async_scoped_session"):
+            watch_commit()
+        return joining(self, session, takes_any_session=self._is_faked())
+
+    def join(self, work: Pushable, name: str) -> bool:
+        """
+        Let the send of a task join the transaction of `joining`. Returns False if there is none.
+        """
+        if (block := current_block(self)) is None or self._is_faked() or not block.is_joinable:
+            return False
+        if block.session is not block.sync:
+            return add_send(block.sync, work, name)
+        self.enqueue(work)
+        return True
+
     def enqueue(self, work: Pushable, /) -> Pushed:
         session, follow = self._session("enqueue")
         pushed = work.push(session)
@@ -83,8 +101,10 @@ class Enqueuer:
         """
         Returns the session, and what to call after the push.
         """
-        sessions = _run_sessions()
+        sessions, block = _run_sessions(), current_block(self)
         handler = self._handler_session(sessions)
+        if block is not None and block.session is not handler:
+            handler = None
         session = self._current(method) if handler is None else handler
         if not self._is_faked():
             try:
@@ -93,7 +113,7 @@ class Enqueuer:
                 refuse_if_ended(session, error)
                 raise
         own: Any = sync_session(session) or getattr(session, "sync_connection", session)
-        if self._warns_if_closed and handler is None and issubclass(type(own), Session):
+        if self._warns_if_closed and handler is None and block is None and issubclass(type(own), Session):
             warn_if_closed(own, method)
         if sessions is None or handler is not None or not issubclass(type(own), Session | sa.Connection):  # by type, because of mocks
             return session, lambda: None
@@ -117,6 +137,8 @@ class Enqueuer:
         Raises:
             NotTransactional: there is no current session.
         """
+        if (block := current_block(self)) is not None:
+            return block.session
         cause = None
         if self._current_session is None:
             why = "this queue has no current_session"

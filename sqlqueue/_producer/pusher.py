@@ -345,6 +345,14 @@ class Pusher:
         if any(job.options.fair_by for job in jobs):
             require_v3(connection, self._tables, "fair_by")
 
+    def checked_task(self, name: str, payload: str, given: PushOptions) -> BoundJob:
+        """
+        Bind a task, and do all that a push does before it writes. Its message is encrypted whether the task is sensitive or not.
+        """
+        job = BoundJob(name, payload, self.registry.push_options(name, given), self)
+        job = self._encrypted(job, self.registry.may_show(name)) if self.registry.keyring else job
+        return replace(self._shards.get(str(job.options.shard), self)._prepare(job, {}), pusher=self)  # noqa: SLF001  # a Pusher
+
     def prepared(self, workflow: Workflow) -> Workflow:
         """
         Check a workflow that is stored to be pushed later, and fill in its headers.

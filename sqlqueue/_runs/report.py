@@ -36,6 +36,10 @@ class RunReport(NamedTuple):
     findings: Findings | None = None
     """They replace those of the delivery."""
 
+    # For a task that leaves the table.
+    has_told_library: bool = False
+    """Its library knows how it has ended, so it needs no notice."""
+
     # For the record of a finished job, if it is kept. Times are by the clock of the delivery.
     started: float | None = None
     ended: float | None = None

@@ -89,7 +89,7 @@ def surprises(expression: str) -> Iterator[str]:
     if len(fields) == 6 and fields[0].isdigit() and fields[1] != "*" and fields[5] == "*" and "?" not in fields:
         yield "with six fields, the first is the second and not the minute"
     # Celery would take the days that match both.
-    if len(fields) >= 5 and re.fullmatch(r"\d+-\d+", fields[-3]) and fields[-1][0] not in "*?":
+    if len(fields) >= 5 and re.fullmatch(r"\d+-\d+", fields[-3]) and fields[-1][0] not in "*?&":
         yield "it is due on each of these days of the month, and also on each such weekday; the first Monday of a month is mon#1"
     for field, (name, _, count) in zip(fields, FIELDS[-len(fields) :], strict=True):
         if (found := re.fullmatch(r"[*0]/(\d+)", field)) is None:

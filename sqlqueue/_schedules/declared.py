@@ -66,8 +66,11 @@ class DeclaredSchedules:
         """
         self._has_worker.set()
 
-    def add(self, schedule: Schedule) -> None:
+    def add(self, schedule: Schedule, *, may_be_late: bool = True) -> None:
         """
+        Args:
+            may_be_late: False if every worker is known to declare it at its start.
+
         Raises:
             RegistrationError: another schedule has the name.
         """
@@ -76,7 +79,7 @@ class DeclaredSchedules:
             if known is not None and (known.rule, known.shard) != (schedule.rule, schedule.shard):
                 raise RegistrationError(f"two schedules are named {schedule.name}: {known.rule.text}, and {schedule.rule.text}")
             self._all[schedule.name] = schedule
-        if known is None and self._is_late():
+        if known is None and may_be_late and self._is_late():
             warn(
                 f"schedule {schedule.name} was declared after start-up, so workers in other processes will never run it: declare it in "
                 "a module that they import, or store it with queue.schedules.set(session, …)"

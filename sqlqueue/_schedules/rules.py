@@ -4,6 +4,7 @@ When a schedule is due: a cron expression in a time zone, or an interval.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
@@ -129,11 +130,17 @@ def in_words(text: str) -> str:
 
 @lru_cache(maxsize=4096)
 def _cron(expression: str, zone: tzinfo) -> Rule:
+    # With "&" before the weekdays, a day has to match both fields, as in Celery. Cron takes the days that match either.
+    dates, _, weekdays = expression.partition(" &")
+
     def next_after(moment: datetime) -> datetime:
+        times = CronSim(f"{dates} *" if weekdays else expression, moment.astimezone(zone))
         # In UTC: in the hour that comes twice when clocks are put back, the next time may look like an earlier one.
-        return next(due for found in CronSim(expression, moment.astimezone(zone)) if (due := found.astimezone(UTC)) > moment)
+        return next(due for time in times if (due := time.astimezone(UTC)) > moment and (not weekdays or f"{time:%w}" in weekdays))
 
     try:
+        if weekdays and not re.fullmatch("[0-6](,[0-6])*", weekdays):
+            raise CronSimError("after & the weekdays are a list of the numbers 0 to 6")
         next_after(EPOCH)
     except (CronSimError, StopIteration, AssertionError, TypeError) as error:
         raise OptionError(str(error) or "it is never due") from None

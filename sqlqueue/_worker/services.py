@@ -9,10 +9,12 @@ import threading
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 
+from .._admin.controls import Controls
 from .._admin.workers import HEARTBEAT_SECONDS
 from .._consumer.consumer import Consumer
 from .._database import DATABASE_ERRORS
 from .._jobs.outcomes import Outcome, Status
+from .._jobs.tasks import entering
 from .._queue import QueueParts
 from .._runs.held_job import HeldJob
 from .._schedules.scheduler import Scheduler
@@ -92,7 +94,8 @@ class Services:
         self.claimer = Claimer(settings, environment, database, consumer, intake, slots, settler, outages, listener, self._finish)
 
         restart = restart or partial(self.stop, "restart")
-        self.controls = Steering(database, consumer.finder, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs))
+        cancel = Controls(database, registry, consumer.repairs.follow_up).cancel
+        self.controls = Steering(database, consumer.finder, in_flight, restart, wakeup.set, cache(host.has_isolated_jobs), cancel)
         self.scheduler = Scheduler(database, parts.pusher, parts.schedules, clock)
         self.chores = Maintenance(database, in_flight)
         self._row = Heartbeat(settings, database, in_flight, listener, outages)
@@ -141,7 +144,10 @@ class Services:
         settings, pushes = self._settings, self._parts.pusher.local_wakeups
         try:
             self._fire_schedules()  # before the first claim, which may be the last with stop_when_empty
-            with pushes.subscribe(settings.queues, self.claimer.wakeup.set) if settings.notify else contextlib.nullcontext():
+            with (
+                pushes.subscribe(settings.queues, self.claimer.wakeup.set) if settings.notify else contextlib.nullcontext(),
+                entering(library.claiming() for library in self._parts.registry.libraries),
+            ):
                 yield
             with contextlib.suppress(*DATABASE_ERRORS):
                 self.consumer.writer.return_lost_claims()

@@ -5,12 +5,15 @@ Carries out requests to all workers: paused queues, restarts, cancelled jobs.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 
 from .._consumer.finding.finder import Finder
-from .._database.controls import CANCEL, RESTART, list_controls, paused_queues
+from .._database.controls import CANCEL, RESTART, TERMINATE, list_controls, paused_queues
 from .._database.queue_database import QueueDatabase
+from .._lifecycle.revoking import revocation_keys
 from .._workflows.nesting import Stop, stopped_batches
+from ..errors import LockTimeout
 from .in_flight import InFlight
 
 __all__ = ["STEER_EVERY", "Steering"]
@@ -26,6 +29,7 @@ class Steering:
     Args:
         restart: called when somebody has asked for a restart since the worker's start.
         wake: called when a queue is not paused any more.
+        cancel: moves a job to the failed table.
     """
 
     _database: QueueDatabase
@@ -34,6 +38,7 @@ class Steering:
     _restart: Callable[[], object]
     _wake: Callable[[], object]
     _has_children: Callable[[], bool]
+    _cancel: Callable[[int], bool]
     _asked: str | None = None
     _has_polled: bool = False
 
@@ -46,6 +51,8 @@ class Steering:
         if self._finder.pause(paused := paused_queues(controls)):
             self._wake()
         self._in_flight.cancel({(int(name.removeprefix(CANCEL)), token) for name, token in controls.items() if name.startswith(CANCEL)})
+        if terminated := {name.removeprefix(TERMINATE) for name in controls if name.startswith(TERMINATE)}:
+            self._terminate(terminated)
         if self._has_polled and controls.get(RESTART) != self._asked:
             self._restart()
         self._asked, self._has_polled = controls.get(RESTART), True
@@ -56,3 +63,12 @@ class Steering:
         for held in jobs:
             held.is_withdrawn = held.delivery.queue in paused or stopped.get(held.delivery.batch, Stop.NONE).skips(held)
         return STEER_EVERY / 2 if self._has_children() else None  # a cancellation kills an isolated job within a second
+
+    def _terminate(self, keys: set[str]) -> None:
+        """
+        Cancel the revoked tasks that run here. Whoever has revoked them does not know their jobs.
+        """
+        for held in self._in_flight.running():
+            with suppress(LockTimeout):  # the next run tries again
+                if not (held.lost or keys.isdisjoint(revocation_keys(held.delivery))) and self._cancel(held.delivery.id):
+                    held.cancel()

@@ -19,6 +19,7 @@ from .._database.connections.connecting import check_copying
 from .._execution.event_loop import HandlerLoop
 from .._execution.loop_pools import use_separate_pools
 from .._jobs.delivery import Delivery
+from .._jobs.tasks import entering
 from .._queue import QueueParts
 from .._runs.held_job import HeldJob
 from .._telemetry.logs import log, logged_shard
@@ -59,7 +60,7 @@ class Supervisor:
         self._main = MainThread(self.stop)
         self._uses_host_loop = host is not None
         """Async handlers run on the application's event loop."""
-        self._settings, self._database = settings, parts.database
+        self._settings, self._database, self._libraries = settings, parts.database, parts.registry.libraries
         self._is_embedded = is_embedded
         """It runs inside another program, which nobody starts again when the worker ends."""
         self._closing = threading.Event()
@@ -209,8 +210,9 @@ class Supervisor:
     def _serve_slot(self) -> None:
         use_separate_pools()  # a plain handler may call asyncio.run()
         slots = self.services.slots
-        while (waiting := slots.take(wait=True)) is not None:
-            slots.run(waiting, wait=False)
+        with entering(library.slot() for library in self._libraries):
+            while (waiting := slots.take(wait=True)) is not None:
+                slots.run(waiting, wait=False)
 
     # --- the end
 

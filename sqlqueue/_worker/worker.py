@@ -25,6 +25,7 @@ from .._execution.blocking_calls import BlockingCalls
 from .._jobs.backoff import seconds
 from .._jobs.options import check_integer
 from .._jobs.outcomes import Status
+from .._jobs.tasks import Process, entering
 from .._queue import Queue, parts_of
 from .._telemetry.logs import log, logged_shard
 from .._telemetry.tracing import flush_before_exit, untraced
@@ -313,11 +314,13 @@ class Worker:
         outer = logged_shard.set(parts_of(self.queue).database.shard)
         try:
             check_jobs(self)
-            if once:
-                return supervisor.run_once()
-            supervisor.check()
-            run.checked.set_result(None)
-            return supervisor.run()
+            process = Process("worker", self.name, self.concurrency, self.queues)
+            with entering(library.serving(process) for library in parts_of(self.queue).registry.libraries):
+                if once:
+                    return supervisor.run_once()
+                supervisor.check()
+                run.checked.set_result(None)
+                return supervisor.run()
         except BaseException as error:
             self._error = error
             raise

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
@@ -17,6 +18,7 @@ from .._execution.lifespan import Lifespan
 from .._execution.runner import run_delivery, run_delivery_async
 from .._execution.transactional import Complete, Work, run_in_session
 from .._jobs.outcomes import RETURNED, Outcome
+from .._jobs.tasks import Process, entering
 from .._queue import Queue, QueueParts, parts_of
 from .._runs.handler_run import HandlerRun, Host
 from .._runs.held_job import HeldJob
@@ -42,6 +44,8 @@ class KitHost(WorkerHost):
         self._has_died = False
         self._lifespan = Lifespan(parts.registry.lifespan)
         """On the test's event loop."""
+        self._serving = ExitStack()
+        self._serving.enter_context(entering(library.serving(Process("test", settings.name)) for library in parts.registry.libraries))
 
     def call(self, run: HandlerRun) -> Outcome:
         """
@@ -76,6 +80,7 @@ class KitHost(WorkerHost):
             await_only(self._lifespan.close())
         self._timeouts.close()
         self._loop.close()
+        self._serving.close()
 
     def _wait_for(self, work: Callable[..., Coroutine[Any, Any, None]]) -> Outcome:
         """

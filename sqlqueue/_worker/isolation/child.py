@@ -18,6 +18,7 @@ from ..._execution.runner import Application, run_delivery, run_delivery_async
 from ..._execution.timeouts import Timeouts
 from ..._jobs.failure import words_of
 from ..._jobs.outcomes import DONE, Outcome
+from ..._jobs.tasks import Process, entering
 from ..._queue import parts_of
 from ..._runs.handler_run import HandlerRun
 from ...errors import RegistrationError
@@ -51,7 +52,13 @@ def serve(worker: str, loader: QueueLoader, log_levels: Mapping[str, int], max_m
     forward_unhandled(log_levels, link.send)
     use_separate_pools()  # a plain handler may call asyncio.run()
     # Signals are dropped: some platforms send SIGTERM to every process of a service, and the running job should finish.
-    with queue, in_main_thread(SimpleQueue()), closing(HandlerLoop(lifespan=app.registry.lifespan)) as loop, contextlib.suppress(EOFError):
+    with (
+        queue,
+        in_main_thread(SimpleQueue()),
+        closing(HandlerLoop(lifespan=app.registry.lifespan)) as loop,
+        entering(library.serving(Process("child", worker)) for library in app.registry.libraries),
+        contextlib.suppress(EOFError),
+    ):
         channel.send(Loaded())
         while True:
             link.finish(_finished(_run(app, link.next_run(app.database.shrink_pools), timeouts, loop), max_memory))

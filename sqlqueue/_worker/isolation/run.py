@@ -9,12 +9,14 @@ import math
 import signal
 import time
 from dataclasses import replace
+from typing import cast
 
 from ..._execution.runner import Application
 from ..._execution.transactional import was_committed
 from ..._jobs.failure import Failure, Reason
 from ..._jobs.faults import use_attempt
 from ..._jobs.outcomes import DONE, Outcome, Status
+from ..._jobs.tasks import Task
 from ..._runs.handler_run import Host
 from ..._runs.held_job import CANCELLED, HeldJob, Progress
 from ..._telemetry.logs import log
@@ -110,5 +112,7 @@ class IsolatedRun:
             hint = ", perhaps for lack of memory" if code == -signal.SIGKILL else ""
             error = ChildProcessError(f"the handler's process {describe_exit(code)}{hint}")
             reason, is_final = Reason.WORKER_LOST, options.on_worker_lost == "fail"
+            if options.on_worker_lost is None and registry.is_task(name := held.delivery.name):
+                is_final = not cast(Task, registry.find(name)).is_repeated_after_crash
         failure = Failure.from_exception(error.with_traceback(traceback_of(stacks[0] if stacks else ())), reason)
         return replace(use_attempt(registry, held.delivery, failure, is_final=is_final), error=error, timed_out=timed_out)

@@ -1,0 +1,141 @@
+"""
+The payload of a Celery task or a Dramatiq actor. The format is stored, so a change needs a new `VERSION`.
+
+The arguments stand by name, as those of any job do, but in the library's JSON. The rest of the library's message stands under `MESSAGE`.
+That counts as a sensitive argument, because it repeats arguments and holds those of later links. What sqlqueue has to know without the
+library and without an encryption key is the "task" entry under the reserved key.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any, NamedTuple
+from uuid import UUID
+
+from ..errors import ArgumentError
+from .serialization import MESSAGE, RESERVED, REST, TASK, to_json, with_types, without_reserved
+
+__all__ = ["PREFIX", "StoredTask", "arguments_only", "ended", "native_call", "open_entry", "read_task", "task_entry", "write_task"]
+
+VERSION = 1
+PREFIX = f'{{"{RESERVED}":{{"{TASK}":'
+"""How every such payload begins, so that a statement need not read all of it."""
+
+KOMBU_TYPES: Mapping[str, Callable[[Any], object]] = {
+    "datetime": datetime.fromisoformat,
+    "date": lambda text: date.fromisoformat(text[:10]),
+    "time": time.fromisoformat,
+    "decimal": Decimal,
+    "uuid": lambda fields: UUID(**fields),
+    "bytes": str.encode,
+    "base64": base64.b64decode,
+}
+
+
+class StoredTask(NamedTuple):
+    """
+    A call of a task.
+    """
+
+    args: list[Any]
+    kwargs: dict[str, Any]
+    message: dict[str, Any] | None
+    """None if the library has not sent it, as after `push_named`. Then the arguments are Python values already."""
+    entry: Mapping[str, Any]
+
+
+def write_task(task: StoredTask, parameters: Sequence[str], *, hides_arguments: bool = False) -> str:
+    """
+    Args:
+        parameters: the names of the function's positional parameters, as far as the sender knows them.
+        hides_arguments: keep them inside the message.
+
+    Raises:
+        ArgumentError: an argument has a reserved name.
+    """
+    if reserved := task.kwargs.keys() & {RESERVED, MESSAGE, REST}:
+        raise ArgumentError(f"an argument of a task cannot be named {min(reserved)!r}")
+    names = list(parameters[: len(task.args)]) if task.kwargs.keys().isdisjoint(parameters[: len(task.args)]) else []
+    rest = {REST: task.args[len(names) :]} if len(task.args) > len(names) else {}
+    arguments = dict(zip(names, task.args, strict=False)) | rest | task.kwargs
+    head: dict[str, Any] = {RESERVED: {TASK: {**task.entry, "version": VERSION, "positional": names}}}
+    if hides_arguments:
+        return to_json(head | {MESSAGE: {**(task.message or {}), "arguments": arguments}})
+    return to_json(head | arguments | {MESSAGE: task.message})
+
+
+def read_task(payload: Mapping[str, Any]) -> StoredTask:
+    """
+    Args:
+        payload: decrypted.
+
+    Raises:
+        ArgumentError: it is damaged, or from a newer version.
+    """
+    if (entry := task_entry(payload)) is None:
+        arguments = with_types(payload, "the task")
+        return StoredTask(list(arguments.pop(REST, ())), arguments, None, {})
+    if entry.get("version") != VERSION:
+        raise ArgumentError("the task's message needs a newer version of sqlqueue")
+    try:
+        message = dict(payload[MESSAGE])
+        arguments = dict(message.pop("arguments", None) or without_reserved(payload))
+        return StoredTask([*(arguments.pop(name) for name in entry["positional"]), *arguments.pop(REST, ())], arguments, message, entry)
+    except (KeyError, TypeError, ValueError):
+        raise ArgumentError("the task's message is damaged") from None
+
+
+def task_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
+    entries = payload.get(RESERVED)
+    return entry if isinstance(entries, dict) and isinstance(entry := entries.get(TASK), dict) else None
+
+
+def open_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
+    """
+    The entry of a task that is still to run. None for other jobs, also for those that only have the payload of a task that has ended.
+    """
+    return entry if (entry := task_entry(payload)) is not None and "ending" not in entry else None
+
+
+def ended(payload: Mapping[str, Any], ending: Mapping[str, Any]) -> str:
+    """
+    The payload of a task for a job that follows its end. It may be encrypted.
+    """
+    return to_json({**payload, RESERVED: payload[RESERVED] | {TASK: payload[RESERVED][TASK] | {"ending": ending}}})
+
+
+def arguments_only(payload: Mapping[str, Any]) -> str:
+    """
+    What `unique=True` compares: each message has an id of its own.
+    """
+    return to_json(payload[MESSAGE].get("arguments") or without_reserved(payload))
+
+
+def native_call(payload: Mapping[str, Any]) -> tuple[list[Any], dict[str, Any]]:
+    """
+    The arguments for a native job that has taken over the task's name. The library need not be installed any more.
+
+    Raises:
+        ArgumentError: only the library can run this message.
+    """
+    task = read_task(payload)
+    if task.entry.get("links") and "ending" not in task.entry:
+        raise ArgumentError(
+            "this message has links, callbacks or a chord, which a native job cannot follow: "
+            "give the name back to the task until such messages have run, and retry this one"
+        )
+    args, kwargs = _restored([task.args, task.kwargs])
+    return args, kwargs
+
+
+def _restored(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_restored(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if value.keys() == {"__type__", "__value__"} and (restore := KOMBU_TYPES.get(str(value["__type__"]))) is not None:
+        return restore(value["__value__"])
+    return {key: _restored(item) for key, item in value.items()}

@@ -1,0 +1,139 @@
+"""
+Jobs that another library defines and calls: Celery's tasks and Dramatiq's actors. Both are called tasks here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
+from inspect import Parameter
+from typing import Annotated, Any, Literal, NamedTuple, Protocol
+
+from .._arguments.annotations import parts_of
+from .._arguments.serialization import REST, Sensitive
+from .._arguments.task_payloads import StoredTask, read_task
+from .job import Job, PushTarget
+from .options import HandlerOptions, PushOptions
+from .signature import Signature
+
+__all__ = ["Interrupted", "Library", "Process", "Task", "entering"]
+
+
+class Interrupted(BaseException):
+    """
+    Ends a task at once. Unlike JobTimeout it passes through `except Exception`, in the task and in its library.
+    """
+
+
+class Process(NamedTuple):
+    """
+    Where tasks are going to run.
+    """
+
+    kind: Literal["worker", "child", "test"]
+    worker: str
+    concurrency: int = 1
+    queues: tuple[str, ...] = ()
+
+
+class Library(Protocol):
+    """
+    Tells a library what its own worker would.
+    """
+
+    name: str
+
+    def load(self) -> None:
+        """
+        Import the library's modules, and register its tasks.
+        """
+
+    def serving(self, process: Process, /) -> AbstractContextManager[object]:
+        """
+        Around all runs of a worker, a child process or a drain.
+        """
+
+    def claiming(self) -> AbstractContextManager[object]:
+        """
+        From when a worker has found its database until it begins to shut down.
+        """
+
+    def slot(self) -> AbstractContextManager[object]:
+        """
+        Around all runs of one thread, in that thread.
+        """
+
+
+@contextmanager
+def entering(managers: Iterable[AbstractContextManager[object]]) -> Iterator[None]:
+    with ExitStack() as stack:
+        for manager in managers:
+            stack.enter_context(manager)
+        yield
+
+
+class TaskSignature(Signature):
+    """
+    Only names the arguments. The library converts them, so of an annotation nothing counts but the mark ``Sensitive``.
+    """
+
+    run: Callable[[StoredTask], object]
+
+    def decode(self, payload: Mapping[str, Any]) -> dict[str, Any]:
+        self.resolve()
+        return {"task": read_task(payload)}
+
+    def bind(self, function: Callable[..., Any], arguments: dict[str, Any], *first: Any) -> Callable[..., Any]:
+        return partial(self.run, arguments["task"])
+
+    def complete(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+        task: StoredTask = arguments["task"]
+        values = {**dict(zip(self.positional, task.args, strict=False)), REST: task.args[len(self.positional) :], **task.kwargs}
+        return super().complete(self._gathered(values))
+
+    def may_show(self, name: str) -> bool:
+        # A sender without the code stores all positional arguments under one name.
+        return not self.sensitive if name == REST else super().may_show(name)
+
+    def _check_function(self) -> None:
+        self.is_async = False  # the library awaits it
+
+    def _warn_of_self(self) -> None:
+        return
+
+    def _class_of(self, parameter: Parameter) -> tuple[Any, bool]:
+        return None, True
+
+    def _annotation_of(self, parameter: Parameter) -> Any:
+        try:
+            is_sensitive = any(part is Sensitive or type(part) is Sensitive for part in parts_of(self._evaluate(parameter), []))
+        except Exception:  # the library does not need it to be defined
+            is_sensitive = Sensitive.__name__ in str(parameter.annotation)
+        return Annotated[Any, Sensitive] if is_sensitive else Any
+
+
+class Task(Job[..., Any]):
+    """
+    Args:
+        function: the task's own. It is never called from here.
+        run: lets the library run a message.
+    """
+
+    _signature_type = TaskSignature
+    signature: TaskSignature
+    is_repeated_after_crash: bool = True
+    """False if it is repeated when its worker dies, but not when only its own child process does."""
+
+    def __init__(
+        self,
+        pusher: PushTarget,
+        function: Callable[..., Any],
+        name: str,
+        row: PushOptions,
+        code: HandlerOptions,
+        *,
+        run: Callable[[StoredTask], object],
+    ) -> None:
+        super().__init__(pusher, function, name, row, code)
+        self.signature.run = run

@@ -1,0 +1,67 @@
+"""
+Notices: jobs that tell Celery or Dramatiq that one of its tasks has ended without it.
+
+A notice is written in the transaction that removes the task, so it is not lost, and that process needs neither the library nor its backend.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any, cast
+
+import sqlalchemy as sa
+
+from .._arguments.serialization import RESERVED, from_json
+from .._arguments.task_payloads import ended, open_entry
+from .._database import database_of
+from .._database.schema import Tables
+from .._jobs.endings import Ending
+from .._jobs.failure import one_line
+from .._jobs.job import BoundJob
+from .._jobs.options import PushOptions
+from .._jobs.outcomes import Status
+from ..errors import ArgumentError
+
+__all__ = ["NOTICE_NAMES", "notice_jobs", "notice_of"]
+
+NOTICE_NAMES = {library: f"sqlqueue.{library}.notice" for library in ("celery", "dramatiq")}
+PRIORITY = 100  # somebody may be waiting, and a retry of the failed task should not overtake it
+MAX_ATTEMPTS = 25  # a result backend may be down for hours
+
+
+def notice_jobs(connection: sa.Connection, tables: Tables, endings: Sequence[Ending]) -> list[BoundJob]:
+    """
+    Call it while the rows are still there.
+    """
+    untold = {
+        job.id: job
+        for job in endings
+        if job.status is not Status.DONE
+        and not job.report.has_told_library
+        and (job.is_task or (job.delivery is not None and RESERVED in job.delivery.payload and open_entry(job.delivery.payload)))
+    }
+    if not untold:
+        return []
+    jobs, notices = tables.jobs.c, []
+    query = sa.select(jobs.id, jobs.queue, jobs.payload).where(database_of(connection.dialect).among(jobs.id))
+    for row in sorted(connection.execute(query, {"ids": sorted(untold)})):
+        job = untold[row.id]
+        about = {"name": job.name, "id": row.id, "reason": job.status, "worker": job.worker}
+        if job.failure is not None:
+            about |= {"reason": job.failure.reason, "error": one_line(job.failure.last_error)}
+        with suppress(ArgumentError):  # a damaged payload names nobody to tell
+            notices += notice_of(row.queue, from_json(row.payload), about)
+    return notices
+
+
+def notice_of(queue: str, payload: Mapping[str, Any], ending: Mapping[str, Any]) -> list[BoundJob]:
+    """
+    At most one. Clearing a long queue must not fill it again, so a skipped task has a notice only if somebody may wait for it.
+    """
+    entry = open_entry(payload)
+    if entry is None or (name := NOTICE_NAMES.get(str(entry.get("library")))) is None:
+        return []
+    if ending["reason"] == Status.SKIPPED and not entry.get("awaited"):
+        return []
+    return [BoundJob(name, ended(payload, ending), PushOptions(queue=queue, priority=PRIORITY, max_attempts=MAX_ATTEMPTS), cast(Any, None))]

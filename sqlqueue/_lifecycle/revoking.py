@@ -1,0 +1,61 @@
+"""
+Revoking Celery's tasks. Each payload lists the keys that revoke it, so nobody has to find its row, and it may be sent later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from datetime import timedelta
+
+import sqlalchemy as sa
+
+from .._arguments.task_payloads import open_entry
+from .._database import Database, after, database_of, in_groups, microseconds, now
+from .._database.controls import TERMINATE, set_control
+from .._database.schema import Query, Tables, built_once
+from .._jobs.delivery import Delivery
+from .._jobs.failure import Failure, Reason
+from .._jobs.stored_keys import shared_key
+
+__all__ = ["REVOKED", "find_revoked", "revocation_key", "revocation_keys", "revoke"]
+
+KEPT_FOR = timedelta(days=30)
+REVOKED = Failure(Reason.CANCELLED, None, "it was revoked")
+
+
+def revocation_key(text: str) -> str:
+    return shared_key("revoked", "", text, spare=len(TERMINATE))
+
+
+def revocation_keys(delivery: Delivery) -> Sequence[str]:
+    keys = (open_entry(delivery.payload) or {}).get("revoked_by")
+    return [key for key in keys if isinstance(key, str) and key.isascii() and key.isprintable()] if isinstance(keys, list) else ()
+
+
+def revoke(connection: sa.Connection, tables: Tables, keys: Iterable[str], *, terminate: bool) -> None:
+    """
+    Args:
+        terminate: also ask the workers to cancel such tasks that are running.
+    """
+    database, expiry = database_of(connection.dialect), after(microseconds(KEPT_FOR.total_seconds()))
+    for key in sorted(keys):
+        if not database.insert_if_absent(connection, tables.keys, {"key": key, "expires_at": expiry}):
+            connection.execute(sa.update(tables.keys).where(tables.keys.c.key == key).values(expires_at=expiry))
+        if terminate:
+            set_control(connection, tables, TERMINATE + key)
+
+
+def find_revoked(connection: sa.Connection, tables: Tables, deliveries: Collection[Delivery]) -> set[int]:
+    """
+    The ids of those that are revoked tasks.
+    """
+    keys = {job.id: revocation_keys(job) for job in deliveries}
+    query, groups = _revoked(tables, database_of(connection.dialect)), in_groups(sorted(set[str]().union(*keys.values())))
+    revoked = {key for group in groups for key in connection.scalars(query, {"ids": group})}
+    return {id for id, own in keys.items() if not revoked.isdisjoint(own)} if revoked else set()
+
+
+@built_once
+def _revoked(tables: Tables, database: Database) -> Query:
+    keys = tables.keys.c
+    return sa.select(keys.key).where(database.among(keys.key), sa.func.coalesce(keys.expires_at, now()) > now())

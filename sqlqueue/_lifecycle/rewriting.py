@@ -1,0 +1,34 @@
+"""
+A task's own retry: the new message replaces the old one in its row, so the job keeps its id, its turn and its unique key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import sqlalchemy as sa
+
+from .._database import wake_workers
+from .._database.schema import Tables, built_once
+from .._jobs.delivery import Delivery
+from .._jobs.outcomes import Rewrite
+from .._jobs.stored_keys import fair_key_in, fair_prefix
+
+__all__ = ["rewrite_rows"]
+
+
+def rewrite_rows(connection: sa.Connection, tables: Tables, rewrites: Sequence[tuple[Delivery, Rewrite]]) -> None:
+    """
+    Args:
+        rewrites: of jobs that this transaction has locked.
+    """
+    for job, new in rewrites:
+        fair_key = {"fair_key": f"{fair_prefix(new.queue, new.priority)}{fair_key_in(job.fair_key)}"} if job.fair_key else {}
+        connection.execute(_rewriting(tables), {"row": job.id, **new._asdict(), **fair_key})
+    wake_workers(connection, tables, {new.queue for job, new in rewrites if (new.queue, new.priority) != (job.queue, job.priority)})
+
+
+@built_once
+def _rewriting(tables: Tables) -> sa.Update:
+    jobs = tables.jobs.c
+    return sa.update(tables.jobs).where(jobs.id == sa.bindparam("row")).values(max_attempts=jobs.max_attempts + 1)

@@ -1,0 +1,99 @@
+"""
+`Queue.joining`: the blocks in which sends of tasks are part of the application's transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy import event
+from sqlalchemy.orm import Session, SessionTransaction, scoped_session
+
+from .._database.connections.sessions import sync_session
+from .._database.queue_database import is_async_instance
+from .._jobs.context import current_run
+
+__all__ = ["BLOCKS", "Block", "current_block", "joining"]
+
+BLOCKS = "_sqlqueue_blocks"
+"""An attribute of a Session: its open blocks."""
+
+_blocks: ContextVar[tuple[Block, ...]] = ContextVar("sqlqueue_joining", default=())
+
+
+@dataclass(slots=True, eq=False)
+class Block:
+    """
+    An asyncio task may have inherited it, and outlive it.
+    """
+
+    owner: object
+    session: Any
+    """As the application has given it, but not scoped."""
+    sync: Any
+    run: object
+    """The run of a job that has opened it, if any."""
+    is_open: bool = True
+    has_transaction_ended: bool = False
+
+    @property
+    def is_joinable(self) -> bool:
+        """
+        Whether its transaction still takes writes, or has not begun.
+        """
+        if self.has_transaction_ended or (isinstance(self.sync, sa.Connection) and self.sync.closed):
+            return False
+        return (root := self.sync.get_transaction()) is None or bool(root.is_active)  # not in a listener of after_commit
+
+    def end_transaction(self, *event_arguments: object) -> None:
+        self.has_transaction_ended = True
+
+
+def current_block(owner: object) -> Block | None:
+    """
+    The innermost open block of this queue, unless a job's run has begun inside it.
+    """
+    for block in reversed(_blocks.get()):
+        if block.owner is owner and block.is_open and block.run is current_run():
+            return block
+    return None
+
+
+@contextmanager
+def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator[None]:
+    """
+    Raises:
+        TypeError: not a session or Connection.
+    """
+    if issubclass(type(session), scoped_session) or is_async_instance(session, "async_scoped_session"):  # by type, because of mocks
+        session = session()
+    block = Block(owner, session, sync_session(session) or session, current_run())
+    with ExitStack() as cleanup:
+        if issubclass(type(block.sync), Session):
+            (of_session := vars(block.sync).setdefault(BLOCKS, [])).append(block)
+            cleanup.callback(of_session.remove, block)
+        elif issubclass(type(session), sa.Connection):
+            for name in ("commit", "rollback"):
+                event.listen(session, name, block.end_transaction)
+                cleanup.callback(event.remove, session, name, block.end_transaction)
+        elif not takes_any_session:
+            raise TypeError(f"joining takes a Session, an AsyncSession or a Connection, got {type(session).__name__}")
+        _blocks.set((*(other for other in _blocks.get() if other.is_open), block))
+        try:
+            yield
+        finally:
+            block.is_open = False
+            # Not with a token: a framework may leave the block in another context than it has entered it.
+            _blocks.set(tuple(other for other in _blocks.get() if other.is_open))
+
+
+@event.listens_for(Session, "after_transaction_end")
+def _after_end(session: Session, transaction: SessionTransaction) -> None:
+    if (blocks := session.__dict__.get(BLOCKS)) and transaction.parent is None:
+        for block in blocks:
+            block.end_transaction()

@@ -1,0 +1,3 @@
+"""
+What the adapters for Celery and Dramatiq share. It imports neither library.
+"""

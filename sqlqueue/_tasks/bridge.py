@@ -1,0 +1,142 @@
+"""
+Turns a library's tasks into jobs, and its messages into rows.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Any
+
+from .._arguments.serialization import from_json, to_json
+from .._arguments.task_payloads import StoredTask, write_task
+from .._database import DATABASE_ERRORS, kind_of
+from .._jobs.context import current_run
+from .._jobs.faults import RETRY_DELAY
+from .._jobs.job import BoundJob, Pushed
+from .._jobs.options import PushOptions, check_shard_name, read_options
+from .._jobs.outcomes import Resent, Rewrite, Status
+from .._jobs.session_types import AnySession
+from .._jobs.tasks import Library, Task
+from .._lifecycle.notices import NOTICE_NAMES, notice_of
+from .._queue import Queue, parts_of
+from ..errors import LockTimeout, OptionError, RegistrationError
+from .runs import TaskRun
+from .text import job_name
+
+__all__ = ["SEND_OPTIONS", "Bridge", "clamped"]
+
+SEND_OPTIONS = ("fair_by", "ordered_by", "shard", "unique")
+"""Our options that a send can have beside those of its library."""
+
+
+def clamped(priority: int) -> int:
+    return max(-100, min(priority, 100))
+
+
+@dataclass(frozen=True, slots=True)
+class _UniqueSend(BoundJob):
+    """
+    A duplicate never runs, and its sender may wait for its result.
+    """
+
+    def push(self, session: AnySession, /) -> Pushed:
+        if not (pushed := self.pusher.push(session, self)).created:
+            ending = {"name": self.name, "id": pushed.id, "reason": Status.SKIPPED, "error": "another task holds its unique key"}
+            for notice in notice_of(str(self.options.queue), from_json(self.payload), ending):
+                self.pusher.push(session, replace(notice, options=replace(notice.options, shard=self.options.shard)))
+        return pushed
+
+
+class Bridge:
+    """
+    Args:
+        tell: runs a notice.
+        default_shard: for sends that name none, outside of `joining` and of jobs.
+    """
+
+    def __init__(self, queue: Queue, library: Library, tell: Callable[[StoredTask], object], default_shard: str | None) -> None:
+        if not isinstance(queue, Queue) or parts_of(queue).database.shard is not None:
+            raise OptionError(f"queue must be a sqlqueue.Queue, and not one of its shards, got {type(queue).__name__}")
+        self.queue = queue
+        self.default_shard = default_shard and check_shard_name(default_shard, "default_shard")
+        self._library = library.name
+        self._registry, self._pusher = parts_of(queue).registry, parts_of(queue).pusher
+        if any(other.name == library.name for other in self._registry.libraries):
+            raise RegistrationError(f"this queue runs the tasks of a {library.name} application already, and can have only one")
+        self._registry.libraries.append(library)
+        # It has the arguments of any task.
+        options = {"retry_on": Exception, "isolated": False, "keep": 0, "sensitive": ("args", "kwargs")}
+        self.register([self.task(NOTICE_NAMES[library.name], lambda *args, **kwargs: None, tell, options)])
+
+    def task(self, name: str, function: Callable[..., Any], run: Callable[[StoredTask], object], options: Mapping[str, Any]) -> Task:
+        """
+        Only its library decides on retries, unless the options say otherwise.
+        """
+        row, code = read_options({"retry_on": (), "fail_on_timeout": True, **options})
+        return Task(self._pusher, function, job_name(name), row, code, run=run)
+
+    def register(self, tasks: Iterable[Task]) -> None:
+        self._registry.add(*tasks)
+
+    def bind(self, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any]) -> BoundJob:
+        """
+        Args:
+            given: the options of this send, which win over a route.
+            usual: those that the library has chosen by default.
+
+        Raises:
+            ArgumentError: the message cannot be stored.
+            OptionError: an option is not valid.
+        """
+        registry, name = self._registry, job_name(name)
+        options = registry.routed(name, PushOptions.of(given)).with_defaults(PushOptions.of(usual))
+        parameters: tuple[str, ...] = ()
+        if registry.knows(name):
+            (signature := registry.find(name).signature).resolve()
+            parameters = signature.positional
+        # A callback or a helper task of the library gets a whole message as an argument, which may be that of a sensitive task.
+        hides = '"kwargs":' in to_json({"": [task.args, task.kwargs]}) and registry.may_hold_secrets()
+        payload = write_task(task._replace(entry={"library": self._library, **task.entry}), parameters, hides_arguments=hides)
+        job = self._pusher.checked_task(name, payload, options)
+        if job.options.on_conflict == "replace":
+            raise OptionError(f'on_conflict: {name} is a task, where "replace" is not possible: nobody would hear of the replaced message')
+        return _UniqueSend(job.name, job.payload, job.options, job.pusher) if job.options.unique else job
+
+    def resend(self, run: TaskRun, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any]) -> None:
+        """
+        A task's own retry. It rewrites the row, unless it asks for what a rewrite cannot change.
+        """
+        row = run.delivery
+        job = self.bind(name, task._replace(message={**(task.message or {}), "attempt": row.attempt}), given, usual)
+        if run.resent is not None or job.name != row.name or job.options.timeout != row.timeout:
+            self.send(replace(self.bind(name, task, given, usual), options=replace(job.options, unique=False)))
+            return
+        deadline = job.options.deadline if isinstance(job.options.deadline, datetime) else row.deadline
+        run.resent = Resent(given.get("delay") or 0.0, Rewrite(job.payload, str(job.options.queue), job.options.priority or 0, deadline))
+
+    def send(self, job: BoundJob) -> None:
+        if self._pusher.enqueuer.join(job, job.name):
+            return
+        run = current_run()
+        if self.queue.shards and job.options.shard is None and (run is None or run.host.shard not in self.queue.shards):
+            if self.default_shard is None:
+                raise OptionError(f"shard: give the send of {job.name} shard=…, or the {self._library} adapter a default_shard")
+            job = replace(job, options=replace(job.options, shard=self.default_shard))
+        # Inside a run this may be the next link of a task that is done. A short outage must not break its chain.
+        until = 0.0 if run is None else time.monotonic() + run.delivery.lease_seconds
+        while True:
+            try:
+                job.enqueue_now()
+            except (*DATABASE_ERRORS, LockTimeout) as error:
+                is_transient = error.__cause__ is not None if isinstance(error, LockTimeout) else kind_of(error).is_transient
+                if not is_transient or time.monotonic() >= until:
+                    raise
+                time.sleep(RETRY_DELAY)
+            else:
+                return
+
+    def each_shard(self) -> list[Queue]:
+        return [self.queue.shard(name) for name in self.queue.shards] or [self.queue]

@@ -1,0 +1,88 @@
+"""
+One run of a task, as the sends inside it and its adapter see it.
+"""
+
+from __future__ import annotations
+
+import threading
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextvars import ContextVar
+
+from .._arguments.task_payloads import StoredTask
+from .._jobs.context import current_run
+from .._jobs.outcomes import Resent
+from .._runs.handler_run import HandlerRun
+
+__all__ = ["Shared", "TaskRun", "current_task"]
+
+_current: ContextVar[TaskRun | None] = ContextVar("sqlqueue_current_task", default=None)
+
+
+class TaskRun:
+    """
+    Make it in the handler. It is current for the rest of the run.
+    """
+
+    def __init__(self, task: StoredTask) -> None:
+        run = current_run()
+        assert run is not None
+        self.run: HandlerRun = run
+        self.delivery = run.delivery
+        self.has_started_over: bool = self.delivery.attempt <= (task.message or {}).get("attempt", 0)
+        """It has come back from the failed table after retries of its own."""
+        self.id = ""
+        """The library's id of the task."""
+        self.retries = 0
+        self.resent: Resent | None = None
+        """Its own retry, which the settlement writes."""
+        self.has_returned = False
+        """Its function has ended. What is sent from now on is sent by the library."""
+        self.failed_send: Exception | None = None
+        _current.set(self)
+
+    def made_up_id(self) -> str:
+        """
+        For a job that has no message. It is the same for each attempt.
+        """
+        return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self.run.host.shard}/{self.delivery.name}/{self.delivery.id}"))
+
+    def end(self, error: BaseException | None, *, is_failure: bool) -> None:
+        """
+        Raise what the library has decided, if the job is not done.
+        """
+        if self.resent is not None:
+            raise self.resent from error
+        if is_failure and error is not None:
+            self.run.held.note(has_told_library=True)
+            raise error
+
+
+def current_task() -> TaskRun | None:
+    return task if (task := _current.get()) is not None and task.run is current_run() and task.run.held.outcome is None else None
+
+
+class Shared:
+    """
+    Enters a context manager for the first of its users, and leaves it after the last. A process may have several workers or shards.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.RLock()
+        self._users = 0
+        self._stack = ExitStack()
+
+    @contextmanager
+    def using(self, make: Callable[[], AbstractContextManager[object]]) -> Iterator[None]:
+        with self._lock:
+            if not self._users:
+                self._stack.enter_context(make())
+            self._users += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._users -= 1
+                if not self._users:
+                    self._stack.close()

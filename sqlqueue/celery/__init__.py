@@ -1,0 +1,100 @@
+"""
+Celery without a broker: it defines and calls its tasks, and sqlqueue stores and runs them.
+
+It needs the extra `celery`.
+"""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from functools import partial
+from typing import Literal
+
+import kombu
+from celery import Celery
+from kombu.serialization import prepare_accept_content
+
+from .._queue import Queue
+from ..errors import NotConfigured, OptionError, RegistrationError
+from ._control import Control, NoWorker, connection
+from ._library import CeleryLibrary
+from ._sending import Producer
+
+__all__ = ["attach", "take_over"]
+
+ATTACHED = "_sqlqueue_producer"
+
+
+def attach(
+    app: Celery,
+    queue: Queue,
+    *,
+    schedules: bool = False,
+    first_priority: Literal["lowest", "highest"] | None = None,
+    default_shard: str | None = None,
+) -> None:
+    """
+    Store the tasks of a Celery application as jobs of a queue, whose workers run them. The application may be configured later.
+
+    A send commits by itself, unless it is made inside `queue.joining(session)`.
+
+    Args:
+        schedules: let the workers fire `beat_schedule`. Then do not run `celery beat`.
+        first_priority: which number runs first: `"lowest"` as on Redis, or `"highest"` as on RabbitMQ. Without it `broker_url` tells.
+        default_shard: for a queue with shards, where a send goes that names none, outside of `joining` and of jobs.
+
+    Raises:
+        RegistrationError: one of the two is attached already.
+
+    Example:
+        ```python
+        app = Celery("shop", include=["shop.tasks"])
+        queue = Queue(engine)
+        attach(app, queue)
+        ```
+    """
+    if not isinstance(app, Celery):
+        raise OptionError(f"attach takes a Celery application and then a Queue, got {type(app).__name__}")
+    if type(schedules) is not bool or first_priority not in (None, "lowest", "highest"):
+        raise OptionError('schedules must be True or False, and first_priority "lowest" or "highest"')
+    if hasattr(app, ATTACHED):
+        raise RegistrationError("this Celery application is attached to a queue already")
+    library = CeleryLibrary(app, queue, schedules, default_shard)
+    setattr(app, ATTACHED, producer := Producer(app, library, first_priority))
+    # Every send asks for its producer here, also if it was given one.
+    app.producer_or_acquire = lambda given=None: nullcontext(producer)
+    app.amqp.Connection = connection
+    app.control_cls = partial(Control, library.bridge)
+    vars(app).pop("control", None)
+    app.steps["worker"].add(NoWorker)
+
+
+def take_over(app: Celery, broker_url: str, *queues: str) -> int:
+    """
+    Move the waiting messages from the old broker to the queue that the application is attached to. Stop Celery's workers first.
+
+    Each is committed before it is acknowledged, so an interruption can repeat one and loses none.
+
+    Args:
+        queues: their names. Without any, those that the application's settings name.
+
+    Returns:
+        How many were moved.
+    """
+    if (producer := getattr(app, ATTACHED, None)) is None:
+        raise NotConfigured("call attach(app, queue) first")
+    conf, moved = app.conf, 0
+    names = queues or [*app.amqp.queues, *producer.routed_queues()]
+    options = {"transport": conf.broker_transport, "transport_options": conf.broker_transport_options, "ssl": conf.broker_use_ssl}
+    with kombu.Connection(broker_url, **options) as old:
+        for name in dict.fromkeys(names):
+            (source := app.amqp.queues[name](old.default_channel)).declare()
+            while (message := source.get(accept=prepare_accept_content(conf.accept_content))) is not None:
+                try:
+                    producer.take_over(message, name)
+                except BaseException:
+                    message.requeue()
+                    raise
+                message.ack()
+                moved += 1
+    return moved

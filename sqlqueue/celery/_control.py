@@ -1,0 +1,105 @@
+"""
+What Celery would ask of a broker or of its workers: revoking and purging work, and the rest names its replacement.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import Any, NoReturn
+
+import kombu
+from celery import Celery, bootsteps, states
+from celery.app import control
+from celery.backends.base import DisabledBackend
+from celery.backends.rpc import RPCBackend
+from celery.utils.functional import maybe_list
+from kombu.transport import base
+
+from .._lifecycle.revoking import revocation_key, revoke
+from .._queue import parts_of
+from .._tasks.bridge import Bridge
+from ..errors import NotConfigured
+
+__all__ = ["NO_EVENTS", "Control", "NoWorker", "Transport", "check_settings", "connection", "revocation_keys"]
+
+NO_EVENTS = "there are no events for Flower: use the dashboard («sqlqueue web»), the metrics, or queue.on(…)"
+INSTEAD = {
+    "active active_queues ping stats report registered": "queue.workers(), or «sqlqueue status»",
+    "scheduled reserved query_task": "queue.find(…), or «sqlqueue jobs list»",
+    "add_consumer cancel_consumer": "queue.pause(…) and queue.resume(…)",
+    "shutdown pool_restart": "queue.restart_workers()",
+    "rate_limit time_limit": "the task's own options, or queue.route(…)",
+    "autoscale pool_grow pool_shrink": "«sqlqueue work --concurrency … --processes …»",
+}
+
+
+class Transport(base.Transport):  # type: ignore[misc]  # Kombu has no types
+    """
+    `celery beat` connects before it sends. Whatever wants a channel has no equivalent.
+    """
+
+    driver_type = driver_name = "sqlqueue"
+
+    def establish_connection(self) -> object:
+        return self
+
+    def close_connection(self, connection: object) -> None:
+        return
+
+    def create_channel(self, connection: object) -> NoReturn:
+        raise NotConfigured(f"this application has no broker. Run its tasks with «sqlqueue work»; {NO_EVENTS}")
+
+
+def connection(*broker: object, **settings: object) -> kombu.Connection:
+    return kombu.Connection(transport=f"{__name__}:{Transport.__name__}")
+
+
+class NoWorker(bootsteps.Step):  # type: ignore[misc]  # Celery has no types
+    def __init__(self, worker: object, **options: object) -> None:
+        raise NotConfigured("Celery's own worker cannot take tasks from sqlqueue: run «sqlqueue work --app MODULE:QUEUE», or queue.drain()")
+
+
+def check_settings(app: Celery) -> None:
+    """
+    Raises:
+        NotConfigured: a setting needs a broker.
+    """
+    if app.conf.task_send_sent_event:
+        raise NotConfigured(f"task_send_sent_event: {NO_EVENTS}")
+    if isinstance(app.backend, RPCBackend):
+        raise NotConfigured("the result backend rpc:// needs a broker: use another one, such as db+postgresql://")
+
+
+def revocation_keys(ids: Iterable[object], stamps: Mapping[str, Any]) -> list[str]:
+    stamped = (ascii((name, value)).encode() for name, values in stamps.items() for value in maybe_list(values) or ())
+    texts = [*(ascii(str(id))[1:-1] for id in ids), *(f"stamp {hashlib.sha256(stamp).hexdigest()}" for stamp in stamped)]
+    return [revocation_key(text) for text in texts]
+
+
+class Control(control.Control):  # type: ignore[misc]  # Celery has no types
+    def __init__(self, bridge: Bridge, app: Celery) -> None:
+        super().__init__(app)
+        self._bridge = bridge
+
+    def purge(self, connection: object = None) -> int:
+        return sum(shard.clear(name) for shard in self._bridge.each_shard() for name in self.app.amqp.queues)
+
+    discard_all = purge
+
+    def broadcast(self, command: str, arguments: Mapping[str, Any] | None = None, destination: object = None, **more: Any) -> None:
+        if command not in ("revoke", "revoke_by_stamped_headers"):
+            instead = next((what for commands, what in INSTEAD.items() if command in commands.split()), "the commands of sqlqueue")
+            raise NotConfigured(NO_EVENTS if "events" in command else f"sqlqueue's workers do not answer {command}: use {instead}")
+        if destination:
+            raise NotConfigured("a task is revoked for all workers: leave out the destination")
+        arguments = {**(arguments or {}), **more}
+        ids, stamps = maybe_list(arguments.get("task_id")) or [], arguments.get("headers") or {}
+        keys = revocation_keys(ids, stamps if isinstance(stamps, Mapping) else dict(pair.split("=", 1) for pair in stamps))
+        for database in (parts_of(shard).database for shard in self._bridge.each_shard()):
+            database.write(partial(revoke, tables=database.tables, keys=keys, terminate=bool(arguments.get("terminate"))))
+        # As Celery's workers do, so that nobody waits until the task is due.
+        for id in () if isinstance(backend := self.app.backend, DisabledBackend) else ids:
+            if backend.get_state(id) in (states.PENDING, states.RETRY):
+                backend.mark_as_revoked(id, "revoked")

@@ -1,0 +1,169 @@
+"""
+Celery's tasks as jobs, and the signals of a worker's start and end.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+from celery import Celery, Task, signals
+from celery.app import trace
+from celery.result import denied_join_result
+from celery.utils.nodenames import default_nodename
+
+from .._jobs import tasks
+from .._queue import Queue
+from .._tasks.bridge import Bridge
+from .._tasks.runs import Shared
+from .._telemetry.logs import log
+from ..errors import NotConfigured
+from ._beat import Beat
+from ._control import NO_EVENTS, NoWorker, check_settings
+from ._running import Runner
+
+__all__ = ["CeleryLibrary"]
+
+WITHOUT_EFFECT = {
+    "worker_autoscale": "--concurrency",
+    "worker_concurrency": "--concurrency",
+    "worker_max_memory_per_child": "--max-child-memory",
+    "worker_max_tasks_per_child": "--max-child-memory",
+}
+
+
+class CeleryLibrary:
+    name = "celery"
+
+    def __init__(self, app: Celery, queue: Queue, schedules: bool, default_shard: str | None) -> None:
+        self._app = app
+        self._worker = SimpleNamespace(app=app, hostname=default_nodename(None), concurrency=1, pool_cls=None)
+        """The sender of the worker's signals."""
+        self._runner = Runner(app, self._worker, lambda: self.bridge)
+        self.bridge: Bridge = Bridge(queue, self, self._runner.tell, default_shard)
+        self._beat = Beat(app, self.bridge) if schedules else None
+        self._registered: dict[str, Task] = {}
+        self._has_imported = False
+        self._claiming = Shared()
+
+    def load(self) -> None:
+        if not self._has_imported:
+            self._app.loader.import_default_modules()
+            self._has_imported = True
+        self._register()
+        if self._beat is not None:
+            self._beat.declare()
+
+    def registered(self, name: str) -> Task | None:
+        """
+        The task, if this process has its code. Then it is a job too.
+        """
+        if (task := self._app.tasks.get(name)) is not self._registered.get(name):
+            self._register()
+        return task
+
+    def _register(self) -> None:
+        if new := {name: task for name, task in list(self._app.tasks.items()) if self._registered.get(name) is not task}:
+            self.bridge.register([self._job(name, task) for name, task in new.items()])
+            self._registered |= new
+
+    def _job(self, name: str, task: Task) -> tasks.Task:
+        conf = self._app.conf
+        options = {
+            "queue": getattr(getattr(task, "queue", None), "name", getattr(task, "queue", None)) or conf.task_default_queue,
+            "on_worker_lost": None if task.acks_late else "fail",
+            "timeout": task.time_limit or conf.task_time_limit or None,
+            "fail_on_timeout": not task.acks_late or getattr(task, "acks_on_timeout", task.acks_on_failure_or_timeout) is not False,
+            "isolated": None if self._uses("thread", "gevent", "eventlet") else True,
+        }
+        job = self.bridge.task(name, task.run, partial(self._runner.run, task), options)
+        job.is_repeated_after_crash = bool(task.reject_on_worker_lost)
+        return job
+
+    def _uses(self, *pools: str) -> bool:
+        return any(pool in str(self._app.conf.worker_pool) for pool in pools)
+
+    @contextmanager
+    def serving(self, process: tasks.Process, /) -> Iterator[None]:
+        app, worker = self._app, self._worker
+        check_settings(app)
+        trace.setup_worker_optimizations(app, worker.hostname)
+        if process.kind == "test":
+            yield
+            return
+        worker.concurrency, worker.pool_cls = process.concurrency, app.conf.worker_pool
+        # Celery forbids result.get() for a whole process. A worker inside another program must not do that to it.
+        denies = threading.current_thread() is threading.main_thread() and not self._uses("gevent", "eventlet")
+        with denied_join_result() if denies else nullcontext(), self._as_child() if process.kind == "child" else self._as_worker():
+            yield
+
+    @contextmanager
+    def _as_worker(self) -> Iterator[None]:
+        app, worker = self._app, self._worker
+        self._check_worker_settings()
+        signals.celeryd_init.send(sender=worker.hostname, instance=worker, conf=app.conf, options={"concurrency": worker.concurrency})
+        app.loader.init_worker()
+        self._set_up_logging()
+        signals.worker_init.send(sender=worker)
+        signals.celeryd_after_setup.send(sender=worker.hostname, instance=worker, conf=app.conf)
+        try:
+            yield
+        finally:
+            app.loader.shutdown_worker()
+            signals.worker_shutdown.send(sender=worker)
+
+    @contextmanager
+    def _as_child(self) -> Iterator[None]:
+        self._app.loader.init_worker()
+        self._app.loader.init_worker_process()
+        self._set_up_logging()
+        signals.worker_process_init.send(sender=self._worker.hostname)
+        try:
+            yield
+        finally:
+            signals.worker_process_shutdown.send(sender=self._worker.hostname, pid=os.getpid(), exitcode=0)
+
+    def claiming(self) -> AbstractContextManager[None]:
+        return self._claiming.using(self._ready)
+
+    @contextmanager
+    def _ready(self) -> Iterator[None]:
+        signals.worker_ready.send(sender=self._worker)
+        try:
+            yield
+        finally:
+            signals.worker_shutting_down.send(sender=self._worker.hostname, sig="SIGTERM", how="Warm", exitcode=0)
+
+    def slot(self) -> AbstractContextManager[None]:
+        return nullcontext()
+
+    def _set_up_logging(self) -> None:
+        """
+        Only the signals: sqlqueue's worker sets up the loggers, unless the application has.
+        """
+        conf, root = self._app.conf, logging.getLogger()
+        about: dict[str, Any] = {"sender": None, "loglevel": root.level, "logfile": None, "colorize": False}
+        if not signals.setup_logging.send(**about, format=conf.worker_log_format):
+            signals.after_setup_logger.send(**about, logger=root, format=conf.worker_log_format)
+            signals.after_setup_task_logger.send(**about, logger=logging.getLogger("celery.task"), format=conf.worker_task_log_format)
+
+    def _check_worker_settings(self) -> None:
+        app = self._app
+        if app.conf.worker_send_task_events:
+            raise NotConfigured(f"worker_send_task_events: {NO_EVENTS}")
+        if app.steps["worker"] - {NoWorker} or app.steps["consumer"]:
+            raise NotConfigured("sqlqueue's workers run no bootsteps: connect to the signals worker_ready and worker_shutdown instead")
+        for setting, option in WITHOUT_EFFECT.items():
+            if app.conf.get(setting):
+                log.warning("Celery's setting %s has no effect here: see %s of «sqlqueue work»", setting, option)
+        if not self._uses("thread", "gevent", "eventlet") and (signals.worker_init.receivers or signals.celeryd_init.receivers):
+            log.warning(
+                "tasks run in new processes, which inherit nothing from worker_init and celeryd_init: "
+                "set up what they need in worker_process_init"
+            )

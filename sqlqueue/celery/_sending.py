@@ -1,0 +1,126 @@
+"""
+The producer that Celery's sends end in.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+import kombu
+from celery import Celery
+from celery.backends.base import DisabledBackend
+from celery.utils.time import maybe_iso8601, maybe_make_aware
+from kombu import serialization
+from kombu.common import Broadcast
+from kombu.transport.virtual.exchange import TopicExchange
+from kombu.utils import json as kombu_json
+
+from .._arguments.task_payloads import StoredTask
+from .._tasks.bridge import SEND_OPTIONS, clamped
+from .._tasks.runs import current_task
+from .._tasks.text import not_json, parse
+from .._telemetry.logs import warn
+from ..errors import ArgumentError, NotConfigured, OptionError
+from ._control import check_settings, connection, revocation_keys
+from ._library import CeleryLibrary
+
+__all__ = ["Producer"]
+
+FOR_THE_BROKER = ("compression", "confirm_timeout", "declare", "immediate", "mandatory", "retry", "retry_policy", "timeout")
+"""Arguments of `publish` that say how a message travels. An INSERT needs none of them."""
+
+
+class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
+    def __init__(self, app: Celery, library: CeleryLibrary, first_priority: str | None) -> None:
+        super().__init__(connection(), auto_declare=False)
+        self._app = app
+        self._library = library
+        self._first_priority = first_priority
+
+    def publish(self, body: Any, routing_key: str = "", *, exchange: Any = "", serializer: str | None = None, **properties: Any) -> None:
+        headers = properties.pop("headers", None) or {}
+        if "task" not in headers:
+            raise NotConfigured("sqlqueue carries only tasks, in version 2 of Celery's protocol: publish other messages with queue.relay")
+        check_settings(self._app)
+        properties = {name: value for name, value in properties.items() if name not in FOR_THE_BROKER}
+        if serializer == "pickle":
+            raise not_json(serializer)
+        content_type, encoding, text = serialization.dumps(body, serializer=serializer)
+        for queue in self._queues(getattr(exchange, "name", exchange), routing_key):
+            self._write(parse(text, str(serializer)), {"content_type": content_type, "encoding": encoding}, headers, properties, queue)
+
+    def take_over(self, message: kombu.Message, queue: str) -> None:
+        if "task" not in message.headers:
+            raise ArgumentError(f"the next message in {queue} is no task in version 2 of Celery's protocol: let Celery's worker run it")
+        properties = {name: message.properties.get(name) for name in ("correlation_id", "reply_to", "priority")}
+        form = {"content_type": message.content_type, "encoding": message.content_encoding}
+        self._write(parse(message.body, message.content_type), form, message.headers, properties, queue)
+
+    def routed_queues(self) -> Iterator[str]:
+        """
+        The queues of the tasks, as far as they do not depend on the arguments.
+        """
+        self._library.load()
+        for name, task in self._app.tasks.items():
+            if queue := self._app.amqp.router.route({"queue": getattr(task, "queue", None)}, name, (), {}, task).get("queue"):
+                yield queue.name
+
+    def _write(self, body: Any, form: dict[str, str], headers: Mapping[str, Any], properties: Mapping[str, Any], queue: str) -> None:
+        (args, kwargs, embed), name, bridge = body, headers["task"], self._library.bridge
+        task = self._library.registered(name)
+        ignores_result = task.ignore_result if headers.get("ignore_result") is None and task else headers.get("ignore_result")
+        has_links = any((embed or {}).values())
+        is_awaited = has_links or not (ignores_result or isinstance((task or self._app).backend, DisabledBackend))
+        entry = {"links": has_links, "awaited": is_awaited, "revoked_by": revocation_keys([headers["id"]], headers.get("stamps") or {})}
+        message = form | {"embed": embed} | parse(kombu_json.dumps({"headers": headers, "properties": properties}), "json")
+        stored, run = StoredTask(args, kwargs, message, entry), current_task()
+
+        given = {option: properties.get(option) for option in SEND_OPTIONS}
+        now, eta, expires = datetime.now(UTC), self._instant(headers.get("eta")), self._instant(headers.get("expires"))
+        if eta is not None:  # relative, because Celery has used this host's clock
+            given["delay"] = max((eta - now).total_seconds(), 0.0)
+        if (limit := (headers.get("timelimit") or [None])[0]) and limit != getattr(task, "time_limit", None):
+            given["timeout"] = limit
+        if priority := properties.get("priority"):
+            given["priority"] = clamped(priority * self._direction())
+        if run is not None and run.id == headers["id"] and (headers.get("retries") or 0) > run.retries:
+            bridge.resend(run, name, stored, given | {"queue": queue, "deadline": expires}, {})
+            return
+        given["deadline"] = expires and max((expires - now).total_seconds(), 0.0)
+        if queue != (getattr(task, "queue", None) or self._app.conf.task_default_queue):
+            given["queue"] = queue
+        bridge.send(bridge.bind(name, stored, given, {"queue": queue}))
+
+    def _instant(self, value: object) -> datetime | None:
+        return maybe_make_aware(maybe_iso8601(value), self._app.timezone, naive_as_utc=False) if value else None
+
+    def _direction(self) -> int:
+        if self._first_priority is not None:
+            return -1 if self._first_priority == "lowest" else 1
+        if not (broker := self._app.conf.broker_transport or self._app.conf.broker_write_url):
+            warn('higher priorities run first, as on RabbitMQ. After Redis, call attach(…, first_priority="lowest")')
+        return -1 if re.search("^[^:]*(redis|sentinel|valkey)", str(broker), re.IGNORECASE) else 1
+
+    def _queues(self, exchange: str, key: str) -> list[str]:
+        """
+        Those that a broker would put the message in.
+        """
+        if not exchange:
+            return [key]
+        found = [queue for queue in self._app.amqp.queues.values() if any(_binds(way, exchange, key) for way in queue.bindings or [queue])]
+        if any(isinstance(queue, Broadcast) for queue in found):
+            raise NotConfigured("a job runs on one worker, so there is no broadcast: give each worker a queue, and send to each")
+        if not found:
+            raise OptionError(f"no queue in task_queues is bound to the exchange {exchange!r} with the routing key {key!r}")
+        return [queue.name for queue in found]
+
+
+def _binds(binding: Any, exchange: str, key: str) -> bool:
+    if binding.exchange is None or binding.exchange.name != exchange:
+        return False
+    if binding.exchange.type == "topic":
+        return re.match(TopicExchange(None).key_to_pattern(binding.routing_key), key) is not None
+    return bool(binding.exchange.type == "fanout" or binding.routing_key == key)

@@ -1,0 +1,64 @@
+"""
+A Celery application and a Dramatiq broker on the queue of a test.
+"""
+
+from __future__ import annotations
+
+import dramatiq
+import pytest
+from celery import Celery, _state
+from celery.app import trace
+from dramatiq.results import Results
+from dramatiq.results.backends import StubBackend
+
+from sqlqueue.celery import attach
+from sqlqueue.dramatiq import SqlQueueBroker
+
+
+@pytest.fixture
+def make_app():
+    """Celery keeps the current application in global variables, which the next test must not see."""
+    before, apps = (_state.default_app, _state._tls.current_app), []
+
+    def make(**settings):
+        apps.append(app := Celery("shop", backend="cache+memory://", fixups=[]))
+        app.conf.update({"worker_pool": "threads", "broker_url": "amqp://unused", **settings})
+        plain = app.task
+        app.task = lambda *function, **options: plain(*function, **{"shared": False, "lazy": False, **options})
+        return app
+
+    yield make
+    for app in apps:
+        trace.reset_worker_optimizations(app)
+        app.close()
+    _state.default_app, _state._tls.current_app = before
+
+
+@pytest.fixture
+def app(make_app, queue):
+    attach(app := make_app(), queue)
+    return app
+
+
+@pytest.fixture
+def broker(queue, monkeypatch):
+    made = SqlQueueBroker(queue)
+    made.add_middleware(Results(backend=StubBackend()))
+    monkeypatch.setattr(dramatiq.broker, "global_broker", made)
+    return made
+
+
+@pytest.fixture
+def listen():
+    """Connects to one of Celery's signals, and returns the list of its calls."""
+    connected = []
+
+    def connect(signal):
+        calls = []
+        connected.append((signal, receiver := lambda **arguments: calls.append(arguments)))
+        signal.connect(receiver, weak=False)
+        return calls
+
+    yield connect
+    for signal, receiver in connected:
+        signal.disconnect(receiver)
