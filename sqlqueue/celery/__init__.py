@@ -6,7 +6,6 @@ It needs the extra `celery`.
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from functools import partial
 from typing import Literal
 
@@ -61,8 +60,7 @@ def attach(
         raise RegistrationError("this Celery application is attached to a queue already")
     library = CeleryLibrary(app, queue, schedules, default_shard)
     setattr(app, ATTACHED, producer := Producer(app, library, first_priority))
-    # Every send asks for its producer here, also if it was given one.
-    app.producer_or_acquire = lambda given=None: nullcontext(producer)
+    app.producer_or_acquire = producer.acquire
     app.amqp.Connection = connection
     app.control_cls = partial(Control, library.bridge)
     vars(app).pop("control", None)

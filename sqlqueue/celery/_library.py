@@ -10,7 +10,6 @@ import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
-from types import SimpleNamespace
 from typing import Any
 
 from celery import Celery, Task, signals
@@ -26,7 +25,7 @@ from .._telemetry.logs import log
 from ..errors import NotConfigured
 from ._beat import Beat
 from ._control import NO_EVENTS, NoWorker, check_settings
-from ._running import Runner
+from ._running import Runner, WorkerInfo
 
 __all__ = ["CeleryLibrary"]
 
@@ -43,8 +42,7 @@ class CeleryLibrary:
 
     def __init__(self, app: Celery, queue: Queue, schedules: bool, default_shard: str | None) -> None:
         self._app = app
-        self._worker = SimpleNamespace(app=app, hostname=default_nodename(None), concurrency=1, pool_cls=None)
-        """The sender of the worker's signals."""
+        self._worker = WorkerInfo(app, default_nodename(None))
         self._runner = Runner(app, self._worker, lambda: self.bridge)
         self.bridge: Bridge = Bridge(queue, self, self._runner.tell, default_shard)
         self._beat = Beat(app, self.bridge) if schedules else None

@@ -9,6 +9,7 @@ import os
 import signal
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache, partial
 from types import SimpleNamespace
@@ -35,18 +36,25 @@ from .._tasks.text import not_json, unparse
 from ..middleware import RateLimited
 from ._interrupting import Interruptions
 
-__all__ = ["Runner"]
+__all__ = ["Runner", "WorkerInfo"]
 
 PICKLE = "application/x-python-serialize"
 
 
-class Runner:
+@dataclass(eq=False)
+class WorkerInfo:
     """
-    Args:
-        worker: the sender of the worker's signals.
+    The sender of the signals that Celery's worker and its consumer would send.
     """
 
-    def __init__(self, app: Celery, worker: SimpleNamespace, bridge: Callable[[], Bridge]) -> None:
+    app: Celery
+    hostname: str
+    concurrency: int = 1
+    pool_cls: object = None
+
+
+class Runner:
+    def __init__(self, app: Celery, worker: WorkerInfo, bridge: Callable[[], Bridge]) -> None:
         self._app = app
         self._worker = worker
         self._bridge = bridge

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime
 from typing import Any
 
@@ -40,11 +41,17 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         self._library = library
         self._first_priority = first_priority
 
+    def acquire(self, producer: object = None) -> AbstractContextManager[Producer]:
+        """
+        Every send asks for its producer here, also if it was given one.
+        """
+        check_settings(self._app)
+        return nullcontext(self)
+
     def publish(self, body: Any, routing_key: str = "", *, exchange: Any = "", serializer: str | None = None, **properties: Any) -> None:
         headers = properties.pop("headers", None) or {}
         if "task" not in headers:
             raise NotConfigured("sqlqueue carries only tasks, in version 2 of Celery's protocol: publish other messages with queue.relay")
-        check_settings(self._app)
         properties = {name: value for name, value in properties.items() if name not in FOR_THE_BROKER}
         if serializer == "pickle":
             raise not_json(serializer)
