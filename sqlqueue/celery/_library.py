@@ -62,6 +62,8 @@ class CeleryLibrary:
         """
         The task, if this process has its code. Then it is a job too.
         """
+        if not (self._app.finalized or self._app.autofinalize):
+            return None
         if (task := self._app.tasks.get(name)) is not self._registered.get(name):
             self._register()
         return task

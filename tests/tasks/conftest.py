@@ -4,6 +4,8 @@ A Celery application and a Dramatiq broker on the queue of a test.
 
 from __future__ import annotations
 
+from functools import partial
+
 import dramatiq
 import pytest
 from celery import Celery, _state
@@ -15,6 +17,16 @@ from sqlqueue.celery import attach
 from sqlqueue.dramatiq import SqlQueueBroker
 
 
+def _task(app, **options):
+    """`app.task` for this application alone, which also takes a lambda."""
+
+    def register(function):
+        function.__name__ = function.__name__.strip("<>").replace("lambda", "task")
+        return Celery.task(app, **{"shared": False, "lazy": False, **options})(function)
+
+    return register
+
+
 @pytest.fixture
 def make_app():
     """Celery keeps the current application in global variables, which the next test must not see."""
@@ -23,8 +35,7 @@ def make_app():
     def make(**settings):
         apps.append(app := Celery("shop", backend="cache+memory://", fixups=[]))
         app.conf.update({"worker_pool": "threads", "broker_url": "amqp://unused", **settings})
-        plain = app.task
-        app.task = lambda *function, **options: plain(*function, **{"shared": False, "lazy": False, **options})
+        app.task = partial(_task, app)
         return app
 
     yield make

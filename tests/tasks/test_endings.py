@@ -1,0 +1,244 @@
+"""
+A task that ends without a run: its result backend, its errbacks and its chord hear of it.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+import time
+from types import SimpleNamespace
+
+import pytest
+import sqlalchemy as sa
+from celery import chain, chord, signals
+from celery.exceptions import ChordError, NotRegistered, TaskRevokedError, WorkerLostError
+
+from sqlqueue import Discard, Fixed, OptionError, Queue, current_job
+from sqlqueue.testing import Clock, worker_dies
+from tests.support.internals import tables_of
+from tests.support.workers import Gate, eventually, jobs, working
+
+
+@pytest.fixture
+def shop(app):
+    shop = SimpleNamespace(ran=[], errors=[])
+    shop.note = app.task(name="note")(lambda *values: shop.ran.append(values[-1]) or values[-1])
+    shop.late = app.task(name="late", acks_late=True)(lambda *values: shop.ran.append(values[-1]) or values[-1])
+    shop.errback = app.task(name="errback")(lambda request, error, trace: shop.errors.append(type(error)))
+    return shop
+
+
+def lose_worker(queue, when="before_run"):
+    with worker_dies(queue, at=when):
+        queue.drain()
+    Clock(queue).advance(120)
+
+
+def delete(queue):
+    with queue.begin() as session:
+        assert queue.delete(session, queue.find()[0].id)
+
+
+ENDINGS = {
+    "lost worker": (lambda queue, result: lose_worker(queue), WorkerLostError, 1),
+    "expiry": (lambda queue, result: Clock(queue).advance(600), TaskRevokedError, 1),
+    "cancel": (lambda queue, result: queue.cancel(queue.find()[0].id), TaskRevokedError, 1),
+    "clear": (lambda queue, result: (queue.clear("celery"), queue.clear("celery")), TaskRevokedError, 0),
+    "purge": (lambda queue, result: result.app.control.purge(), TaskRevokedError, 0),
+    "delete": (lambda queue, result: delete(queue), TaskRevokedError, 0),
+    "revoke": (lambda queue, result: result.app.control.revoke(result.id), TaskRevokedError, 0),
+}
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_nobody_waits_for_ever(shop, app, queue, observer, listen, ending):
+    end, error, failures = ENDINGS[ending]
+    revoked, failed = listen(signals.task_revoked), listen(signals.task_failure)
+    first = shop.note.s(1).set(expires=500, task_id="first").on_error(shop.errback.s())
+    body = chord([chain(first, shop.note.s(2).set(task_id=f"second {ending}"))], shop.note.s(3)).delay()
+    app.backend.forget("first")
+
+    end(queue, app.AsyncResult("first"))
+    queue.drain()
+    assert shop.ran == []
+    assert [type(app.AsyncResult(id).result) for id in ("first", f"second {ending}")] == [error, error]
+    assert isinstance(body.result, ChordError | error)
+    # Celery calls errbacks for failures, and not for revoked tasks.
+    assert (shop.errors, len(failed), len(revoked)) == (([error], 1, 0) if error is WorkerLostError else ([], 0, 1))
+    assert all(call["expired"] == (ending == "expiry") for call in revoked)
+    assert (queue.failed.count(), jobs(observer, queue)) == (failures, [])
+
+
+@pytest.mark.any_database
+class TestOnAnyDatabase:
+    def test_a_process_without_celery_can_cancel_a_task(self, shop, queue, engine):
+        result = shop.note.delay(1)
+        with Queue(engine) as operator:
+            assert operator.cancel(queue.find()[0].id)
+        queue.drain().assert_all_done()
+        assert result.state == "REVOKED"
+
+    def test_clearing_tasks_that_nobody_waits_for_leaves_nothing(self, shop, queue):
+        shop.note.apply_async((1,), ignore_result=True)
+        assert (queue.clear("celery"), queue.find()) == (1, [])
+
+    def test_a_failure_that_celery_has_seen_is_told_once(self, shop, app, queue):
+        app.task(name="divide")(lambda: 1 / 0).apply_async(link_error=shop.errback.s())
+        assert queue.drain().counts == {"failed": 1}
+        assert shop.errors == [ZeroDivisionError]
+
+    def test_with_acks_late_a_task_is_repeated_until_its_attempts_are_used(self, shop, app, queue):
+        once = shop.late.delay(1)
+        lose_worker(queue)
+        queue.drain().assert_all_done()
+        doomed = app.task(name="doomed", acks_late=True, reject_on_worker_lost=True)(lambda: None).delay()
+        for _ in range(5):
+            lose_worker(queue)
+        queue.drain()
+        assert (once.result, type(doomed.result)) == (1, WorkerLostError)
+
+    def test_a_death_before_the_settlement_loses_no_next_link_and_no_result(self, shop, queue):
+        result = chain(shop.note.s(1).on_error(shop.errback.s()), shop.note.s(2)).delay()
+        lose_worker(queue, "before_settle")
+        queue.drain()
+        assert (shop.ran, shop.errors, result.get(timeout=1), result.parent.result) == ([1, 2], [], 2, 1)
+
+    def test_a_death_before_the_settlement_does_not_double_a_retry(self, app, queue):
+        seen = []
+
+        @app.task(name="flaky", bind=True, acks_late=True)
+        def flaky(self):
+            seen.append(self.request.retries)
+            if not self.request.retries:
+                raise self.retry(countdown=0)
+
+        flaky.delay()
+        lose_worker(queue, "before_settle")
+        queue.drain()
+        assert seen == [0, 0, 1]
+
+    def test_a_next_link_waits_for_the_database(self, shop, queue, engine, monkeypatch):
+        result = chain(shop.note.s(1), shop.note.s(2)).delay()
+        monkeypatch.setattr("sqlqueue._tasks.bridge.RETRY_DELAY", 0)
+        outages = [1, 2, 3]
+
+        def refuse(connection, cursor, statement, *rest):
+            if statement.startswith("INSERT INTO sqlqueue_jobs") and outages and outages.pop():
+                raise sa.exc.OperationalError(statement, {}, OSError(), connection_invalidated=True)
+
+        sa.event.listen(sa.Engine, "before_cursor_execute", refuse)
+        try:
+            queue.drain().assert_all_done()
+        finally:
+            sa.event.remove(sa.Engine, "before_cursor_execute", refuse)
+        assert (outages, result.get(timeout=1)) == ([], 2)
+
+    def test_an_unknown_task_fails_in_the_backend_too(self, app, queue):
+        queue.route("unknown", backoff=Fixed(0))
+        result = app.send_task("unknown")
+        queue.drain()
+        assert type(result.result) is NotRegistered
+
+    def test_a_task_that_exits_counts_as_lost(self, app, queue):
+        result = app.task(name="exit")(lambda: sys.exit(3)).delay()
+        assert queue.drain().counts == {"failed": 1, "done": 1}
+        assert type(result.result) is WorkerLostError
+
+    def test_a_task_that_a_route_discards_is_revoked(self, shop, queue):
+        def skip(context, call_next):
+            raise Discard
+
+        queue.route("note", middleware=[skip])
+        queue.route("late", on_deadline="discard")
+        results = [shop.note.delay(1), shop.late.apply_async((2,), expires=1)]
+        Clock(queue).advance(2)
+        queue.drain()
+        assert ([result.state for result in results], queue.failed.count()) == (["REVOKED"] * 2, 0)
+
+    def test_the_sender_of_a_duplicate_does_not_wait_for_ever(self, shop, queue):
+        queue.route("note", unique=True)
+        results = [shop.note.delay(1), shop.note.delay(1), shop.note.delay(2)]
+        queue.drain().assert_all_done()
+        assert [result.state for result in results] == ["SUCCESS", "REVOKED", "SUCCESS"]
+        queue.route("note", on_conflict="replace")
+        with pytest.raises(OptionError, match="on_conflict"):
+            shop.note.delay(1)
+
+    def test_a_notice_is_retried_while_the_backend_is_down(self, shop, app, queue, monkeypatch):
+        result = shop.note.delay(1)
+        queue.cancel(queue.find()[0].id)
+        with monkeypatch.context() as down:
+            down.setattr(type(app.backend), "get", lambda *arguments: 1 / 0)
+            assert queue.drain().counts == {"retrying": 1}
+        Clock(queue).advance(hours=1)
+        queue.drain().assert_all_done()
+        assert result.state == "REVOKED"
+
+    def test_tasks_can_be_revoked_by_their_stamps(self, shop, app, queue):
+        app.control.revoke_by_stamped_headers({"customer": ["ann", "bob"]})
+        for customer in ("ann", "eve"):
+            shop.note.s(customer).stamp(customer=customer).delay()
+        queue.drain()
+        assert shop.ran == ["eve"]
+
+    def test_a_revocation_ends_after_thirty_days(self, shop, app, queue):
+        for days in (29, 31):
+            app.control.revoke("ünusual id")
+            Clock(queue).advance(days=days)
+            shop.note.apply_async((days,), task_id="ünusual id")
+            queue.drain()
+        assert shop.ran == [31]
+
+
+def test_a_revoked_id_does_not_start_when_it_is_sent_later_and_no_job_is_searched(shop, app, queue):
+    statements = []
+
+    def note(connection, cursor, statement, *rest):
+        statements.append(statement)
+
+    waiting = shop.note.apply_async(("waiting",), countdown=3600)
+    sa.event.listen(sa.Engine, "before_cursor_execute", note)
+    try:
+        app.control.revoke([waiting.id, f"later {waiting.id}"])
+    finally:
+        sa.event.remove(sa.Engine, "before_cursor_execute", note)
+    assert statements
+    assert not any(tables_of(queue).jobs.name in statement for statement in statements)
+    assert waiting.state == "REVOKED"  # long before it is due
+
+    with working(queue, None):
+        shop.note.delay("first")
+        eventually(lambda: shop.ran and queue.size("celery") == 1)
+        shop.note.apply_async(("later",), task_id=f"later {waiting.id}")  # to an idle worker, which claims in another way
+        eventually(lambda: len(queue.find()) == 1)
+    assert shop.ran == ["first"]
+
+
+def test_only_terminate_interrupts_a_running_task(app, queue, listen):
+    gate, ended, revoked = Gate(), threading.Event(), listen(signals.task_revoked)
+
+    @app.task(name="long")
+    def long(is_endless):
+        try:
+            gate.pass_through()
+            while is_endless:
+                time.sleep(0.005)
+        except Exception:
+            return "caught"
+        finally:
+            ended.set() if is_endless else None
+        return current_job().lost
+
+    with working(queue, None):
+        spared, terminated = long.delay(False), long.delay(True)
+        gate.await_arrivals(2)
+        spared.revoke()
+        terminated.revoke(terminate=True)
+        eventually(lambda: revoked)
+        gate.open()
+        eventually(ended.is_set)
+        assert queue.wait_empty(60)
+    assert (app.backend.get_result(spared.id), app.backend.get_state(terminated.id)) == (False, "REVOKED")
+    assert [call["terminated"] for call in revoked] == [True]
+    assert [job.reason for job in queue.failed.list()] == ["cancelled"]
