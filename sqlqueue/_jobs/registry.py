@@ -82,7 +82,7 @@ class Registry:
         self._imported = False
         self._defaults = defaults
         self._backoff = handler_defaults.backoff or DEFAULT_BACKOFF
-        self._handler_defaults = HandlerOptions(timeout=handler_defaults.timeout, retry_on=handler_defaults.retry_on)
+        self.handler_defaults = HandlerOptions(timeout=handler_defaults.timeout, retry_on=handler_defaults.retry_on)
         self._keep = handler_defaults.keep or 0.0
         self.keeps_jobs: bool = self._keep > 0
         """False if no job has a `retention`."""
@@ -330,7 +330,7 @@ class Registry:
             current = self._renamed.get(name, name)
             found = _merge(self._routes, self._jobs.get(current), name, current)
             if current not in self.outlets:  # a relay limits its own waits, and must not be interrupted in a send
-                found = found.with_defaults(self._handler_defaults)
+                found = found.with_defaults(self.handler_defaults)
             if current in self._jobs:  # there may be any number of unknown names
                 remembered[name] = found
         return found

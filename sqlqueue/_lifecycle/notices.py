@@ -17,7 +17,7 @@ from .._arguments.task_payloads import ended, open_entry
 from .._database import database_of
 from .._database.schema import Tables
 from .._jobs.endings import Ending
-from .._jobs.failure import one_line
+from .._jobs.failure import Reason, one_line
 from .._jobs.job import BoundJob
 from .._jobs.options import PushOptions
 from .._jobs.outcomes import Status
@@ -28,6 +28,7 @@ __all__ = ["NOTICE_NAMES", "notice_jobs", "notice_of"]
 NOTICE_NAMES = {library: f"sqlqueue.{library}.notice" for library in ("celery", "dramatiq")}
 PRIORITY = 100  # somebody may be waiting, and a retry of the failed task should not overtake it
 MAX_ATTEMPTS = 25  # a result backend may be down for hours
+STOP_SECONDS = 2.0  # until a cancelled task has been stopped, it may overwrite its state in the backend
 
 
 def notice_jobs(connection: sa.Connection, tables: Tables, endings: Sequence[Ending]) -> list[BoundJob]:
@@ -64,4 +65,6 @@ def notice_of(queue: str, payload: Mapping[str, Any], ending: Mapping[str, Any])
         return []
     if ending["reason"] == Status.SKIPPED and not entry.get("awaited"):
         return []
-    return [BoundJob(name, ended(payload, ending), PushOptions(queue=queue, priority=PRIORITY, max_attempts=MAX_ATTEMPTS), cast(Any, None))]
+    is_running = ending["reason"] == Reason.CANCELLED and ending.get("worker") is not None
+    options = PushOptions(queue=queue, priority=PRIORITY, max_attempts=MAX_ATTEMPTS, delay=STOP_SECONDS if is_running else None)
+    return [BoundJob(name, ended(payload, ending), options, cast(Any, None))]

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from .._jobs.parsing import MONTHS, tidy
 from ..errors import OptionError
 
-__all__ = ["normalize", "split_timezone", "surprises"]
+__all__ = ["DAYS", "normalize", "split_timezone", "surprises"]
 
 NICKNAMES = {
     "yearly": "0 0 1 1 *",

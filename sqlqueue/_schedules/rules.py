@@ -16,7 +16,7 @@ from .._jobs.backoff import seconds
 from .._jobs.parsing import parse_duration, parse_timezone
 from .._telemetry.logs import warn
 from ..errors import OptionError
-from .cron import normalize, split_timezone, surprises
+from .cron import DAYS, normalize, split_timezone, surprises
 
 __all__ = ["EPOCH", "Rule", "cron_rule", "in_words", "interval_rule", "read_rule"]
 
@@ -148,6 +148,9 @@ def _cron(expression: str, zone: tzinfo) -> Rule:
 
 
 def _explain(expression: str) -> str:
+    dates, _, weekdays = expression.partition(" &")
+    if weekdays:
+        return f"{_explain(f'{dates} *')}, if that is a {' or '.join(DAYS[int(day)].title() for day in weekdays.split(','))}"
     fields = expression.split()
     for index, count in zip(range(len(fields) - 4, -1, -1), (24, 60, 60), strict=False):
         start, _, step = fields[index].partition("/")

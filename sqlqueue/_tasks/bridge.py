@@ -132,9 +132,12 @@ class Bridge:
                 job.enqueue_now()
             except (*DATABASE_ERRORS, LockTimeout) as error:
                 is_transient = error.__cause__ is not None if isinstance(error, LockTimeout) else kind_of(error).is_transient
-                if not is_transient or time.monotonic() >= until:
-                    raise
-                time.sleep(RETRY_DELAY)
+                if is_transient and time.monotonic() < until:
+                    time.sleep(RETRY_DELAY)
+                    continue
+                if isinstance(error, LockTimeout):
+                    error.add_note(f"That call was the send of {job.name}. To let it join your transaction, use queue.joining(session).")
+                raise
             else:
                 return
 

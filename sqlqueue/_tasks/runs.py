@@ -7,12 +7,14 @@ from __future__ import annotations
 import threading
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 
 from .._arguments.task_payloads import StoredTask
+from .._database import DATABASE_ERRORS
 from .._jobs.context import current_run
 from .._jobs.outcomes import Resent
+from .._lifecycle.failed_rows import failed_tokens
 from .._runs.handler_run import HandlerRun
 
 __all__ = ["Shared", "TaskRun", "current_task"]
@@ -47,6 +49,17 @@ class TaskRun:
         For a job that has no message. It is the same for each attempt.
         """
         return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self.run.host.shard}/{self.delivery.name}/{self.delivery.id}"))
+
+    def has_failed_meanwhile(self) -> bool:
+        """
+        Whether its job is in the failed table: it was cancelled, or its worker was taken for dead.
+        """
+        with suppress(*DATABASE_ERRORS):
+            store, ids = self.run.host.store, [self.delivery.id]
+            return store is not None and bool(
+                self.run.shielded(store.read)(lambda connection, tables: failed_tokens(connection, tables, ids))
+            )
+        return False
 
     def end(self, error: BaseException | None, *, is_failure: bool) -> None:
         """

@@ -66,7 +66,7 @@ class Beat:
             expires = options.get("expires", getattr(task, "expires", None))
             job = self._tick.options(deadline=expires) if isinstance(expires, int | float) else self._tick
             tick = job.options(queue=chosen).bind(name)
-            catch_up = conf.beat_cron_starting_deadline is None
+            catch_up = conf.beat_cron_starting_deadline is None or not isinstance(entry.schedule, schedules.crontab)
             shard = options.get("shard") or route.shard or self._bridge.default_shard
             made = Schedule(job_name(name), self._rule(name, entry.schedule), lambda tick=tick: tick, catch_up, shard=shard)  # type: ignore[misc]
             parts.schedules.add(made, may_be_late=False)

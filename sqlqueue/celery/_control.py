@@ -5,6 +5,7 @@ What Celery would ask of a broker or of its workers: revoking and purging work, 
 from __future__ import annotations
 
 import hashlib
+import signal
 from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Any, NoReturn
@@ -14,6 +15,7 @@ from celery import Celery, bootsteps, states
 from celery.app import control
 from celery.backends.base import DisabledBackend
 from celery.backends.rpc import RPCBackend
+from celery.platforms import signals
 from celery.utils.functional import maybe_list
 from kombu.transport import base
 
@@ -95,6 +97,8 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         if destination:
             raise NotConfigured("a task is revoked for all workers: leave out the destination")
         arguments = {**(arguments or {}), **more}
+        if arguments.get("terminate") and signals.signum(arguments.get("signal") or "TERM") not in (signal.SIGTERM, signal.SIGKILL):
+            raise NotConfigured("terminate=True kills a task, and sends no other signal: give it a soft_time_limit to let it clean up")
         ids, stamps = maybe_list(arguments.get("task_id")) or [], arguments.get("headers") or {}
         keys = revocation_keys(ids, stamps if isinstance(stamps, Mapping) else dict(pair.split("=", 1) for pair in stamps))
         for database in (parts_of(shard).database for shard in self._bridge.each_shard()):

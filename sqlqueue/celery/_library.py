@@ -25,7 +25,7 @@ from .._telemetry.logs import log
 from ..errors import NotConfigured
 from ._beat import Beat
 from ._control import NO_EVENTS, NoWorker, check_settings
-from ._running import Runner, WorkerInfo
+from ._running import CHORD_UNLOCK, Runner, WorkerInfo
 
 __all__ = ["CeleryLibrary"]
 
@@ -74,16 +74,16 @@ class CeleryLibrary:
             self._registered |= new
 
     def _job(self, name: str, task: Task) -> tasks.Task:
-        conf = self._app.conf
+        conf, polls = self._app.conf, name == CHORD_UNLOCK  # it runs once a second, so any death may hit it
         options = {
             "queue": getattr(getattr(task, "queue", None), "name", getattr(task, "queue", None)) or conf.task_default_queue,
-            "on_worker_lost": None if task.acks_late else "fail",
+            "on_worker_lost": None if task.acks_late or polls else "fail",
             "timeout": task.time_limit or conf.task_time_limit or None,
             "fail_on_timeout": not task.acks_late or getattr(task, "acks_on_timeout", task.acks_on_failure_or_timeout) is not False,
             "isolated": None if self._uses("thread", "gevent", "eventlet") else True,
         }
         job = self.bridge.task(name, task.run, partial(self._runner.run, task), options)
-        job.is_repeated_after_crash = bool(task.reject_on_worker_lost)
+        job.is_repeated_after_crash = bool(task.reject_on_worker_lost or polls)
         return job
 
     def _uses(self, *pools: str) -> bool:
@@ -162,6 +162,8 @@ class CeleryLibrary:
         for setting, option in WITHOUT_EFFECT.items():
             if app.conf.get(setting):
                 log.warning("Celery's setting %s has no effect here: see %s of «sqlqueue work»", setting, option)
+        if self._beat is not None and app.conf.beat_cron_starting_deadline is not None:
+            log.warning("with beat_cron_starting_deadline, a crontab that is more than five minutes late is skipped, whatever its value")
         if not self._uses("thread", "gevent", "eventlet") and (signals.worker_init.receivers or signals.celeryd_init.receivers):
             log.warning(
                 "tasks run in new processes, which inherit nothing from worker_init and celeryd_init: "

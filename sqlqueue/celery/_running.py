@@ -20,6 +20,7 @@ from celery import Celery, Task, exceptions, signals, states
 from celery.app import trace
 from celery.app.task import Context
 from celery.backends.base import DisabledBackend
+from celery.canvas import maybe_signature
 from celery.utils.imports import symbol_by_name
 from celery.utils.time import rate
 from celery.worker import state
@@ -36,9 +37,10 @@ from .._tasks.text import not_json, unparse
 from ..middleware import RateLimited
 from ._interrupting import Interruptions
 
-__all__ = ["Runner", "WorkerInfo"]
+__all__ = ["CHORD_UNLOCK", "Runner", "WorkerInfo"]
 
 PICKLE = "application/x-python-serialize"
+CHORD_UNLOCK = "celery.chord_unlock"
 
 
 @dataclass(eq=False)
@@ -88,6 +90,9 @@ class Runner:
         elif isinstance(error, exceptions.Reject) and _state(task, request.id) not in (None, states.FAILURE):
             # Celery's worker may drop it without a word.
             task.backend.mark_as_failure(request.id, error, request=Context(fields), store_result=request.store_errors)
+        if run.resent is not None and request.store_errors and not isinstance(task.backend, DisabledBackend) and run.has_failed_meanwhile():
+            # The notice may have come before the tracer stored RETRY, which nothing would ever replace.
+            task.backend.store_result(request.id, exceptions.WorkerLostError("its job has ended during the run"), states.FAILURE)
         if isinstance(error, exceptions.Retry):
             error = error.exc or error
         run.end(error, is_failure=problem is not None and problem.state in (states.FAILURE, states.REJECTED))
@@ -102,7 +107,12 @@ class Runner:
         request = self._request(TaskRun(stored), task or self._app.tasks["celery.accumulate"], stored, requeued)
         context, backend = Context(request.request_dict), request.task.backend
         fail = partial(backend.mark_as_failure, request.id, store_result=request.store_errors)
-        if _state(request.task, request.id) == states.SUCCESS:
+        if name == CHORD_UNLOCK:  # it stands for the chord's body
+            try:
+                raise exceptions.ChordError(text)
+            except exceptions.ChordError as failure:  # Celery reads the traceback of the current one
+                backend.chord_error_from_stack(maybe_signature(request.args[1], self._app), failure)
+        elif _state(request.task, request.id) == states.SUCCESS:
             # The worker may have died before it counted the task for its chord. Only in a sorted set is it harmless to count it twice.
             if reason == Reason.WORKER_LOST and context.chord and getattr(backend, "_chord_zset", False):
                 backend.on_chord_part_return(context, states.SUCCESS, backend.get_result(request.id))
@@ -148,7 +158,9 @@ class Runner:
         headers["expires"] = row.deadline and row.deadline.isoformat()
         if run.has_started_over:
             headers["retries"] = 0
-        is_redelivered = row.reclaimed_from is not None or bool(message and message.get("redelivered") and not run.has_started_over)
+        # The first attempt after a send or a retry is no redelivery, unless the task has rejected its message.
+        is_rejected = bool(message and message.get("redelivered")) and not run.has_started_over
+        is_redelivered = is_rejected or row.attempt > 1 + (0 if run.has_started_over else (message or {}).get("attempt", 0))
         route = {"exchange": "", "routing_key": row.queue, "redelivered": is_redelivered}
         received = SimpleNamespace(headers=headers, properties=properties, delivery_info=route, body=body, payload=body)
         request = symbol_by_name(task.Request)(

@@ -91,15 +91,18 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
             given["delay"] = max((eta - now).total_seconds(), 0.0)
         if (limit := (headers.get("timelimit") or [None])[0]) and limit != getattr(task, "time_limit", None):
             given["timeout"] = limit
-        if priority := properties.get("priority"):
-            given["priority"] = clamped(priority * self._direction())
+        usual: dict[str, Any] = {"queue": queue}
+        if (priority := properties.get("priority")) is not None:
+            (usual if priority == getattr(task, "priority", None) else given)["priority"] = priority and clamped(
+                priority * self._direction()
+            )
         if run is not None and run.id == headers["id"] and (headers.get("retries") or 0) > run.retries:
-            bridge.resend(run, name, stored, given | {"queue": queue, "deadline": expires}, {})
+            bridge.resend(run, name, stored, given | {"queue": queue, "deadline": expires}, usual)
             return
         given["deadline"] = expires and max((expires - now).total_seconds(), 0.0)
         if queue != (getattr(task, "queue", None) or self._app.conf.task_default_queue):
             given["queue"] = queue
-        bridge.send(bridge.bind(name, stored, given, {"queue": queue}))
+        bridge.send(bridge.bind(name, stored, given, usual))
 
     def _instant(self, value: object) -> datetime | None:
         return maybe_make_aware(maybe_iso8601(value), self._app.timezone, naive_as_utc=False) if value else None

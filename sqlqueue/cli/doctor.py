@@ -106,6 +106,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
     yield from _examine_connections(queue)
     yield from examine_sessions(parts_of(queue).database)
     yield from _examine_jobs(queue, at)
+    yield from _examine_versions(queue)
     yield from _examine_keys(queue)
     yield from _examine_schemas(queue)
     yield from _examine_start(queue)
@@ -178,6 +179,31 @@ def _examine_jobs(queue: Queue, at: datetime) -> Iterator[Finding]:
         for name in sorted(name for name in names if not parts_of(queue).registry.knows(name)):
             what = f"jobs named {name} are queued, and the application has no such job"
             yield what, "import its module, as in Queue(imports=[…]), or give the job that has replaced it this name in aliases="
+
+
+def _examine_versions(queue: Queue) -> Iterator[Finding]:
+    """
+    Its jobs are loaded by now. Without --app it knows only the names of queues and the rules of schedules.
+    """
+    old = [worker for worker in queue.workers() if worker.alive and worker.version.startswith(("0.2.", "0.3.", "0.4."))]
+    if not old:
+        return
+    registry = parts_of(queue).registry
+    options = [registry.handler_options(job.name) for job in registry.jobs() if not registry.is_task(job.name)]
+    rules = [
+        *(declared.rule.text for declared in parts_of(queue).schedules.by_name.values()),
+        *(row.rule for row in queue.schedules.list()),
+    ]
+    uses = {
+        **{f"{library.name.title()}'s tasks": True for library in registry.libraries},
+        "sensitive=": any(option.sensitive for option in options),
+        "on_deadline=": any(option.on_deadline == "discard" for option in options),
+        "Queue(retry_on=…)": registry.handler_defaults.retry_on is not None,
+        "dots in queue names": any("." in name for name in (*registry.queues(), *(row.queue for row in queue.stats(limit=1)))),
+        "& in a schedule": any(" &" in rule for rule in rules),
+    }
+    if features := [feature for feature, is_used in uses.items() if is_used]:
+        yield f"worker {old[0].name} has release {old[0].version}, which lacks: {', '.join(features)}", "upgrade all workers to 0.5 first"
 
 
 def _examine_keys(queue: Queue) -> Iterator[Finding]:

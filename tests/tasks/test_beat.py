@@ -65,6 +65,10 @@ def test_a_crontab_is_due_when_celery_says_so(make_app, queue, when):
         assert moment == before + wait
 
 
+def test_a_crontab_with_both_kinds_of_days_is_explained(make_app, queue):
+    assert rule_of(make_app, queue, crontab(0, 9, "mon,tue", "1-7")).words.endswith(", if that is a Monday or Tuesday")
+
+
 def test_an_interval_stays_one(make_app, queue):
     assert rule_of(make_app, queue, timedelta(minutes=5)).words == "Every 5 minutes"
 

@@ -261,6 +261,16 @@ def test_routes_of_both_kinds(make_app, queue, observer):
         mail.apply_async(exchange="nowhere", routing_key="x")
 
 
+def test_a_route_wins_over_the_default_priority_and_not_over_that_of_a_send(app, queue):
+    app.conf.task_default_priority = 3
+    queue.route("routed", priority=50)
+    routed, plain = app.task(name="routed")(add), app.task(name="plain")(add)
+    routed.delay(1, 1)
+    routed.apply_async((1, 1), priority=0)
+    plain.delay(1, 1)
+    assert [job.priority for job in reversed(queue.find())] == [50, 0, 3]
+
+
 def test_a_route_gives_a_task_the_options_of_a_handler(app, queue):
     seen = []
     alert = queue.job(name="alert")(lambda tenant: seen.append(("alert", tenant)))
@@ -379,6 +389,7 @@ def test_pickle_is_refused(app, queue):
         (lambda app: app.control.cancel_consumer("celery"), r"queue\.pause"),
         (lambda app: app.control.enable_events(), "sqlqueue web"),
         (lambda app: app.control.revoke("id", destination=["one"]), "leave out the destination"),
+        (lambda app: app.control.revoke("id", terminate=True, signal="SIGUSR1"), "soft_time_limit"),
         (lambda app: app.events.Receiver(app.connection()).capture(limit=1), "sqlqueue web"),
         (lambda app: app.WorkController(pool="solo"), "sqlqueue work"),
         (lambda app: app.conf.update(task_send_sent_event=True) or app.send_task("any"), "sqlqueue web"),

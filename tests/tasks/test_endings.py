@@ -118,6 +118,35 @@ class TestOnAnyDatabase:
         queue.drain()
         assert seen == [0, 0, 1]
 
+    def test_a_task_that_was_cancelled_during_its_run_does_not_stay_in_an_unfinished_state(self, app, queue):
+        @app.task(name="unaware", bind=True)
+        def unaware(self, retries):
+            queue.cancel(current_job().id)
+            assert not queue.drain(queues="celery")  # its notice lets it stop first
+            if retries:  # as if its worker had been frozen
+                Clock(queue).advance(3)
+                queue.drain().assert_all_done()
+                raise self.retry()
+            self.update_state(state="PROGRESS")
+            sys.exit()
+
+        for retries, state in [(False, "REVOKED"), (True, "FAILURE")]:
+            result = unaware.delay(retries)
+            queue.drain()
+            Clock(queue).advance(3)
+            queue.drain()
+            assert (result.state, queue.find()) == (state, [])
+
+    def test_a_chord_that_is_polled_survives_a_death_and_fails_with_its_poller(self, shop, app, queue):
+        survivor, cancelled = (shop.note.si(name).set(task_id=f"body {name}") for name in ("survivor", "cancelled"))
+        app.tasks["celery.chord_unlock"].delay("group", survivor, result=[])
+        lose_worker(queue)
+        queue.drain().assert_all_done()
+        app.tasks["celery.chord_unlock"].delay("group", cancelled, result=[])
+        queue.cancel(queue.find()[0].id)
+        queue.drain().assert_all_done()
+        assert (shop.ran, type(app.AsyncResult("body cancelled").result)) == (["survivor"], ChordError)
+
     def test_a_next_link_waits_for_the_database(self, shop, queue, engine, monkeypatch):
         result = chain(shop.note.s(1), shop.note.s(2)).delay()
         monkeypatch.setattr("sqlqueue._tasks.bridge.RETRY_DELAY", 0)

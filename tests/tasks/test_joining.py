@@ -109,7 +109,7 @@ def test_on_sqlite_a_send_outside_a_block_does_not_wait_for_its_own_transaction(
         queue.configure(engine, current_session=lambda: session)
         with queue.joining(session):
             send("joined")
-        with pytest.raises(LockTimeout, match="SQLite has one writer"):
+        with pytest.raises(LockTimeout, match=r"(?s)SQLite has one writer.*queue\.joining"):
             send("after the block")
 
 
