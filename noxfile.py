@@ -33,7 +33,7 @@ PYPROJECT = nox.project.load_toml("pyproject.toml")
 SMOKE = [
     f"tests/{name}.py"
     for name in ("producer/test_push", "producer/test_push_async", "consumer/test_claim", "worker/test_worker", "migrations/test_install")
-] + ["tests/jobs/test_encryption.py"]
+] + ["tests/jobs/test_encryption.py", "tests/tasks", "tests/processes/test_celery_pool.py"]
 RELAY_SMOKE = (
     "tests/relay",
     "-k",
@@ -145,7 +145,8 @@ def docs(session: nox.Session) -> None:
 def lowest_versions() -> list[str]:
     """Every direct dependency of pyproject.toml, pinned to the floor that stands there."""
     extras = PYPROJECT["project"]["optional-dependencies"]
-    clients = [client for name in ("postgresql", "mysql", "rabbitmq", "kafka", "redis", "sqs", "encryption") for client in extras[name]]
+    names = ("postgresql", "mysql", "rabbitmq", "kafka", "redis", "sqs", "encryption", "celery", "dramatiq")
+    clients = [client for name in names for client in extras[name]]
     wanted = PYPROJECT["project"]["dependencies"] + clients
     return [re.sub(r"^([\w.-]+(?:\[[\w,-]+\])?)>=([\w.]+)$", r"\1==\2", requirement) for requirement in wanted]
 

@@ -22,6 +22,7 @@ from sentry_sdk.integrations import logging as sentry_logging
 from sentry_sdk.scope import add_global_event_processor
 from sentry_sdk.utils import event_from_exception
 
+from ._arguments.task_payloads import open_entry
 from ._jobs.delivery import Delivery
 from ._jobs.failure import LOGGED_MESSAGE_LENGTH, NOT_RECORDED, clean_text
 from ._jobs.outcomes import Outcome, Status
@@ -38,6 +39,8 @@ FROM_PAYLOAD = re.compile(r'\{\\*".*', re.DOTALL)  # from the first JSON object 
 
 _sdk: Any = sentry_sdk  # versions 2 and 3 differ in how they trace
 _is_untraced = ContextVar("sqlqueue_untraced", default=False)
+_reported: ContextVar[set[str]] = ContextVar("sqlqueue_reported")
+"""The classes of the errors that Celery or Dramatiq has reported in this run."""
 
 
 class SqlQueueIntegration(Integration):
@@ -89,6 +92,9 @@ class _Tracer:
             return
         with _clean_scope(is_untraced=False) as scope:
             scope.add_event_processor(partial(_name_job, fields_of(delivery)))
+            _reported.set(reported := set())
+            if open_entry(delivery.payload) is not None:
+                scope.add_event_processor(partial(_note_error, reported))
             if is_sensitive:
                 scope.add_event_processor(_remove_values)
             with _transaction(delivery) as mark_failed:
@@ -98,6 +104,8 @@ class _Tracer:
         is_final, integration = outcome.status is Status.FAILED, _integration()
         if outcome.failure is None or integration is None or not (is_final or integration.capture_retries):
             return False
+        if error is not None and type(error).__name__ in _reported.get(()):
+            return True
         event: Any
         if error is None:
             failure = outcome.failure
@@ -172,6 +180,12 @@ def _name_job(job: Mapping[str, Any], event: Any, hint: object = None) -> Any:
         event["contexts"]["job"] = {name.removeprefix("job_"): value for name, value in job.items()}
         event["tags"] = {"job": job["job_name"], "queue": job["queue"], **event.get("tags", {})}
         event.setdefault("transaction", job["job_name"])
+    return event
+
+
+def _note_error(reported: set[str], event: Any, hint: Any) -> Any:
+    if exc_info := hint.get("exc_info"):
+        reported.add(exc_info[0].__name__)  # by name, as Celery logs a copy
     return event
 
 

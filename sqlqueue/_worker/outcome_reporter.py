@@ -54,6 +54,8 @@ class OutcomeReporter:
             problem: why the outcome is not written.
         """
         delivery = held.delivery
+        # Celery and Dramatiq log the errors of their tasks, and an error tracker would make a second event of our line.
+        level = logging.WARNING if held.report.has_told_library else LEVELS.get(outcome.status, logging.INFO)
         if problem is not None and held.lost_because == CANCELLED:
             problem = f"is not written: {CANCELLED}"
         if problem is not None:
@@ -62,7 +64,7 @@ class OutcomeReporter:
                 problem += f"; the attempt had failed with {one_line(outcome.failure.last_error)}"
             text = "the outcome of job %d (%s, attempt %d) %s"
             log.log(logging.WARNING, text, *held.label, delivery.attempt, problem, job=delivery, exc_info=outcome.error)
-        elif job_log.speaks(level := LEVELS.get(outcome.status, logging.INFO)):
+        elif job_log.speaks(level):
             attempt = f", attempt {delivery.attempt} of {delivery.max_attempts}" if delivery.max_attempts > 1 else ""
             took = "" if held.started is None else f" in {held.took:.3f} s"
             note = f": {outcome.note}" if outcome.note else ""

@@ -4,6 +4,7 @@ Runs a message through Celery's own `Request` and tracer, and tells them of endi
 
 from __future__ import annotations
 
+import logging
 import math
 import os
 import signal
@@ -32,7 +33,7 @@ from .._jobs.context import context_of
 from .._jobs.failure import Reason
 from .._jobs.outcomes import Status
 from .._tasks.bridge import Bridge
-from .._tasks.runs import TaskRun
+from .._tasks.runs import TaskRun, current_task
 from .._tasks.text import not_json, unparse
 from ..middleware import RateLimited
 from ._interrupting import Interruptions
@@ -61,6 +62,7 @@ class Runner:
         self._worker = worker
         self._bridge = bridge
         self._interruptions = Interruptions()
+        logging.getLogger("celery.worker.request").addFilter(_is_new)
 
     def run(self, task: Task, stored: StoredTask) -> None:
         run = TaskRun(stored)
@@ -173,6 +175,13 @@ class Runner:
         )
         request.request_dict.update(body[2] or {}, is_eager=False)
         return request
+
+
+def _is_new(record: logging.LogRecord) -> bool:
+    """
+    The failure that a notice is about has been logged and reported already.
+    """
+    return record.levelno < logging.ERROR or (run := current_task()) is None or not run.is_notice
 
 
 def _state(task: Task, id: str) -> str | None:

@@ -246,3 +246,15 @@ def test_events_are_flushed_when_the_process_exits_without_waiting_for_a_thread(
     assert worker.wait() == (0 if in_thread else 1)
     assert "last words" in [event.get("message") for event in Sent(host).events]
     assert ("without waiting" in json.loads(worker.log.splitlines()[-1])["message"]) == in_thread
+
+
+@pytest.mark.parametrize(("integrations", "has_log_events"), [("ours theirs", True), ("theirs", True), ("ours", True), ("ours", False)])
+def test_the_failure_of_a_task_is_one_event(host, monkeypatch, integrations, has_log_events):
+    monkeypatch.setenv("INTEGRATIONS", integrations)
+    if not has_log_events:
+        monkeypatch.setenv("NO_LOG_EVENTS", "1")
+    sends = "tasks.slow.delay(); tasks.child.delay(); tasks.thread.delay(); tasks.actor.send()"  # a killed child sends nothing
+    imports = "import sentry_sdk; from sqlqueue import Worker; from tests.telemetry import sentry_tasks as tasks; queue = tasks.queue"
+    assert host.python("-c", f"{imports}; {sends}; {WORK}; sentry_sdk.flush()").wait() == 0
+    errors = [event["exception"]["values"][-1]["type"] if "exception" in event else message(event) for event in Sent(host).events]
+    assert sorted(errors) == ["IndexError", "JobTimeout", "KeyError", "ValueError"]
