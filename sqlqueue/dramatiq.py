@@ -91,8 +91,10 @@ class SqlQueueBroker(Broker):
         options, actor = message.options, self.actors.get(message.actor_name)
         fields["queue_name"] = queue = q_name(message.queue_name)
         given = {name: options.get(name) for name in SEND_OPTIONS}
-        if (eta := fields["options"].pop("eta", None)) is not None:
+        if isinstance(eta := fields["options"].pop("eta", None), int | float):
             given["delay"] = max(eta - current_millis(), 0) / 1000
+        elif eta is not None:
+            log.warning("Invalid eta value for message %r: it is not a number, so the message is due now", message.message_id)
         if (priority := options.get("broker_priority")) is not None:  # RabbitMQ's, where higher runs first
             given["priority"] = clamped(priority)
         if actor is not None and queue != actor.queue_name:
