@@ -229,7 +229,8 @@ class Settler:
         has_failures = Status.FAILED in [outcome.status for _, outcome, _ in settlements]
         self._outages.lacks_connections |= True in [outcome.lacked_connection for _, outcome, _ in settlements]
         self._has_freed_jobs |= freeing > successors or results.has_released or (has_failures and results.has_woken)
-        self._settled = Settled(0, has_keys or freeing > 0, bool(results.batches) or self._settled.has_members, has_failures)
+        is_urgent = has_keys or freeing > 0 or any(outcome.rewrite is not None and not outcome.delay for _, outcome, _ in settlements)
+        self._settled = Settled(0, is_urgent, bool(results.batches) or self._settled.has_members, has_failures)
 
     def _write(self, settlements: list[Settlement], *, is_last_try: bool) -> Results:
         """

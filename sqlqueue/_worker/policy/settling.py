@@ -27,7 +27,7 @@ class Settled(NamedTuple):
     blocked: int = 0
     """How many have to be tried again."""
     has_successors: bool = False
-    """Other jobs may wait for some of them: parked ones, or the next links of chains."""
+    """Other jobs may wait for some of them: parked ones, the next links of chains, or a task's own retry without a delay."""
     has_members: bool = False
     has_failures: bool = False
 
