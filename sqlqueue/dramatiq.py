@@ -254,10 +254,12 @@ class _Worker:
             self._acknowledge(message)
 
         self._thread({message.queue_name: SimpleNamespace(post_process_message=settle)}).process_message(message)
-        error = run.failed_send or errors[0]
         # Without the middleware Retries, Dramatiq drops a message whose actor has raised.
-        has_failed = message.failed or error is not None
-        run.end(error or (Fail("a middleware has failed the message") if has_failed else None), is_failure=has_failed)
+        error = run.failed_send or errors[0] or (Fail("a middleware has failed the message") if message.failed else None)
+        try:
+            run.end(error, is_failure=error is not None)
+        finally:  # the traceback leads to this frame. In a cycle, the error would wait for the garbage collector
+            error = errors[0] = run.resent = run.failed_send = None
 
     def tell(self, task: StoredTask) -> None:
         """

@@ -5,7 +5,7 @@ Logs, emits and counts how jobs have ended, once that is written.
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from .._consumer.settlements import Results
 from .._jobs.failure import one_line
@@ -43,6 +43,8 @@ class OutcomeReporter:
                 is_written = outcome.committed or held.delivery.id in results.settled
                 if reports_all or not is_written or outcome.status in LEVELS:
                     self._report(held, outcome, None if is_written else problem)
+                if outcome.error is not None:  # its traceback leads back to the job, and such a cycle would wait for the garbage collector
+                    held.outcome = replace(outcome, error=None)
                 statuses.append((held, outcome.status if is_written else Status.LOST))
         self._in_flight.remove(statuses)
 
