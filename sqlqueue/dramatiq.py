@@ -269,9 +269,14 @@ class _Worker:
         message = MessageProxy(self._message(TaskRun(task), ending["name"], task))
         is_too_old = ending["reason"] == Reason.DEADLINE_EXCEEDED
         text = "Message age limit exceeded" if is_too_old else ending.get("error") or f"its job was {ending['reason']}"
-        message.stuff_exception(dramatiq.middleware.SkipMessage(text))
         message.fail()
-        self._broker.emit_after("skip_message", message)
+        try:
+            self._broker.get_actor(message.actor_name)
+        except dramatiq.ActorNotFound as error:  # only rejected: middleware expects that a skipped message has an actor
+            message.stuff_exception(error)
+        else:
+            message.stuff_exception(dramatiq.middleware.SkipMessage(text))
+            self._broker.emit_after("skip_message", message)
         self._acknowledge(message)
 
     def _acknowledge(self, message: MessageProxy) -> None:
