@@ -90,7 +90,7 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
 
     discard_all = purge
 
-    def broadcast(self, command: str, arguments: Mapping[str, Any] | None = None, destination: object = None, **more: Any) -> None:
+    def broadcast(self, command: str, arguments: Mapping[str, Any] | None = None, destination: object = None, **more: Any) -> Any:
         if command not in ("revoke", "revoke_by_stamped_headers"):
             instead = next((what for commands, what in INSTEAD.items() if command in commands.split()), "the commands of sqlqueue")
             raise NotConfigured(NO_EVENTS if "events" in command else f"sqlqueue's workers do not answer {command}: use {instead}")
@@ -107,3 +107,7 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         for id in () if isinstance(backend := self.app.backend, DisabledBackend) else ids:
             if backend.get_state(id) in (states.PENDING, states.RETRY):
                 backend.mark_as_revoked(id, "revoked")
+        # One answer for all workers, in Celery's words.
+        text = f"headers {stamps} flagged as revoked" if stamps else f"tasks {set(ids)} flagged as revoked"
+        suffix = ", but not terminated" if stamps and not arguments.get("terminate") else ""
+        return [{"sqlqueue": {"ok": text + suffix}}] if more.get("reply") else None

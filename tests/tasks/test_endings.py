@@ -244,6 +244,13 @@ def test_a_revoked_id_does_not_start_when_it_is_sent_later_and_no_job_is_searche
     assert shop.ran == ["first"]
 
 
+def test_a_revoke_is_answered_if_it_asks_for_a_reply(app):
+    assert app.control.revoke("id") is None
+    assert app.control.revoke("id", reply=True) == [{"sqlqueue": {"ok": "tasks {'id'} flagged as revoked"}}]
+    [reply] = app.control.revoke_by_stamped_headers({"customer": "ann"}, reply=True)
+    assert reply["sqlqueue"]["ok"].startswith("headers {'customer': 'ann'} flagged as revoked")
+
+
 def test_only_terminate_interrupts_a_running_task(app, queue, listen):
     gate, ended, revoked = Gate(), threading.Event(), listen(signals.task_revoked)
 
