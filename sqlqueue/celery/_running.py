@@ -24,7 +24,7 @@ from celery.backends.base import DisabledBackend
 from celery.canvas import maybe_signature
 from celery.utils.imports import symbol_by_name
 from celery.utils.time import rate
-from celery.worker import state
+from celery.worker import state, strategy
 from kombu import serialization
 from kombu.utils import json as kombu_json
 
@@ -76,6 +76,9 @@ class Runner:
         request = self._request(run, task, stored, requeued)
         fields = request.request_dict
         run.id, run.retries = request.id, fields.get("retries") or 0
+        if strategy.logger.isEnabledFor(logging.INFO):
+            about = {"id": request.id, "name": request.name, "args": request.argsrepr, "kwargs": request.kwargsrepr, "eta": request.eta}
+            strategy.logger.info(trace.LOG_RECEIVED, about, extra={"data": about})
         signals.task_received.send(sender=self._worker, request=request)
         request.on_accepted(os.getpid(), time.monotonic())
         tracing = partial(trace.trace_task, task, request.id, request.args, request.kwargs, fields, app=app, hostname=request.hostname)

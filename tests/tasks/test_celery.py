@@ -110,6 +110,14 @@ def test_hooks_and_signals_are_called_in_celerys_order(app, queue, listen):
     assert [len(heard[name]) for name in names] == [2, 2, 2, 2, 1, 1, 2]
 
 
+def test_celerys_loggers_tell_of_the_start_and_the_end(app, queue, caplog):
+    caplog.set_level("INFO", "celery")
+    result = app.task(name="add")(add).delay(1, 2)
+    queue.drain()
+    logged = [(record.name, record.data["id"]) for record in caplog.records if record.name.startswith("celery.")]
+    assert logged == [("celery.worker.strategy", result.id), ("celery.app.trace", result.id)]
+
+
 def test_a_custom_request_class_is_used(app, queue):
     seen = []
 
