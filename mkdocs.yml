@@ -74,9 +74,7 @@ nav:
       - recipes/django.md
       - recipes/sentry.md
       - recipes/celery.md
-      - recipes/rq.md
-      - recipes/dramatiq.md
-      - recipes/arq.md
+      - recipes/dramatiq-rq-arq.md
   - Operations:
       - operations/workers.md
       - operations/connections.md
@@ -103,6 +101,7 @@ nav:
       - reference/errors.md
       - reference/testing.md
       - reference/integrations.md
+      - reference/tasks.md
       - reference/command-line.md
       - reference/limits.md
   - Background:

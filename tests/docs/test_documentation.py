@@ -227,6 +227,11 @@ def is_file(code: str) -> bool:
     return re.match(r"# [\w/]+\.py\n", code) is not None
 
 
+def uses_an_adapter(code: str) -> bool:
+    """It changes the global state of Celery or Dramatiq, so test_recipes.py runs it in a process of its own."""
+    return "from sqlqueue.celery import" in code
+
+
 def run_page(page: str, shop: Any, directory: Path) -> None:
     """Run the code of a page and its jobs, with the shop of the tutorial and one order in it."""
     with shop.queue.begin() as session:
@@ -239,7 +244,7 @@ def run_page(page: str, shop: Any, directory: Path) -> None:
             if is_file(code):
                 (directory / code.split("\n")[0].removeprefix("# ")).write_text(code)
                 sys.modules.pop("jobs", None)  # each block with this name takes the place of the one before it
-            else:
+            elif not uses_an_adapter(code):
                 execute(code, page, names)
                 session.rollback()  # a page that uses it does not commit
                 assert {run.status for run in shop.queue.drain()} <= {"done"}

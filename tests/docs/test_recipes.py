@@ -18,6 +18,7 @@ from typing import Any
 
 import pytest
 
+from tests.docs.test_documentation import blocks, uses_an_adapter
 from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, free_port
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import run_python, start_python
@@ -239,41 +240,133 @@ def celery(follow: Callable[[str], Recipe], fresh_database: Database) -> Recipe:
 
 
 @pytest.mark.databases("sqlite")
-def test_tasks_are_enqueued_with_and_without_a_commit(celery: Recipe) -> None:
-    [upload, work], _ = celery.lines()
-    celery.type(upload)
-    printed = celery.type(f"{work} --stop-when-empty --concurrency 1")
-    assert re.findall(r"picture (\d) is (\d+) wide", printed) == [("1", "800"), ("2", "400")]
+def test_a_celery_task_runs_without_a_broker(celery: Recipe) -> None:
+    [[send, work]] = celery.lines()
+    celery.type(send)
+    assert "invoice for order 1" in celery.type(f"{work} --stop-when-empty")
 
 
-PAYMENTS = """
-import payments
-from sqlqueue.testing import Clock
+@pytest.mark.databases("sqlite")
+def test_a_dramatiq_actor_runs_without_a_broker(follow: Callable[[str], Recipe]) -> None:
+    dramatiq = follow("dramatiq-rq-arq.md")
+    dramatiq.add_the_shop()
+    [[send, work]] = dramatiq.lines()
+    dramatiq.type(send)
+    assert "3 words" in dramatiq.type(f"{work} --stop-when-empty")
 
-def charge(order_id):
-    raise {1: TimeoutError, 2: ConnectionError, 3: ValueError}[order_id]
 
-payments.charge = charge
-for order_id in (1, 2, 3):
-    payments.collect.enqueue_now(order_id)
-    runs = []
-    for _ in range(4):
-        runs += payments.queue.drain()
-        Clock(payments.queue).advance(seconds=60)
-    print(*(run.status for run in runs))
+BEFORE_THE_README = """
+import celery, dramatiq
+from shop import Order, Session, engine, queue
+
+app, session, user = celery.Celery(), Session(engine), Order(id=7)
+
+@app.task
+def send_invoice(user_id):
+    print("invoice for", user_id)
 """
 
 
 @pytest.mark.databases("sqlite")
-def test_a_payment_is_retried_and_marked_as_the_celery_page_says(celery: Recipe) -> None:
-    assert celery.run(PAYMENTS).splitlines()[:6] == [
-        "order 1 is unpaid, see job 1",
-        "retrying retrying failed done",
-        "order 2 is unpaid, see job 3",
-        "retrying retrying failed done",
-        "order 3 is unpaid, see job 5",
-        "failed done",
-    ]
+@pytest.mark.parametrize(("ending", "printed"), [("commit", "invoice for 7\n"), ("rollback", "")])
+def test_the_adapters_of_the_readme_join_the_transaction(celery: Recipe, ending: str, printed: str) -> None:
+    [code] = filter(uses_an_adapter, blocks("README.md", "python"))
+    assert celery.run(f"{BEFORE_THE_README}{code.replace('session.commit', f'session.{ending}')}queue.drain()") == printed
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(("ending", "tasks"), [("commit", 2), ("rollback", 1)])
+def test_a_send_joins_until_the_transaction_ends(celery: Recipe, fresh_database: Database, ending: str, tasks: int) -> None:
+    celery.save((ROOT / "docs/guides/pushing.md").read_text().replace("session.commit", f"session.{ending}"))
+    celery.type("python checkout.py")
+    assert fresh_database.committed("SELECT name FROM sqlqueue_jobs") == [("billing.send_invoice",)] * tasks
+
+
+A_TASK = """
+from celery import Celery
+from sqlqueue.celery import attach
+
+attach(tasks := Celery(broker="amqp://unused"), queue)
+
+@tasks.task
+def task(ending): ...
+"""
+FASTAPI_REQUESTS = f"""
+from fastapi import Depends
+from fastapi.testclient import TestClient
+from dependencies import joined_session
+from shop_api import app, queue
+{A_TASK}
+@app.post("/{{ending}}")
+async def send(ending: str, session=Depends(joined_session)):
+    task.apply_async((ending,), countdown=3600)
+    await getattr(session, ending)()
+
+with TestClient(app) as client:
+    for ending in ("commit", "rollback"):
+        client.post(f"/{{ending}}").raise_for_status()
+"""
+FLASK_REQUESTS = f"""
+from hooks import join_each_request
+from shop import create_app, db, queue
+{A_TASK}
+join_each_request(app := create_app())
+
+@app.post("/<ending>")
+def send(ending):
+    task.delay(ending)
+    getattr(db.session, ending)()
+    return ""
+
+with app.app_context():
+    db.create_all()
+for ending in ("commit", "rollback"):
+    assert app.test_client().post(f"/{{ending}}").status_code == 200
+"""
+
+
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize(
+    ("page", "driver", "requests"),
+    [("fastapi.md", "aiosqlite", FASTAPI_REQUESTS), ("flask.md", None, FLASK_REQUESTS)],
+    ids=["fastapi", "flask"],
+)
+def test_a_request_that_rolls_back_leaves_no_task(follow, fresh_database, page, driver, requests):
+    application = follow(page, driver)
+    application.save((ROOT / "docs/guides/pushing.md").read_text())
+    application.run(requests)
+    assert [json.loads(payload)["ending"] for (payload,) in fresh_database.committed("SELECT payload FROM sqlqueue_jobs")] == ["commit"]
+
+
+@pytest.mark.databases("sqlite")
+def test_the_stored_format_of_a_task_is_as_the_reference_shows(celery: Recipe, fresh_database: Database) -> None:
+    celery.run("from billing import send_invoice; send_invoice.delay(7)")
+    [shown], [(payload,)] = (
+        map(json.loads, blocks("docs/reference/tasks.md", "json")),
+        fresh_database.committed("SELECT payload FROM sqlqueue_jobs"),
+    )
+    stored = json.loads(payload)
+    stored["$sqlqueue"]["task"]["revoked_by"] = ["…"]
+    stored["$message"] |= {"embed": {}, "headers": {}, "properties": {}}
+    assert stored == shown
+
+
+UPLOAD = """
+from tasks import db, resize
+
+resize.enqueue(3)
+db.rollback()
+resize.enqueue(1)
+db.commit()
+resize.enqueue_now(2, width=400)
+"""
+
+
+@pytest.mark.databases("sqlite")
+def test_jobs_are_enqueued_with_and_without_a_commit(celery: Recipe) -> None:
+    celery.run(UPLOAD)
+    printed = celery.type("sqlqueue work --app tasks:queue --stop-when-empty --concurrency 1")
+    assert re.findall(r"picture (\d) is (\d+) wide", printed) == [("1", "800"), ("2", "400")]
 
 
 @pytest.mark.databases("sqlite")
@@ -299,18 +392,27 @@ print(export_status(own, 7))
 
 @pytest.mark.databases("sqlite")
 def test_only_its_owner_sees_an_export(celery: Recipe) -> None:
+    celery.save((ROOT / "docs/guides/results.md").read_text())
     assert celery.run(EXPORTS) == "{'state': 'done', 'file': 'orders-7.csv'}\n"
 
 
-THERE_AND_BACK = """
+TO_CELERY = """
 from uuid import UUID
-from bridge import send_task
-from tasks import db
+from bridge import queue, send_task
 
-send_task.enqueue("shop.resize", ["rolled back"])
-db.rollback()
-send_task.enqueue("shop.resize", [UUID(int=1)], {"width": 400}, countdown=0)
-db.commit()
+with queue.begin() as session:
+    send_task.push(session, "pictures.crop", [UUID(int=1)], {"width": 400}, countdown=0)
+print(dict(queue.drain().counts))
+"""
+PICTURES = """
+from pathlib import Path
+from celery import Celery
+
+app = Celery("pictures")
+
+@app.task(name="pictures.crop")
+def crop(picture_id, width):
+    Path(f"{picture_id.int}-{width}.png").touch()
 """
 
 
@@ -322,22 +424,26 @@ def dead_redis() -> Iterator[str]:
         yield f"redis://127.0.0.1:{reserved.getsockname()[1]}"
 
 
-@pytest.mark.databases("sqlite")
-def test_the_bridge_sends_a_job_to_celery_which_forwards_it_back(celery: Recipe, fresh_database: Database, dead_redis: str) -> None:
-    _, [work, celery_worker] = celery.lines()
-    celery.environment |= {"CELERY_BROKER_URL": "sqla+sqlite:///broker.db", "CELERY_RESULT_BACKEND": dead_redis}
-    celery.run(THERE_AND_BACK)
-    assert "1 done" in celery.type(f"{work} --stop-when-empty")
-    del celery.environment["CELERY_RESULT_BACKEND"]
-    celery.start(f"{celery_worker} --pool solo")
-    eventually(lambda: fresh_database.committed("SELECT name FROM sqlqueue_jobs") == [("tasks.resize",)])
-    assert "picture 00000000-0000-0000-0000-000000000001 is 400 wide" in celery.type(f"{work} --stop-when-empty")
+@pytest.fixture
+def bridge(celery: Recipe) -> Recipe:
+    celery.save((ROOT / "docs/guides/relay.md").read_text())
+    return celery
 
 
 @pytest.mark.databases("sqlite")
-def test_the_bridge_uses_no_attempt_while_redis_is_down(celery: Recipe, dead_redis: str) -> None:
-    celery.environment |= {"CELERY_BROKER_URL": dead_redis, "CELERY_RESULT_BACKEND": dead_redis}
-    assert "{'released': 1}" in celery.run(f"{THERE_AND_BACK}from tasks import queue; print(dict(queue.drain().counts))")
+def test_the_bridge_sends_a_task_to_a_worker_of_celery(bridge: Recipe, dead_redis: str) -> None:
+    bridge.environment |= {"CELERY_BROKER_URL": "sqla+sqlite:///broker.db", "CELERY_RESULT_BACKEND": dead_redis}
+    assert "{'done': 1}" in bridge.run(TO_CELERY)
+    del bridge.environment["CELERY_RESULT_BACKEND"]
+    bridge.write("pictures.py", PICTURES)
+    bridge.start("celery -A pictures worker --pool solo")
+    eventually((bridge.folder / "1-400.png").exists)
+
+
+@pytest.mark.databases("sqlite")
+def test_the_bridge_uses_no_attempt_while_redis_is_down(bridge: Recipe, dead_redis: str) -> None:
+    bridge.environment |= {"CELERY_BROKER_URL": dead_redis, "CELERY_RESULT_BACKEND": dead_redis}
+    assert "{'released': 1}" in bridge.run(TO_CELERY)
 
 
 PYRAMID_ORDERS = """
