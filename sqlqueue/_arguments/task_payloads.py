@@ -51,7 +51,7 @@ def write_task(task: StoredTask, parameters: Sequence[str], *, hides_arguments: 
     """
     Args:
         parameters: the names of the function's positional parameters, as far as the sender knows them.
-        hides_arguments: keep them inside the message.
+        hides_arguments: keep them inside the message, and let the task count as sensitive.
 
     Raises:
         ArgumentError: an argument has a reserved name.
@@ -61,10 +61,10 @@ def write_task(task: StoredTask, parameters: Sequence[str], *, hides_arguments: 
     names = list(parameters[: len(task.args)]) if task.kwargs.keys().isdisjoint(parameters[: len(task.args)]) else []
     rest = {REST: task.args[len(names) :]} if len(task.args) > len(names) else {}
     arguments = dict(zip(names, task.args, strict=False)) | rest | task.kwargs
-    head: dict[str, Any] = {RESERVED: {TASK: {**task.entry, "version": VERSION, "positional": names}}}
+    entry = {**task.entry, "version": VERSION, "positional": names}
     if hides_arguments:
-        return to_json(head | {MESSAGE: {**(task.message or {}), "arguments": arguments}})
-    return to_json(head | arguments | {MESSAGE: task.message})
+        return to_json({RESERVED: {TASK: entry | {"hidden": True}}, MESSAGE: {**(task.message or {}), "arguments": arguments}})
+    return to_json({RESERVED: {TASK: entry}, **arguments, MESSAGE: task.message})
 
 
 def read_task(payload: Mapping[str, Any]) -> StoredTask:

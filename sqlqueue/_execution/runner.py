@@ -19,6 +19,7 @@ from sqlalchemy import Pool, event
 
 from .._arguments.encryption import MissingKey, TamperedValue
 from .._arguments.serialization import RESERVED, to_json
+from .._arguments.task_payloads import task_entry
 from .._database.connections import zope
 from .._database.connections.invalidation import release_locks
 from .._database.errors import is_lack_of_connection
@@ -182,8 +183,9 @@ class _Call:
         run, delivery = self._run, self._held.delivery
         job = self._registry.find(delivery.name)
         signature = job.signature
+        is_sensitive = bool(signature.sensitive or (RESERVED in delivery.payload and "hidden" in (task_entry(delivery.payload) or ())))
         if tracing.tracer is not None:
-            self._trace = tracing.RunTrace(tracing.tracer, delivery, is_sensitive=bool(signature.sensitive))
+            self._trace = tracing.RunTrace(tracing.tracer, delivery, is_sensitive=is_sensitive)
         if isinstance(job, ChunkedJob):
             run.members = self._jobs = run.members or self._jobs
             self._chunked = job
@@ -194,7 +196,7 @@ class _Call:
             if type(job) is Task:
                 self._interruption = Interrupted
         # Not before: an error about arguments that do not fit may be recorded, as it quotes no values.
-        self._is_sensitive = bool(signature.sensitive)
+        self._is_sensitive = is_sensitive
         run.arguments = arguments.copy if self._chunked else partial(signature.complete, arguments)
         if self._registry.keeps_jobs and self._registry.retention(delivery.name):
             self._held.note(started=delivery.clock())

@@ -28,6 +28,13 @@ class Interruptions:
     def __init__(self) -> None:
         self._timeouts = Timeouts()
 
+    def close(self) -> None:
+        """
+        End the thread that watches the clock. The next task starts another.
+        """
+        self._timeouts, ending = Timeouts(), self._timeouts
+        ending.close()
+
     def call(self, call: Callable[[], T], run: TaskRun, soft_limit: float | None) -> T:
         kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
         if soft_limit and kind is ThreadWatch and threading.current_thread() is threading.main_thread():

@@ -8,7 +8,7 @@ import logging
 import os
 import threading
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
 from functools import partial
 from typing import Any
 
@@ -48,7 +48,7 @@ class CeleryLibrary:
         self._beat = Beat(app, self.bridge) if schedules else None
         self._registered: dict[str, Task] = {}
         self._has_imported = False
-        self._claiming = Shared()
+        self._serving, self._claiming = Shared(), Shared()
 
     def load(self) -> None:
         if not self._has_imported:
@@ -94,13 +94,14 @@ class CeleryLibrary:
         app, worker = self._app, self._worker
         check_settings(app)
         trace.setup_worker_optimizations(app, worker.hostname)
-        if process.kind == "test":
-            yield
-            return
-        worker.concurrency, worker.pool_cls = process.concurrency, app.conf.worker_pool
-        # Celery forbids result.get() for a whole process. A worker inside another program must not do that to it.
-        denies = threading.current_thread() is threading.main_thread() and not self._uses("gevent", "eventlet")
-        with denied_join_result() if denies else nullcontext(), self._as_child() if process.kind == "child" else self._as_worker():
+        with ExitStack() as stack:
+            stack.enter_context(self._serving.using(partial(closing, self._runner.interruptions)))
+            if process.kind != "test":
+                worker.concurrency, worker.pool_cls = process.concurrency, app.conf.worker_pool
+                # Celery forbids result.get() for a whole process. A worker inside another program must not do that to it.
+                if threading.current_thread() is threading.main_thread() and not self._uses("gevent", "eventlet"):
+                    stack.enter_context(denied_join_result())
+                stack.enter_context(self._as_child() if process.kind == "child" else self._as_worker())
             yield
 
     @contextmanager

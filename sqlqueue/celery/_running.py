@@ -61,7 +61,7 @@ class Runner:
         self._app = app
         self._worker = worker
         self._bridge = bridge
-        self._interruptions = Interruptions()
+        self.interruptions = Interruptions()
         logging.getLogger("celery.worker.request").addFilter(_is_new)
 
     def run(self, task: Task, stored: StoredTask) -> None:
@@ -84,7 +84,7 @@ class Runner:
         tracing = partial(trace.trace_task, task, request.id, request.args, request.kwargs, fields, app=app, hostname=request.hostname)
         soft_limit = request.time_limits[1] or task.soft_time_limit or app.conf.task_soft_time_limit
         try:
-            result, problem, took, shown = self._interruptions.call(tracing, run, soft_limit)
+            result, problem, took, shown = self.interruptions.call(tracing, run, soft_limit)
             request.on_success((bool(problem), result if problem else shown, took))
         finally:
             state.task_ready(request)

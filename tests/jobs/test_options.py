@@ -28,7 +28,7 @@ INSTANT = datetime(2031, 1, 1, tzinfo=UTC)
 SECRET = "hunter2" * 100
 
 ROW_OPTIONS: dict[str, tuple[list[Any], list[Any]]] = {
-    "queue": (["default", "a", "A-b_9", "q" * 80], ["", "a b", "a.b", "a/b", "ä", "a\n", "q" * 81, 1, b"a", ["a"]]),
+    "queue": (["default", "a", "A-b_9", "a.b", "q" * 80], ["", "a b", ".a", "a/b", "ä", "a\n", "q" * 81, 1, b"a", ["a"]]),
     "priority": ([-100, -1, 0, 1, 100, Urgency.HIGH], [-101, 101, 2**31, 10**30, 1.0, True, "1", "high"]),
     "delay": ([0, 0.5, 60, timedelta(days=1)], [-1, -0.001, float("nan"), float("inf"), True, "1", INSTANT, timedelta(-1), 10**400]),
     "available_at": ([INSTANT], [INSTANT.replace(tzinfo=None), INSTANT.date(), "2031-01-01", 5, timedelta(1)]),

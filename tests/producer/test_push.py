@@ -463,7 +463,7 @@ def test_a_named_push_checks_its_name_its_payload_and_its_options(engine: Engine
         ("a", {1: 2}, {}, "payload"),
         ("a", None, {}, "payload"),
         ("a", {}, {"queue": ""}, "queue"),
-        ("a", {}, {"queue": "a.b"}, "queue"),
+        ("a", {}, {"queue": ".a"}, "queue"),
         ("a", {}, {"queue": "x" * 81}, "queue"),
         ("a", {}, {"queue": "a\n"}, "queue"),
     ]

@@ -10,6 +10,7 @@ import dramatiq
 import pytest
 from celery import Celery, _state
 from celery.app import trace
+from celery.backends.cache import DummyClient
 from dramatiq.results import Results
 from dramatiq.results.backends import StubBackend
 
@@ -43,6 +44,7 @@ def make_app():
         trace.reset_worker_optimizations(app)
         app.close()
     _state.default_app, _state._tls.current_app = before
+    DummyClient().cache.clear()  # all memory backends of a process share it
 
 
 @pytest.fixture

@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 from types import SimpleNamespace
+from uuid import uuid4
 
 import pytest
 import sqlalchemy as sa
@@ -55,14 +56,14 @@ ENDINGS = {
 def test_nobody_waits_for_ever(shop, app, queue, observer, listen, ending):
     end, error, failures = ENDINGS[ending]
     revoked, failed = listen(signals.task_revoked), listen(signals.task_failure)
-    first = shop.note.s(1).set(expires=500, task_id="first").on_error(shop.errback.s())
-    body = chord([chain(first, shop.note.s(2).set(task_id=f"second {ending}"))], shop.note.s(3)).delay()
-    app.backend.forget("first")
+    ids = str(uuid4()), str(uuid4())
+    first = shop.note.s(1).set(expires=500, task_id=ids[0]).on_error(shop.errback.s())
+    body = chord([chain(first, shop.note.s(2).set(task_id=ids[1]))], shop.note.s(3)).delay()
 
-    end(queue, app.AsyncResult("first"))
+    end(queue, app.AsyncResult(ids[0]))
     queue.drain()
     assert shop.ran == []
-    assert [type(app.AsyncResult(id).result) for id in ("first", f"second {ending}")] == [error, error]
+    assert [type(app.AsyncResult(id).result) for id in ids] == [error, error]
     assert isinstance(body.result, ChordError | error)
     # Celery calls errbacks for failures, and not for revoked tasks.
     assert (shop.errors, len(failed), len(revoked)) == (([error], 1, 0) if error is WorkerLostError else ([], 0, 1))

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.any_database
 
 
 def test_doctor_names_what_an_old_worker_lacks(queue, engine, make_app, monkeypatch):
-    SteppedWorker(queue).advance(0)
+    SteppedWorker(queue).services.register()
     new = Queue(engine, retry_on=OSError)
     attach(make_app(), new)
     SqlQueueBroker(new)

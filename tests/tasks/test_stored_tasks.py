@@ -61,7 +61,7 @@ def test_a_sensitive_argument_of_a_celery_task_is_in_no_plain_column(app, queue,
     id = mail.delay("ann", body=SECRET) and queue.find()[0].id
     assert queue.arguments(id) == {"to": "ann", "body": "(sensitive)"}
     annotated.delay(SECRET)
-    annotated.map([SECRET]).delay()
+    mail.starmap([("ann", SECRET)]).delay()
     chain(first.s(), annotated.si(SECRET)).delay()
     first.apply_async(link_error=annotated.si(SECRET))
     app.tasks["celery.chord_unlock"].delay("group", annotated.si(SECRET), result=[])
