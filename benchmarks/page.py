@@ -21,7 +21,7 @@ COMMANDS = {
     "finished": "benchmarks.finished",
     "relay": "benchmarks.relay --messages 10000 --memory",
     "isolated": "benchmarks.isolated --jobs 4000",
-    "tasks": "benchmarks.tasks",
+    "tasks": "benchmarks.tasks --tasks 2000",
     "shards": "benchmarks.shards --jobs 20000",
     "schedules": "benchmarks.schedules postgresql",
     "dashboard": "benchmarks.dashboard",

@@ -175,7 +175,9 @@ class Signature:
         """
         if not self.is_resolved:
             self.resolve()
-        given, serializers = self._by_name(args, kwargs), self._serializers
+        is_usual = not kwargs and len(args) <= len(self.positional)  # saves a call at each push
+        given = dict(zip(self.positional, args, strict=False)) if is_usual else self._by_name(args, kwargs)
+        serializers = self._serializers
         if given.keys() != serializers.keys():
             serializers = self._serializers_for(given)
         return {name: serializers[name].encode(value) for name, value in given.items()}

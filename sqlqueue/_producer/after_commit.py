@@ -21,11 +21,13 @@ from .._database.schema import Tables
 from .._jobs.outcomes import Discard
 from .._telemetry.logs import log
 
-__all__ = ["LocalWakeups", "OpenTransaction", "calling_line", "follow_transaction", "following", "open_transaction"]
+__all__ = ["ON_END", "LocalWakeups", "OpenTransaction", "calling_line", "follow_transaction", "following", "open_transaction"]
 
 Action = Callable[[], object]
 
 LIBRARIES = ("sqlqueue", "sqlalchemy", "celery", "dramatiq")
+ON_END = "_sqlqueue_on_end"
+"""An attribute of a Session: what to call at the end of each outermost transaction."""
 
 
 class OpenTransaction:
@@ -193,6 +195,9 @@ def _after_rollback(session: Session) -> None:
 def _after_end(session: Session, transaction: SessionTransaction) -> None:
     if (opened := _open.pop(transaction, None)) is not None:
         opened.closed()
+    for action in session.__dict__.get(ON_END, ()):
+        if transaction.parent is None:
+            action()
 
 
 def _forget(session: Session) -> OpenTransaction | None:

@@ -25,7 +25,7 @@ from ..errors import LockTimeout, NotTransactional, OptionError
 from .after_commit import OpenTransaction, following
 from .joining import current_block, joining
 from .late_pushes import mark_closed_sessions, refuse_if_ended, warn_if_closed
-from .pending_sends import add_send, watch_commit
+from .pending_sends import add_send
 from .run_sessions import RunSessions, sessions_of
 
 __all__ = ["CurrentSession", "Enqueuer", "check_current_session"]
@@ -70,8 +70,6 @@ class Enqueuer:
             mark_closed_sessions()
 
     def joining(self, session: object) -> AbstractContextManager[None]:
-        if is_async_instance(session, "AsyncSession") or is_async_instance(session, "async_scoped_session"):
-            watch_commit()
         return joining(self, session, takes_any_session=self._is_faked())
 
     def join(self, work: Pushable, name: str) -> bool:

@@ -12,16 +12,15 @@ from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy import event
-from sqlalchemy.orm import Session, SessionTransaction, scoped_session
+from sqlalchemy.orm import Session, scoped_session
 
 from .._database.connections.sessions import sync_session
 from .._database.queue_database import is_async_instance
 from .._jobs.context import current_run
+from .after_commit import ON_END
+from .pending_sends import watch_commit
 
-__all__ = ["BLOCKS", "Block", "current_block", "joining"]
-
-BLOCKS = "_sqlqueue_blocks"
-"""An attribute of a Session: its open blocks."""
+__all__ = ["Block", "current_block", "joining"]
 
 _blocks: ContextVar[tuple[Block, ...]] = ContextVar("sqlqueue_joining", default=())
 
@@ -75,8 +74,10 @@ def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator
     block = Block(owner, session, sync_session(session) or session, current_run())
     with ExitStack() as cleanup:
         if issubclass(type(block.sync), Session):
-            (of_session := vars(block.sync).setdefault(BLOCKS, [])).append(block)
-            cleanup.callback(of_session.remove, block)
+            (on_end := vars(block.sync).setdefault(ON_END, [])).append(block.end_transaction)
+            cleanup.callback(on_end.remove, block.end_transaction)
+            if session is not block.sync:
+                watch_commit(block.sync)
         elif issubclass(type(session), sa.Connection):
             for name in ("commit", "rollback"):
                 event.listen(session, name, block.end_transaction)
@@ -90,10 +91,3 @@ def joining(owner: object, session: Any, *, takes_any_session: bool) -> Iterator
             block.is_open = False
             # Not with a token: a framework may leave the block in another context than it has entered it.
             _blocks.set(tuple(other for other in _blocks.get() if other.is_open))
-
-
-@event.listens_for(Session, "after_transaction_end")
-def _after_end(session: Session, transaction: SessionTransaction) -> None:
-    if (blocks := session.__dict__.get(BLOCKS)) and transaction.parent is None:
-        for block in blocks:
-            block.end_transaction()

@@ -7,7 +7,6 @@ from __future__ import annotations
 import sys
 from collections import deque
 from dataclasses import dataclass
-from functools import cache
 from weakref import WeakKeyDictionary, finalize
 
 from sqlalchemy import event
@@ -16,7 +15,6 @@ from sqlalchemy.util.concurrency import in_greenlet
 
 from .._jobs.job import Pushable
 from .after_commit import OpenTransaction
-from .joining import BLOCKS
 
 __all__ = ["add_send", "watch_commit"]
 
@@ -52,15 +50,15 @@ class _PendingSends:
 _pending: WeakKeyDictionary[SessionTransaction, _PendingSends] = WeakKeyDictionary()
 
 
-@cache
-def watch_commit() -> None:
+def watch_commit(session: Session) -> None:
     """
-    Only applications that join an AsyncSession pay for the listeners.
+    For this session alone: other sessions pay nothing, and other threads may be calling the listeners of the class.
     """
-    event.listen(Session, "before_commit", _before_commit)
-    event.listen(Session, "after_commit", _after_commit)
-    event.listen(Session, "after_rollback", _after_rollback)
-    event.listen(Session, "after_transaction_end", _after_end)
+    if _before_commit not in session.dispatch.before_commit:
+        event.listen(session, "before_commit", _before_commit)
+        event.listen(session, "after_commit", _after_commit)
+        event.listen(session, "after_rollback", _after_rollback)
+        event.listen(session, "after_transaction_end", _after_end)
 
 
 def add_send(session: Session, work: Pushable, name: str) -> bool:
@@ -94,8 +92,6 @@ def _identity(savepoint: SessionTransaction | None) -> int | None:
 
 
 def _before_commit(session: Session) -> None:
-    if not (session.__dict__.get(BLOCKS) or _known(session)):
-        return
     pending, savepoint = _pending_of(session), _identity(session.get_nested_transaction())
     if savepoint is None:
         pending.write(session)

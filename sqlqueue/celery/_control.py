@@ -90,6 +90,12 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
 
     discard_all = purge
 
+    def revoke_by_stamped_headers(
+        self, headers: Mapping[str, Any], destination: object = None, terminate: bool = False, **more: Any
+    ) -> Any:
+        # Celery's own method reads task ids out of the workers' replies.
+        return self.broadcast("revoke_by_stamped_headers", {"headers": headers, "terminate": terminate}, destination, **more)
+
     def broadcast(self, command: str, arguments: Mapping[str, Any] | None = None, destination: object = None, **more: Any) -> Any:
         if command not in ("revoke", "revoke_by_stamped_headers"):
             instead = next((what for commands, what in INSTEAD.items() if command in commands.split()), "the commands of sqlqueue")

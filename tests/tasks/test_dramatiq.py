@@ -12,7 +12,6 @@ import dramatiq
 import pytest
 from dramatiq.brokers.stub import StubBroker
 from dramatiq.middleware import AsyncIO, CurrentMessage, GroupCallbacks, Middleware, Shutdown, SkipMessage, TimeLimit
-from dramatiq.rate_limits.backends import StubBackend
 from dramatiq.results import ResultFailure
 
 from sqlqueue import ArgumentError, NotConfigured, Queue, current_job
@@ -36,7 +35,10 @@ def test_an_actor_is_a_job_with_its_name_and_arguments(broker, queue):
     assert message.get_result() == 3
 
 
+@pytest.mark.filterwarnings("ignore::ImportWarning")  # of the backends whose clients are not installed
 def test_pipelines_groups_and_callbacks(broker, queue):
+    from dramatiq.rate_limits.backends import StubBackend
+
     broker.add_middleware(GroupCallbacks(StubBackend()))
     seen = []
     plus, note = dramatiq.actor(add, store_results=True), dramatiq.actor(lambda *values: seen.append(values[-1]), actor_name="note")
@@ -113,7 +115,9 @@ def test_a_next_link_that_cannot_be_sent_fails_the_job(broker, queue):
 
 def test_delays_and_priorities(broker, queue):
     ran = []
-    urgent, usual = (dramatiq.actor(ran.append, actor_name=f"note{priority}", priority=priority) for priority in (-1, 500))
+    urgent, usual = (
+        dramatiq.actor(lambda value: ran.append(value), actor_name=f"note{priority}", priority=priority) for priority in (-1, 500)
+    )
     urgent.send_with_options(args=("delayed",), delay=60_000)
     usual.send("usual")
     urgent.send("urgent")
@@ -144,7 +148,7 @@ def test_an_ending_without_a_run_reaches_the_result_backend(broker, queue, endin
 
 def test_a_failed_retry_starts_the_age_over(broker, queue):
     ran = []
-    dramatiq.actor(ran.append, actor_name="note", max_age=1500).send("ran")
+    dramatiq.actor(lambda value: ran.append(value), actor_name="note", max_age=1500).send("ran")
     time.sleep(1.6)  # Dramatiq reads this host's clock
     queue.drain()
     queue.failed.retry(name="note")
@@ -227,7 +231,7 @@ def test_pickle_and_dramatiqs_own_worker_are_refused(broker, queue, monkeypatch)
 
 def test_messages_are_taken_over_from_the_old_broker(broker, queue):
     ran, old = [], StubBroker()
-    note = dramatiq.actor(ran.append, actor_name="note")
+    note = dramatiq.actor(lambda value: ran.append(value), actor_name="note")
     old.declare_queue("default")
     old.enqueue(note.message("later"), delay=60_000)
     old.enqueue(note.message("now"))

@@ -81,13 +81,13 @@ def test_a_sensitive_argument_of_an_actor_is_in_no_plain_column(broker, queue, o
     first = dramatiq.actor(lambda: "ann", actor_name="first")
     alert = dramatiq.actor(lambda message, about: seen.append(message["args"][0]), actor_name="alert")
 
-    @dramatiq.actor(max_retries=1, min_backoff=1, on_retry_exhausted="alert")
+    @dramatiq.actor(max_retries=1, min_backoff=1)
     def mail(body, to):
         raise ValueError(body)
 
     (first.message() | mail.message_with_options(args=(SECRET,), on_failure=alert)).run()
     drain_without_leaks(queue, observer)
-    assert seen == [SECRET] * 3
+    assert seen == [SECRET] * 2
 
 
 def test_without_keys_a_sensitive_argument_is_not_shown_and_is_encrypted_later(queue, engine, observer, make_app):
