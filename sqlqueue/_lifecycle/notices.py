@@ -50,7 +50,7 @@ def notice_jobs(connection: sa.Connection, tables: Tables, endings: Sequence[End
         job = untold[row.id]
         about = {"name": job.name, "id": row.id, "reason": job.status, "worker": job.worker}
         if job.failure is not None:
-            about |= {"reason": job.failure.reason, "error": one_line(job.failure.last_error)}
+            about |= {"reason": job.failure.reason, "error_class": job.failure.error_class, "error": one_line(job.failure.last_error)}
         with suppress(ArgumentError):  # a damaged payload names nobody to tell
             notices += notice_of(row.queue, from_json(row.payload), about)
     return notices

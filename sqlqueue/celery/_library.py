@@ -25,7 +25,10 @@ from .._telemetry.logs import log
 from ..errors import NotConfigured
 from ._beat import Beat
 from ._control import NO_EVENTS, NoWorker, check_settings
-from ._running import CHORD_UNLOCK, Runner, WorkerInfo
+from ._interrupting import Interruptions
+from ._notices import CHORD_UNLOCK, tell
+from ._requests import WorkerInfo
+from ._running import Runner
 
 __all__ = ["CeleryLibrary"]
 
@@ -43,8 +46,9 @@ class CeleryLibrary:
     def __init__(self, app: Celery, queue: Queue, schedules: bool, default_shard: str | None) -> None:
         self._app = app
         self._worker = WorkerInfo(app, default_nodename(None))
-        self._runner = Runner(app, self._worker, lambda: self.bridge)
-        self.bridge: Bridge = Bridge(queue, self, self._runner.tell, default_shard)
+        self.bridge: Bridge = Bridge(queue, self, partial(tell, self._worker), default_shard)
+        self._interruptions = Interruptions()
+        self._runner = Runner(self._worker, self.bridge, self._interruptions)
         self._beat = Beat(app, self.bridge) if schedules else None
         self._registered: dict[str, Task] = {}
         self._has_imported = False
@@ -95,7 +99,7 @@ class CeleryLibrary:
         check_settings(app)
         trace.setup_worker_optimizations(app, worker.hostname)
         with ExitStack() as stack:
-            stack.enter_context(self._serving.using(partial(closing, self._runner.interruptions)))
+            stack.enter_context(self._serving.using(partial(closing, self._interruptions)))
             if process.kind != "test":
                 worker.concurrency, worker.pool_cls = process.concurrency, app.conf.worker_pool
                 # Celery forbids result.get() for a whole process. A worker inside another program must not do that to it.

@@ -170,6 +170,11 @@ class TestOnAnyDatabase:
         queue.drain()
         assert type(result.result) is NotRegistered
 
+    def test_a_message_that_cannot_be_decoded_fails_in_the_backend_too(self, shop, queue):
+        result = shop.note.delay({"__type__": "unregistered", "__value__": 1})
+        assert queue.drain().counts == {"failed": 1, "done": 1}
+        assert "DecodeError" in str(result.result)
+
     def test_a_task_that_exits_counts_as_lost(self, app, queue):
         result = app.task(name="exit")(lambda: sys.exit(3)).delay()
         assert queue.drain().counts == {"failed": 1, "done": 1}

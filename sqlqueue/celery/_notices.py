@@ -1,0 +1,89 @@
+"""
+Tells Celery of an ending that its tracer has not seen, with the calls that its own worker would make.
+"""
+
+from __future__ import annotations
+
+import logging
+import signal
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+from billiard.einfo import ExceptionInfo
+from celery import exceptions, states
+from celery.app.task import Context
+from celery.canvas import maybe_signature
+from celery.worker import state
+
+from .._arguments.task_payloads import StoredTask
+from .._jobs.failure import Reason
+from .._jobs.outcomes import Status
+from .._tasks.runs import TaskRun, current_task
+from ._requests import WorkerInfo, make_request, state_of
+
+__all__ = ["CHORD_UNLOCK", "tell"]
+
+CHORD_UNLOCK = "celery.chord_unlock"
+"""The task that polls for the end of a chord's header, on backends that do not count it."""
+
+
+def tell(worker: WorkerInfo, stored: StoredTask) -> None:
+    app, ending, name = worker.app, stored.entry["ending"], (stored.message or {})["headers"]["task"]
+    reason, text = ending["reason"], ending.get("error") or ending["reason"]
+    task = app.tasks.get(name) or app.tasks["celery.accumulate"]  # any task can stand in for an unknown one
+    request, rejections = make_request(worker, TaskRun(stored), task, stored)
+    context, backend = Context(request.request_dict), task.backend
+    fail = partial(backend.mark_as_failure, request.id, store_result=request.store_errors)
+    if name == CHORD_UNLOCK:
+        try:
+            raise exceptions.ChordError(text)
+        except exceptions.ChordError as failure:  # Celery reads the traceback of the current one
+            backend.chord_error_from_stack(maybe_signature(request.args[1], app), failure)
+    elif state_of(task, request.id) == states.SUCCESS:
+        # The worker may have died before it counted the task for its chord. Only in a sorted set is it harmless to count it twice.
+        if reason == Reason.WORKER_LOST and context.chord and getattr(backend, "_chord_zset", False):
+            backend.on_chord_part_return(context, states.SUCCESS, backend.get_result(request.id))
+    elif reason in (Reason.DEADLINE_EXCEEDED, Reason.CANCELLED, Status.SKIPPED, Status.DISCARDED):
+        _revoke(request, reason, is_running=reason == Reason.CANCELLED and ending.get("worker") is not None)
+        if context.chain:  # Celery would let the later links stay pending
+            fail(exceptions.TaskRevokedError(text), request=Context(chain=context.chain), state=states.REVOKED)
+    elif reason == Reason.TIMED_OUT:
+        request.on_timeout(False, request.time_limits[0] or task.time_limit)
+    else:
+        if reason == Reason.WORKER_LOST or ending.get("error_class") in ("SystemExit", "KeyboardInterrupt"):
+            error = exceptions.WorkerLostError(text)
+        else:
+            error = exceptions.TaskError(text) if task.name == name else exceptions.NotRegistered(name)
+        request.on_failure(_info(error))
+        if any(rejections):  # Celery would requeue it, but it has used its attempts
+            fail(error, request=context)
+
+
+def _revoke(request: Any, reason: str, *, is_running: bool) -> None:
+    if is_running:
+        request.on_failure(_info(exceptions.Terminated(int(signal.SIGTERM))))
+        return
+    request.expires = datetime.fromtimestamp(0, UTC) if reason == Reason.DEADLINE_EXCEEDED else None
+    state.revoked.add(request.id)
+    try:
+        request.revoked()
+    finally:
+        state.revoked.discard(request.id)
+
+
+def _info(error: Exception) -> ExceptionInfo:
+    try:
+        raise error
+    except type(error):
+        return ExceptionInfo()
+
+
+def _is_new(record: logging.LogRecord) -> bool:
+    """
+    The failure that a notice is about has been logged and reported already.
+    """
+    return record.levelno < logging.ERROR or (run := current_task()) is None or not run.is_notice
+
+
+logging.getLogger("celery.worker.request").addFilter(_is_new)

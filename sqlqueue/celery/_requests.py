@@ -1,0 +1,83 @@
+"""
+From a stored message to Celery's own `Request`, through which its worker tells backends, hooks and signals.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from types import SimpleNamespace
+from typing import Any
+
+from celery import Celery, Task
+from celery.backends.base import DisabledBackend
+from celery.utils.imports import symbol_by_name
+from kombu import serialization
+from kombu.utils import json as kombu_json
+
+from .._arguments.task_payloads import StoredTask
+from .._tasks.runs import TaskRun
+from .._tasks.text import not_json, unparse
+
+__all__ = ["WorkerInfo", "make_request", "state_of"]
+
+PICKLE = "application/x-python-serialize"
+
+
+@dataclass(eq=False)
+class WorkerInfo:
+    """
+    The sender of the signals that Celery's worker and its consumer would send.
+    """
+
+    app: Celery
+    hostname: str
+    concurrency: int = 1
+    pool_cls: object = None
+
+
+def make_request(worker: WorkerInfo, run: TaskRun, task: Task, stored: StoredTask) -> tuple[Any, list[bool]]:
+    """
+    Also returns the list in which the request notes each rejection: True if the message is to be requeued.
+    """
+    row, message, rejections = run.delivery, stored.message or {}, list[bool]()
+    worker.app.set_current()
+    if message:
+        headers, properties = kombu_json.loads(unparse([message["headers"], message["properties"]]))
+    else:
+        headers, properties = {"task": task.name, "id": run.made_up_id(), "root_id": run.made_up_id()}, {}
+    # The row knows better: a retry from the failed table starts over.
+    headers["expires"] = row.deadline and row.deadline.isoformat()
+    if run.has_started_over:
+        headers["retries"], message = 0, {}
+    # The first attempt after a send or a retry is no redelivery, unless the task has rejected its message.
+    is_redelivered = bool(message.get("redelivered")) or row.attempt > message.get("attempt", 0) + 1
+    route, body = {"exchange": "", "routing_key": row.queue, "redelivered": is_redelivered}, _body(worker.app, run, stored)
+    request = symbol_by_name(task.Request)(
+        SimpleNamespace(headers=headers, properties=properties, delivery_info=route, body=body, payload=body),
+        app=worker.app,
+        task=task,
+        hostname=worker.hostname,
+        decoded=True,
+        on_reject=lambda logger, errors, requeue: rejections.append(requeue),
+    )
+    request.request_dict.update(body[2] or {}, is_eager=False)
+    return request, rejections
+
+
+def _body(app: Celery, run: TaskRun, stored: StoredTask) -> Any:
+    if (message := stored.message) is None:
+        return stored.args, stored.kwargs, {}
+    body = [stored.args, stored.kwargs, message["embed"]]
+    try:
+        if message["content_type"] == PICKLE:
+            raise not_json("pickle")
+        accept = serialization.prepare_accept_content(app.conf.accept_content)
+        return serialization.loads(unparse(body), message["content_type"], message["encoding"], accept=accept)
+    except Exception:
+        if run.is_notice:  # this may be why the task has failed
+            return body
+        raise
+
+
+def state_of(task: Task, id: str) -> str | None:
+    return None if isinstance(task.backend, DisabledBackend) else str(task.backend.get_state(id))
