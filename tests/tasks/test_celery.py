@@ -5,9 +5,11 @@ Celery's tasks behave as they did on its own worker, and are real jobs.
 from __future__ import annotations
 
 import math
+import sys
 import time
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 from uuid import UUID
 
@@ -18,10 +20,13 @@ from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded, TimeLimitEx
 from celery.worker.request import Request
 from kombu.common import Broadcast
 from sqlalchemy import QueuePool, create_engine
+from starlette.testclient import TestClient
 
 from sqlqueue import ArgumentError, Fixed, NotConfigured, OptionError, Queue, RegistrationError, current_job
 from sqlqueue.celery import attach
 from sqlqueue.testing import Clock
+from sqlqueue.web import dashboard
+from tests.cli.test_cli import run
 from tests.support.workers import jobs, work_off_in_threads
 
 if TYPE_CHECKING:
@@ -329,8 +334,8 @@ def test_a_rate_limit_holds_tasks_back_without_using_them_up(app, queue):
     assert [result.get(timeout=1) for result in results] == [2, 4]
 
 
-@pytest.mark.parametrize("run", [Queue.drain, work_off_in_threads])
-def test_a_soft_limit_can_be_caught_and_a_hard_one_cannot(app, queue, run):
+@pytest.mark.parametrize("work", [Queue.drain, work_off_in_threads])
+def test_a_soft_limit_can_be_caught_and_a_hard_one_cannot(app, queue, work):
     caught = []
 
     @app.task(name="stubborn", soft_time_limit=0.05)
@@ -343,7 +348,7 @@ def test_a_soft_limit_can_be_caught_and_a_hard_one_cannot(app, queue, run):
         return "tidied"
 
     tidy, killed = stubborn.delay(1), stubborn.apply_async((5,), time_limit=1)
-    run(queue)
+    work(queue)
     assert caught == [SoftTimeLimitExceeded] * 2
     assert (tidy.result, type(killed.result)) == ("tidied", TimeLimitExceeded)
     assert [job.reason for job in queue.failed.list()] == ["timed_out"]
@@ -434,3 +439,20 @@ def test_attach_checks_its_arguments(app, queue, make_app):
             attach(*arguments)
     with pytest.raises(OptionError, match="first_priority"):
         attach(make_app(), Queue(), first_priority="low")
+
+
+def test_the_commands_and_the_dashboard_show_a_task_and_retry_it(app, queue, monkeypatch):
+    monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(queue=queue))
+    orders = {}
+    result = app.task(name="shop.ship")(lambda order_id: orders[order_id]).delay(4711)
+    queue.drain()
+    id = str(queue.failed.list()[0].id)
+    with TestClient(dashboard(queue, read_only=True)) as client:
+        pages = [client.get(f"/jobs/{id}").text, run("jobs", "show", id, "--arguments", "--app", "shop:queue").output]
+    for page in pages:
+        assert ["shop.ship" in page, "order_id" in page, "4711" in page, "$message" in page] == [True, True, True, False]
+
+    orders[4711] = "shipped"
+    assert run("failed", "retry", "--id", id, "--app", "shop:queue").exit_code == 0
+    queue.drain().assert_all_done()
+    assert app.backend.get_task_meta(result.id)["result"] == "shipped"

@@ -17,6 +17,7 @@ from dramatiq.results import ResultFailure
 from sqlqueue import ArgumentError, NotConfigured, Queue, current_job
 from sqlqueue.dramatiq import SqlQueueBroker
 from sqlqueue.testing import Clock, worker_dies
+from tests.support.stepped import SteppedWorker
 from tests.support.workers import jobs, work_off_in_threads, working
 
 pytestmark = pytest.mark.any_database
@@ -242,3 +243,16 @@ def test_messages_are_taken_over_from_the_old_broker(broker, queue):
     Clock(queue).advance(61)
     queue.drain()
     assert ran == ["now", "later"]
+
+
+def test_retries_without_a_delay_do_not_wait_for_each_other(broker, queue):
+    worker, times = SteppedWorker(queue), []
+
+    @dramatiq.actor(max_retries=10, max_backoff=0)
+    def flaky():
+        times.append(worker.now)
+        raise ValueError
+
+    flaky.send()
+    worker.run_until(lambda: len(times) == 11)
+    assert times[-1] - times[0] < 0.05  # by the worker's clock. Paced settlements would take 0.2 s
