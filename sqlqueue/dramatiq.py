@@ -90,7 +90,7 @@ class SqlQueueBroker(Broker):
         fields = parse(_checked_encoder().encode(message.asdict()), type(dramatiq.get_encoder()).__name__)
         options, actor = message.options, self.actors.get(message.actor_name)
         fields["queue_name"] = queue = q_name(message.queue_name)
-        given = {name: options.get(name) for name in SEND_OPTIONS}
+        given = {name: options.get(name) for name in SEND_OPTIONS if name not in self.actor_options}  # unless a middleware has it
         if isinstance(eta := fields["options"].pop("eta", None), int | float):
             given["delay"] = max(eta - current_millis(), 0) / 1000
         elif eta is not None:
@@ -102,7 +102,7 @@ class SqlQueueBroker(Broker):
         if max_age := self._max_age(message):
             given["deadline"] = datetime.fromtimestamp((message.message_timestamp + max_age) / 1000, UTC)
         has_links = any(options.get(name) for name in ("pipe_target", "on_success", "on_failure", "group_completion_uuid"))
-        entry = {"links": has_links, "awaited": any(isinstance(layer, Results) for layer in self.middleware)}
+        entry = {"id": message.message_id, "links": has_links, "awaited": any(isinstance(layer, Results) for layer in self.middleware)}
         task = StoredTask(fields.pop("args"), fields.pop("kwargs"), {"fields": fields, "max_age": max_age}, entry)
         if retrying is None:
             self._bridge.send(self._bridge.bind(message.actor_name, task, given, {"queue": queue}))

@@ -92,7 +92,7 @@ class _Tracer:
             return
         with _clean_scope(is_untraced=False) as scope:
             scope.add_event_processor(partial(_name_job, fields_of(delivery)))
-            _reported.set(reported := set())
+            _reported.set(reported := set[str]())
             if open_entry(delivery.payload) is not None:
                 scope.add_event_processor(partial(_note_error, reported))
             if is_sensitive:

@@ -70,6 +70,7 @@ class Rewrite(NamedTuple):
     queue: str
     priority: int
     deadline: datetime | None
+    timeout: float | None
 
 
 class Resent(Retry):

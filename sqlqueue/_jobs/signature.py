@@ -76,6 +76,8 @@ class Signature:
     The parameters of a job's function, which are read once. Annotations whose names are defined later are read at the first use.
     """
 
+    knows_types: bool = True
+    """False if only the names of the arguments count."""
     is_async: bool
     """Whether to call the function makes a coroutine."""
     takes_context: bool
@@ -248,7 +250,7 @@ class Signature:
                 raise RegistrationError(f"{self._name}: it has to take {name!r}, as {source._name} does")
             if (theirs.is_sensitive or name in source._marked) and not (ours.is_sensitive or name in self._marked):
                 raise RegistrationError(f"{self._name}: parameter {name!r} has to be Sensitive, as it is in {source._name}")
-            if not fits(theirs.annotation, ours.annotation):
+            if source.knows_types and not fits(theirs.annotation, ours.annotation):
                 raise RegistrationError(f"{self._name}: parameter {name!r} has to be annotated as it is in {source._name}")
 
     def result_serializer(self) -> Serializer:

@@ -79,6 +79,7 @@ class TaskSignature(Signature):
     """
 
     run: Callable[[StoredTask], object]
+    knows_types = False
 
     def decode(self, payload: Mapping[str, Any]) -> dict[str, Any]:
         self.resolve()
@@ -122,6 +123,8 @@ class Task(Job[..., Any]):
 
     _signature_type = TaskSignature
     signature: TaskSignature
+    is_wrapped: bool = False
+    """Code of the application's stands between the message and the function."""
     is_repeated_after_crash: bool = True
     """False if it is repeated when its worker dies, but not when only its own child process does."""
 

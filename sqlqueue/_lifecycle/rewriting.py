@@ -8,10 +8,12 @@ from collections.abc import Sequence
 
 import sqlalchemy as sa
 
+from .._arguments.serialization import from_json, to_json
 from .._database import wake_workers
 from .._database.schema import Tables, built_once
 from .._jobs.delivery import Delivery
 from .._jobs.outcomes import Rewrite
+from .._jobs.own_headers import TIMEOUT
 from .._jobs.stored_keys import fair_key_in, fair_prefix
 
 __all__ = ["rewrite_rows"]
@@ -23,8 +25,13 @@ def rewrite_rows(connection: sa.Connection, tables: Tables, rewrites: Sequence[t
         rewrites: of jobs that this transaction has locked.
     """
     for job, new in rewrites:
-        fair_key = {"fair_key": f"{fair_prefix(new.queue, new.priority)}{fair_key_in(job.fair_key)}"} if job.fair_key else {}
-        connection.execute(_rewriting(tables), {"row": job.id, **new._asdict(), **fair_key})
+        values = {"row": job.id, "payload": new.payload, "queue": new.queue, "priority": new.priority, "deadline": new.deadline}
+        if job.fair_key:
+            values["fair_key"] = f"{fair_prefix(new.queue, new.priority)}{fair_key_in(job.fair_key)}"
+        if new.timeout != job.timeout:  # a delivery does not show all headers
+            headers = from_json(connection.scalar(sa.select(tables.jobs.c.headers).where(tables.jobs.c.id == job.id)) or "{}")
+            values["headers"] = to_json(headers | TIMEOUT.entry(new.timeout or 0.0))
+        connection.execute(_rewriting(tables), values)
     wake_workers(connection, tables, {new.queue for job, new in rewrites if (new.queue, new.priority) != (job.queue, job.priority)})
 
 

@@ -21,13 +21,13 @@ from .._database.schema import Tables
 from .._jobs.outcomes import Discard
 from .._telemetry.logs import log
 
-__all__ = ["ON_END", "LocalWakeups", "OpenTransaction", "calling_line", "follow_transaction", "following", "open_transaction"]
+__all__ = ["ON_BEGIN", "LocalWakeups", "OpenTransaction", "calling_line", "follow_transaction", "following", "open_transaction"]
 
 Action = Callable[[], object]
 
 LIBRARIES = ("sqlqueue", "sqlalchemy", "celery", "dramatiq")
-ON_END = "_sqlqueue_on_end"
-"""An attribute of a Session: what to call at the end of each outermost transaction."""
+ON_BEGIN = "_sqlqueue_on_begin"
+"""An attribute of a Session: what to call when a transaction has begun."""
 
 
 class OpenTransaction:
@@ -168,6 +168,8 @@ def _awaiting_frame() -> FrameType | None:
 def _after_create(session: Session, transaction: SessionTransaction) -> None:
     if transaction.nested and (opened := open_transaction(session)) is not None:
         opened.savepoints[id(transaction)] = len(opened.pushes)
+    for action in session.__dict__.get(ON_BEGIN, ()):
+        action()
 
 
 @event.listens_for(Session, "after_commit")
@@ -195,9 +197,6 @@ def _after_rollback(session: Session) -> None:
 def _after_end(session: Session, transaction: SessionTransaction) -> None:
     if (opened := _open.pop(transaction, None)) is not None:
         opened.closed()
-    for action in session.__dict__.get(ON_END, ()):
-        if transaction.parent is None:
-            action()
 
 
 def _forget(session: Session) -> OpenTransaction | None:

@@ -19,7 +19,7 @@ from .._database.connections.addresses import is_same_database
 from .._database.connections.sessions import check_session, jobs_bind, sync_session
 from .._database.queue_database import QueueDatabase, is_async_instance
 from .._jobs.context import current_run
-from .._jobs.job import Pushable, Pushed
+from .._jobs.job import BoundJob, Pushable, Pushed
 from .._jobs.workflows import Workflow, shards_in, with_shard
 from ..errors import LockTimeout, NotTransactional, OptionError
 from .after_commit import OpenTransaction, following
@@ -72,16 +72,22 @@ class Enqueuer:
     def joining(self, session: object) -> AbstractContextManager[None]:
         return joining(self, session, takes_any_session=self._is_faked())
 
-    def join(self, work: Pushable, name: str) -> bool:
+    def send(self, job: BoundJob, alone: Callable[[], object]) -> None:
         """
-        Let the send of a task join the transaction of `joining`. Returns False if there is none.
+        Let the send of a task join the transaction of `joining`. If there is none, call `alone`.
         """
         if (block := current_block(self)) is None or self._is_faked() or not block.is_joinable:
-            return False
-        if block.session is not block.sync:
-            return add_send(block.sync, work, name)
-        self.enqueue(work)
-        return True
+            alone()
+        elif block.session is block.sync:
+            self.enqueue(job)
+        else:
+            add_send(block.sync, job, alone)
+
+    def would_wait_for_itself(self, database: QueueDatabase) -> bool:
+        """
+        Whether a write on a connection of the queue's own would wait for the caller's open transaction.
+        """
+        return not database_of(database.engine.dialect).locks_rows and self._holds_write_lock(_run_sessions(), database)
 
     def enqueue(self, work: Pushable, /) -> Pushed:
         session, follow = self._session("enqueue")
@@ -182,7 +188,7 @@ class Enqueuer:
             return partial(work.push, connection), connection.engine
         if (engine := database.in_memory_engine) is not None:
             return partial(_push_in_memory, work, engine), engine
-        if not database_of(database.engine.dialect).locks_rows and self._holds_write_lock(sessions, database):
+        if self.would_wait_for_itself(database):
             raise _own_lock_error()
         push = partial(self._push_and_commit, work, database)
         return push if run is None else run.shielded(push), None

@@ -6,14 +6,18 @@ from __future__ import annotations
 
 import sys
 from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from weakref import WeakKeyDictionary, finalize
 
 from sqlalchemy import event
+from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.util.concurrency import in_greenlet
 
-from .._jobs.job import Pushable
+from .._jobs.job import BoundJob
+from .._telemetry.logs import log
 from .after_commit import OpenTransaction
 
 __all__ = ["add_send", "watch_commit"]
@@ -21,7 +25,9 @@ __all__ = ["add_send", "watch_commit"]
 
 @dataclass(slots=True)
 class _Send:
-    work: Pushable
+    job: BoundJob
+    alone: Callable[[], object]
+    """Commits it by itself."""
     savepoint: int | None
     """The identity of the innermost one whose rollback would drop it."""
 
@@ -33,18 +39,23 @@ class _PendingSends:
 
     def __init__(self, root: SessionTransaction) -> None:
         self.sends = deque[_Send]()
-        self.is_committing = False
-        self.releasing: int | None = None
-        """The savepoint in which `before_commit` was last called."""
-        self.is_overdue = False
-        self.warning = OpenTransaction(None, None, False)
-        self.warning.ending = finalize(root, self.warning.forgotten)
+        self.has_released_savepoint = False
+        self.unwritten = OpenTransaction(None, None, False)
+        """Has a push for each send, and warns of them as of any that are never committed."""
+        self.unwritten.ending = finalize(root, self.unwritten.forgotten)
 
     def write(self, session: Session) -> None:
-        while self.sends:  # other asyncio tasks may add some meanwhile
-            self.sends[0].work.push(session)  # if it raises it stays, so that no later commit succeeds without it
+        """
+        Not inside a savepoint, whose rollback would take earlier sends with it.
+        """
+        while self.sends and not session.in_nested_transaction():  # other asyncio tasks may add some meanwhile
+            self.sends[0].job.push(session)  # if it raises it stays, so that no later commit succeeds without it
             self.sends.popleft()
-        self.warning.pushes.clear()
+            self.unwritten.pushes.pop()
+
+    def keep(self, sends: list[_Send]) -> None:
+        self.sends = deque(sends)
+        del self.unwritten.pushes[len(sends) :]
 
 
 _pending: WeakKeyDictionary[SessionTransaction, _PendingSends] = WeakKeyDictionary()
@@ -61,26 +72,14 @@ def watch_commit(session: Session) -> None:
         event.listen(session, "after_transaction_end", _after_end)
 
 
-def add_send(session: Session, work: Pushable, name: str) -> bool:
-    """
-    Returns False if it is too late, because another asyncio task is awaiting the commit.
-    """
-    if not session.in_transaction():
-        session.begin()  # which sends nothing. Otherwise a rollback would fire no event
-    pending = _pending_of(session)
-    if pending.is_committing and not (sys.modules.get("greenlet") and in_greenlet()):
-        return False
-    pending.sends.append(_Send(work, _identity(session.get_nested_transaction())))
-    pending.warning.add(name)
-    if pending.is_committing:  # from a listener, or from the last flush
+def add_send(session: Session, job: BoundJob, alone: Callable[[], object]) -> None:
+    root = session.get_transaction() or session.begin()  # which sends nothing. Without it a rollback would fire no event
+    pending = _pending.get(root) or _pending.setdefault(root, _PendingSends(root))
+    pending.sends.append(_Send(job, alone, _identity(session.get_nested_transaction())))
+    pending.unwritten.add(job.name)
+    # A listener can write, and may be called after ours. If earlier sends wait, ours is still to come, or is writing them.
+    if len(pending.sends) == 1 and sys.modules.get("greenlet") and in_greenlet():
         pending.write(session)
-    return True
-
-
-def _pending_of(session: Session) -> _PendingSends:
-    root = session.get_transaction()
-    assert root is not None
-    return _pending.get(root) or _pending.setdefault(root, _PendingSends(root))
 
 
 def _known(session: Session) -> _PendingSends | None:
@@ -92,41 +91,41 @@ def _identity(savepoint: SessionTransaction | None) -> int | None:
 
 
 def _before_commit(session: Session) -> None:
-    pending, savepoint = _pending_of(session), _identity(session.get_nested_transaction())
-    if savepoint is None:
+    if (pending := _known(session)) is not None:
         pending.write(session)
-        pending.is_committing = True
-    else:
-        # A transaction that commits around an open savepoint calls this first, and the savepoint calls it again.
-        pending.is_overdue |= pending.releasing == savepoint
-        pending.releasing = savepoint
 
 
 def _after_commit(session: Session) -> None:
-    if (pending := _known(session)) is not None and (released := session.get_nested_transaction()) is not None:
+    if (pending := _known(session)) is None:
+        return
+    if (released := session.get_nested_transaction()) is not None:
         outer = released.parent
         while outer is not None and not outer.nested:
             outer = outer.parent
         for send in pending.sends:
             if send.savepoint == id(released):
                 send.savepoint = _identity(outer)
+        pending.has_released_savepoint = True
+        return
+    for send in list(pending.sends):  # of other asyncio tasks, while the commit was under way
+        try:
+            send.alone()
+        except Exception as error:  # it would look as if the commit had failed
+            log.error("task %s was sent during a commit, and could not be written afterwards: %s", send.job.name, type(error).__name__)
+    pending.keep([])
 
 
 def _after_rollback(session: Session) -> None:
-    if (pending := _known(session)) is not None:
-        pending.is_overdue = False
-        if not session.in_nested_transaction():
-            pending.warning.pushes.clear()
+    if (pending := _known(session)) is not None and not session.in_nested_transaction():
+        pending.keep([])
 
 
 def _after_end(session: Session, transaction: SessionTransaction) -> None:
     if (pending := _pending.pop(transaction, None)) is not None:
-        pending.warning.closed()
+        pending.unwritten.closed()
     elif transaction.nested and (pending := _known(session)) is not None:
-        pending.sends = deque(send for send in pending.sends if send.savepoint != id(transaction))  # it was not released
-        del pending.warning.pushes[len(pending.sends) :]
-        pending.releasing = None
-        if pending.is_overdue and not session.in_nested_transaction():
-            pending.is_overdue = False
-            pending.write(session)
-            pending.is_committing = True
+        pending.keep([send for send in pending.sends if send.savepoint != id(transaction)])
+        was_released, pending.has_released_savepoint = pending.has_released_savepoint, False
+        if was_released:  # perhaps by the outermost commit, whose `before_commit` has found the savepoint open
+            with suppress(InvalidRequestError):  # in the savepoint's own `with` block: then that commit is still to come
+                pending.write(session)

@@ -321,6 +321,15 @@ class Pusher:
         with writing_arguments(connection):
             return delete_job(connection, self._tables, self.registry, wanted)
 
+    def payload_of(self, session: AnySession, id: int, shard: str | None) -> str | None:
+        """
+        That of a queued job, if the caller's transaction can see it.
+        """
+        if (pusher := self.routed(session, "push", [shard])) is not self:
+            return pusher.payload_of(session, id, None)
+        query = sa.select(self._tables.jobs.c.payload).where(self._tables.jobs.c.id == id)
+        return None if self.recipient(session) is not None else self.connection(session, "push").scalar(query)
+
     def once(self, session: AnySession, key: str, expire_after: float | timedelta | None) -> bool:
         """
         Take a key of `Queue.once`. Returns whether it was free.

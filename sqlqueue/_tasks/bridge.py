@@ -5,13 +5,15 @@ Turns a library's tasks into jobs, and its messages into rows.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import Any
+from functools import partial
+from typing import Any, cast
 
 from .._arguments.serialization import from_json, to_json
-from .._arguments.task_payloads import StoredTask, write_task
+from .._arguments.task_payloads import StoredTask, task_entry, write_task
 from .._database import DATABASE_ERRORS, kind_of
 from .._jobs.context import current_run
 from .._jobs.faults import RETRY_DELAY
@@ -21,14 +23,15 @@ from .._jobs.outcomes import Resent, Rewrite, Status
 from .._jobs.session_types import AnySession
 from .._jobs.tasks import Library, Task
 from .._lifecycle.notices import NOTICE_NAMES, notice_of
+from .._producer.pusher import Pusher
 from .._queue import Queue, parts_of
-from ..errors import LockTimeout, OptionError, RegistrationError
+from ..errors import ArgumentError, LockTimeout, OptionError, RegistrationError
 from .runs import TaskRun
 from .text import job_name
 
 __all__ = ["SEND_OPTIONS", "Bridge", "clamped"]
 
-SEND_OPTIONS = ("fair_by", "ordered_by", "shard", "unique")
+SEND_OPTIONS = ("fair_by", "max_attempts", "on_conflict", "ordered_by", "shard", "unique", "unique_for", "unique_until")
 """Our options that a send can have beside those of its library."""
 
 
@@ -43,11 +46,29 @@ class _UniqueSend(BoundJob):
     """
 
     def push(self, session: AnySession, /) -> Pushed:
-        if not (pushed := self.pusher.push(session, self)).created:
-            ending = {"name": self.name, "id": pushed.id, "reason": Status.SKIPPED, "error": "another task holds its unique key"}
-            for notice in notice_of(str(self.options.queue), from_json(self.payload), ending):
-                self.pusher.push(session, replace(notice, options=replace(notice.options, shard=self.options.shard)))
+        if (pushed := self.pusher.push(session, self)).created or self._repeats(session, pushed.id):
+            return pushed
+        ending = {"name": self.name, "id": pushed.id, "reason": Status.SKIPPED, "error": "another task holds its unique key"}
+        for notice in notice_of(str(self.options.queue), from_json(self.payload), ending):
+            self.pusher.push(session, replace(notice, options=replace(notice.options, shard=self.options.shard)))
         return pushed
+
+    def _repeats(self, session: AnySession, holder: int) -> bool:
+        """
+        Whether the holder of the key has the same id in the library, and so will store this result.
+        """
+        stored = cast(Pusher, self.pusher).payload_of(session, holder, self.options.shard)
+        with suppress(ArgumentError):
+            theirs, ours = (task_entry(from_json(payload)) or {} for payload in (stored, self.payload))
+            return theirs.get("id") == ours.get("id")
+        return False
+
+
+def _carries_message(task: StoredTask) -> bool:
+    """
+    A callback or a helper task of the library gets a whole message as an argument, which may be that of a sensitive task.
+    """
+    return '"kwargs":' in to_json({"": [task.args, task.kwargs]})
 
 
 class Bridge:
@@ -93,33 +114,42 @@ class Bridge:
         """
         registry, name = self._registry, job_name(name)
         options = registry.routed(name, PushOptions.of(given)).with_defaults(PushOptions.of(usual))
-        parameters: tuple[str, ...] = ()
-        if registry.knows(name):
-            (signature := registry.find(name).signature).resolve()
-            parameters = signature.positional
-        # A callback or a helper task of the library gets a whole message as an argument, which may be that of a sensitive task.
-        hides = '"kwargs":' in to_json({"": [task.args, task.kwargs]}) and registry.may_hold_secrets()
-        payload = write_task(task._replace(entry={"library": self._library, **task.entry}), parameters, hides_arguments=hides)
+        task = task._replace(entry={"library": self._library, **task.entry})
+        payload = write_task(task, self._parameters(name))
+        if '"kwargs":' in payload and _carries_message(task) and registry.may_hold_secrets():
+            payload = write_task(task, self._parameters(name), hides_arguments=True)
         job = self._pusher.checked_task(name, payload, options)
         if job.options.on_conflict == "replace":
             raise OptionError(f'on_conflict: {name} is a task, where "replace" is not possible: nobody would hear of the replaced message')
         return _UniqueSend(job.name, job.payload, job.options, job.pusher) if job.options.unique else job
 
+    def _parameters(self, name: str) -> Sequence[str]:
+        """
+        The names under which positional arguments are stored. Without one, an argument of a sensitive task counts as sensitive.
+        """
+        if not self._registry.knows(name):
+            return ()
+        job = self._registry.find(name)
+        may_shift = hasattr(job.function, "__wrapped__") or (isinstance(job, Task) and job.is_wrapped)
+        return () if job.signature.sensitive and may_shift else job.signature.positional  # a wrapper may add or take arguments
+
     def resend(self, run: TaskRun, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any]) -> None:
         """
-        A task's own retry. It rewrites the row, unless it asks for what a rewrite cannot change.
+        A task's own retry, which rewrites its row. Only a second one in the same run is a new job.
         """
         row = run.delivery
-        job = self.bind(name, task._replace(message={**(task.message or {}), "attempt": row.attempt}), given, usual)
-        if run.resent is not None or job.name != row.name or job.options.timeout != row.timeout:
-            self.send(replace(self.bind(name, task, given, usual), options=replace(job.options, unique=False)))
+        if run.resent is not None or job_name(name) != row.name:
+            self.send(self.bind(name, task, given, usual))
             return
+        job = self.bind(name, task._replace(message={**(task.message or {}), "attempt": row.attempt}), given, usual)
         deadline = job.options.deadline if isinstance(job.options.deadline, datetime) else row.deadline
-        run.resent = Resent(given.get("delay") or 0.0, Rewrite(job.payload, str(job.options.queue), job.options.priority or 0, deadline))
+        rewrite = Rewrite(job.payload, str(job.options.queue), job.options.priority or 0, deadline, job.options.timeout)
+        run.resent = Resent(given.get("delay") or 0.0, rewrite)
 
     def send(self, job: BoundJob) -> None:
-        if self._pusher.enqueuer.join(job, job.name):
-            return
+        self._pusher.enqueuer.send(job, partial(self._commit, job))
+
+    def _commit(self, job: BoundJob) -> None:
         run = current_run()
         if self.queue.shards and job.options.shard is None and (run is None or run.host.shard not in self.queue.shards):
             if self.default_shard is None:

@@ -22,7 +22,7 @@ from kombu.transport import base
 from .._lifecycle.revoking import revocation_key, revoke
 from .._queue import parts_of
 from .._tasks.bridge import Bridge
-from ..errors import NotConfigured
+from ..errors import LockTimeout, NotConfigured
 
 __all__ = ["NO_EVENTS", "Control", "NoWorker", "Transport", "check_settings", "connection", "revocation_keys"]
 
@@ -108,6 +108,8 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         ids, stamps = maybe_list(arguments.get("task_id")) or [], arguments.get("headers") or {}
         keys = revocation_keys(ids, stamps if isinstance(stamps, Mapping) else dict(pair.split("=", 1) for pair in stamps))
         for database in (parts_of(shard).database for shard in self._bridge.each_shard()):
+            if parts_of(self._bridge.queue).pusher.enqueuer.would_wait_for_itself(database):
+                raise LockTimeout("revoke() commits by itself, and SQLite has one writer at a time: commit your open transaction first")
             database.write(partial(revoke, tables=database.tables, keys=keys, terminate=bool(arguments.get("terminate"))))
         # As Celery's workers do, so that nobody waits until the task is due.
         for id in () if isinstance(backend := self.app.backend, DisabledBackend) else ids:

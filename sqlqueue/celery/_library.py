@@ -86,7 +86,9 @@ class CeleryLibrary:
             "fail_on_timeout": not task.acks_late or getattr(task, "acks_on_timeout", task.acks_on_failure_or_timeout) is not False,
             "isolated": None if self._uses("thread", "gevent", "eventlet") else True,
         }
-        job = self.bridge.task(name, task.run, partial(self._runner.run, task), options)
+        function = getattr(task, "__wrapped__", task.run)  # without the wrapper of `autoretry_for`
+        job = self.bridge.task(name, function, partial(self._runner.run, task), options)
+        job.is_wrapped = bool(trace.task_has_custom(task, "__call__"))
         job.is_repeated_after_crash = bool(task.reject_on_worker_lost or polls)
         return job
 

@@ -20,7 +20,7 @@ from .._arguments.task_payloads import StoredTask
 from .._jobs.failure import Reason
 from .._jobs.outcomes import Status
 from .._tasks.runs import TaskRun, current_task
-from ._requests import WorkerInfo, make_request, state_of
+from ._requests import WorkerInfo, counts_in_sorted_set, make_request, state_of, wait_for_chord
 
 __all__ = ["CHORD_UNLOCK", "tell"]
 
@@ -35,14 +35,14 @@ def tell(worker: WorkerInfo, stored: StoredTask) -> None:
     request, rejections = make_request(worker, TaskRun(stored), task, stored)
     context, backend = Context(request.request_dict), task.backend
     fail = partial(backend.mark_as_failure, request.id, store_result=request.store_errors)
+    wait_for_chord(request)
     if name == CHORD_UNLOCK:
         try:
             raise exceptions.ChordError(text)
         except exceptions.ChordError as failure:  # Celery reads the traceback of the current one
             backend.chord_error_from_stack(maybe_signature(request.args[1], app), failure)
     elif state_of(task, request.id) == states.SUCCESS:
-        # The worker may have died before it counted the task for its chord. Only in a sorted set is it harmless to count it twice.
-        if reason == Reason.WORKER_LOST and context.chord and getattr(backend, "_chord_zset", False):
+        if counts_in_sorted_set(request):  # its process may have been killed before it was counted
             backend.on_chord_part_return(context, states.SUCCESS, backend.get_result(request.id))
     elif reason in (Reason.DEADLINE_EXCEEDED, Reason.CANCELLED, Status.SKIPPED, Status.DISCARDED):
         _revoke(request, reason, is_running=reason == Reason.CANCELLED and ending.get("worker") is not None)

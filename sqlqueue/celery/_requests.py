@@ -15,10 +15,12 @@ from kombu import serialization
 from kombu.utils import json as kombu_json
 
 from .._arguments.task_payloads import StoredTask
+from .._jobs.faults import RETRY_DELAY
+from .._jobs.outcomes import Release
 from .._tasks.runs import TaskRun
 from .._tasks.text import not_json, unparse
 
-__all__ = ["WorkerInfo", "make_request", "state_of"]
+__all__ = ["WorkerInfo", "counts_in_sorted_set", "make_request", "state_of", "wait_for_chord"]
 
 PICKLE = "application/x-python-serialize"
 
@@ -41,6 +43,8 @@ def make_request(worker: WorkerInfo, run: TaskRun, task: Task, stored: StoredTas
     """
     row, message, rejections = run.delivery, stored.message or {}, list[bool]()
     worker.app.set_current()
+    if row.queue not in (queues := worker.app.amqp.queues):  # a route has chosen it, and a retry names it
+        queues.add(queues.new_missing(row.queue))
     if message:
         headers, properties = kombu_json.loads(unparse([message["headers"], message["properties"]]))
     else:
@@ -50,7 +54,8 @@ def make_request(worker: WorkerInfo, run: TaskRun, task: Task, stored: StoredTas
     if run.has_started_over:
         headers["retries"], message = 0, {}
     # The first attempt after a send or a retry is no redelivery, unless the task has rejected its message.
-    is_redelivered = bool(message.get("redelivered")) or row.attempt > message.get("attempt", 0) + 1
+    first_attempt = message.get("attempt", 0) + 1
+    is_redelivered = bool(message.get("redelivered")) or row.attempt > first_attempt
     route, body = {"exchange": "", "routing_key": row.queue, "redelivered": is_redelivered}, _body(worker.app, run, stored)
     request = symbol_by_name(task.Request)(
         SimpleNamespace(headers=headers, properties=properties, delivery_info=route, body=body, payload=body),
@@ -81,3 +86,23 @@ def _body(app: Celery, run: TaskRun, stored: StoredTask) -> Any:
 
 def state_of(task: Task, id: str) -> str | None:
     return None if isinstance(task.backend, DisabledBackend) else str(task.backend.get_state(id))
+
+
+def counts_in_sorted_set(request: Any) -> bool:
+    """
+    Whether the task is a member of a chord on Redis, where it is harmless to count it twice.
+    """
+    return bool(request.chord and getattr(request.task.backend, "_chord_zset", False))
+
+
+def wait_for_chord(request: Any) -> None:
+    """
+    From Celery 5.7 on, the last member of a chord locks it in Redis while it sends the body. If its process has died there, counting it
+    again sends the body only once that lock has expired.
+
+    Raises:
+        Release: the lock is held.
+    """
+    backend = request.task.backend
+    if counts_in_sorted_set(request) and backend.client.get(backend.get_key_for_group(request.group, ".c")) not in (None, b"done", "done"):
+        raise Release(RETRY_DELAY)

@@ -24,7 +24,7 @@ from .._tasks.bridge import Bridge
 from .._tasks.runs import TaskRun
 from ..middleware import RateLimited
 from ._interrupting import Interruptions
-from ._requests import WorkerInfo, make_request, state_of
+from ._requests import WorkerInfo, make_request, state_of, wait_for_chord
 
 __all__ = ["Runner"]
 
@@ -44,6 +44,8 @@ class Runner:
 
     def _run(self, run: TaskRun, task: Task, stored: StoredTask) -> None:
         request, rejections = make_request(self._worker, run, task, stored)
+        if request.delivery_info["redelivered"]:
+            wait_for_chord(request)
         run.id, run.retries = request.id, request.request_dict.get("retries") or 0
         problem = self._trace(run, task, request)
         error, row = problem.retval if problem else None, run.delivery

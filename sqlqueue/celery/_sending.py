@@ -81,7 +81,8 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         ignores_result = task.ignore_result if headers.get("ignore_result") is None and task else headers.get("ignore_result")
         has_links = any((embed or {}).values())
         is_awaited = has_links or not (ignores_result or isinstance((task or self._app).backend, DisabledBackend))
-        entry = {"links": has_links, "awaited": is_awaited, "revoked_by": revocation_keys([headers["id"]], headers.get("stamps") or {})}
+        keys = revocation_keys([headers["id"]], headers.get("stamps") or {})
+        entry = {"id": str(headers["id"]), "links": has_links, "awaited": is_awaited, "revoked_by": keys}
         message = form | {"embed": embed} | parse(kombu_json.dumps({"headers": headers, "properties": properties}), "json")
         stored, run = StoredTask(args, kwargs, message, entry), current_task()
 
@@ -93,9 +94,8 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
             given["timeout"] = limit
         usual: dict[str, Any] = {"queue": queue}
         if (priority := properties.get("priority")) is not None:
-            (usual if priority == getattr(task, "priority", None) else given)["priority"] = priority and clamped(
-                priority * self._direction()
-            )
+            options = usual if priority == getattr(task, "priority", None) else given
+            options["priority"] = clamped(priority * self._direction()) if priority else 0
         if run is not None and run.id == headers["id"] and (headers.get("retries") or 0) > run.retries:
             bridge.resend(run, name, stored, given | {"queue": queue, "deadline": expires}, usual)
             return

@@ -8,7 +8,6 @@ import re
 from pathlib import Path
 
 import pytest
-from celery import Celery
 
 from tests.support.private_names import modules, private_names_of_others
 
@@ -39,14 +38,6 @@ def test_the_private_names_of_dependencies_are_listed_with_their_tests() -> None
     assert {name for name, _, _ in listed} == private_names_of_others(modules())
     for _, file, function in listed:
         assert f"def {function}(" in (ROOT / "tests" / file).read_text()
-
-
-@pytest.mark.integration
-@pytest.mark.parametrize("is_ordered", [True, False])
-def test_celerys_redis_backend_tells_whether_it_keeps_chords_in_sorted_sets(is_ordered: bool) -> None:
-    with Celery(backend="redis://unused", set_as_current=False, fixups=[]) as app:
-        app.conf.result_backend_transport_options = {"result_chord_ordered": is_ordered}
-        assert app.backend._chord_zset is is_ordered
 
 
 def test_the_patches_to_sqlalchemy_name_tests_that_exist() -> None:

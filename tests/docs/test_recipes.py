@@ -346,7 +346,7 @@ def test_the_stored_format_of_a_task_is_as_the_reference_shows(celery: Recipe, f
         fresh_database.committed("SELECT payload FROM sqlqueue_jobs"),
     )
     stored = json.loads(payload)
-    stored["$sqlqueue"]["task"]["revoked_by"] = ["…"]
+    stored["$sqlqueue"]["task"] |= {"id": "…", "revoked_by": ["…"]}
     stored["$message"] |= {"embed": {}, "headers": {}, "properties": {}}
     assert stored == shown
 

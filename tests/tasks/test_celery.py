@@ -198,13 +198,22 @@ def test_a_countdown_may_be_longer_than_any_backoff(app, queue):
     assert queue.find()[0].available_at - datetime.now(UTC) > timedelta(days=89)
 
 
-def test_a_retry_with_another_time_limit_is_a_new_job(app, queue, observer):
-    app.task(name="slow", bind=True)(lambda self: self.retry(countdown=60, time_limit=7)).apply_async(unique=True)
-    [old] = jobs(observer, queue)
-    assert queue.drain().counts == {"done": 1}
-    [new] = jobs(observer, queue)
-    assert new["id"] != old["id"]
-    assert "7.0" in new["headers"]
+def test_a_retry_can_change_the_time_limit(app, queue):
+    @app.task(name="slow", bind=True)
+    def slow(self):
+        return spin() if self.request.retries else self.retry(countdown=0, time_limit=0.05)
+
+    slow.apply_async(unique=True)
+    runs = queue.drain()
+    assert [(run.id, run.status) for run in runs[:2]] == [(runs[0].id, "retrying"), (runs[0].id, "failed")]
+    assert queue.failed.list()[0].reason == "timed_out"
+
+
+def test_a_retry_stays_in_a_routes_queue_that_celery_does_not_know(make_app, queue):
+    attach(app := make_app(task_create_missing_queues=False), queue)
+    queue.route("flaky", queue="mail")
+    app.task(name="flaky", bind=True)(lambda self: self.request.retries or self.retry(countdown=0)).delay()
+    assert [(run.queue, run.status) for run in queue.drain()] == [("mail", "retrying"), ("mail", "done")]
 
 
 def test_a_failed_retry_starts_the_retry_count_and_the_expiry_over(app, queue):
@@ -286,7 +295,10 @@ def test_a_route_wins_over_the_default_priority_and_not_over_that_of_a_send(app,
 
 def test_a_route_gives_a_task_the_options_of_a_handler(app, queue):
     seen = []
-    alert = queue.job(name="alert")(lambda tenant: seen.append(("alert", tenant)))
+
+    @queue.job(name="alert")
+    def alert(tenant: str):
+        seen.append(("alert", tenant))
 
     def around(context):
         seen.append(dict(context.arguments))

@@ -196,9 +196,13 @@ class TestOnAnyDatabase:
         results = [shop.note.delay(1), shop.note.delay(1), shop.note.delay(2)]
         queue.drain().assert_all_done()
         assert [result.state for result in results] == ["SUCCESS", "REVOKED", "SUCCESS"]
-        queue.route("note", on_conflict="replace")
         with pytest.raises(OptionError, match="on_conflict"):
-            shop.note.delay(1)
+            shop.note.apply_async((1,), on_conflict="replace")
+
+    def test_a_duplicate_with_the_same_id_leaves_the_result_alone(self, shop, queue):
+        results = [shop.note.apply_async((1,), task_id="order 7", unique="order 7", countdown=60) for _ in range(2)]
+        assert not queue.drain()
+        assert results[1].state == "PENDING"
 
     def test_a_notice_is_retried_while_the_backend_is_down(self, shop, app, queue, monkeypatch):
         result = shop.note.delay(1)

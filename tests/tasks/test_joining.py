@@ -14,7 +14,7 @@ from sqlalchemy import event
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from sqlqueue import ArgumentError, LockTimeout, NotTransactional, OptionError, Queue
+from sqlqueue import ArgumentError, BoundJob, LockTimeout, NotTransactional, OptionError, Queue
 from sqlqueue.celery import attach
 from sqlqueue.events import JobCommitted
 from tests.producer.test_push_async import ASYNC_DRIVERS
@@ -91,6 +91,29 @@ def test_a_send_commits_by_itself_outside_a_block_and_in_a_listener_of_the_commi
     assert sent() == ["before", "joined", "listener"]
 
 
+@pytest.mark.any_database
+@pytest.mark.parametrize("kind", OPENERS)
+@pytest.mark.parametrize("end", ["commit", "rollback", "close"])
+def test_a_send_commits_by_itself_after_the_end_of_a_transaction_that_had_not_begun(send, sent, queue, engine, kind, end):
+    session = OPENERS[kind](engine)
+    with queue.joining(session):
+        getattr(session, end)()
+        send("kept")
+    session.close()
+    assert sent() == ["kept"]
+    assert "rollback" not in vars(session() if kind == "scoped" else session)
+
+
+@pytest.mark.any_database
+def test_a_send_in_the_first_listener_of_the_transactions_end_commits_by_itself(send, sent, queue, engine):
+    make = sessionmaker(engine)
+    event.listen(make, "after_transaction_end", lambda session, transaction: send("listener"), insert=True)
+    with make() as session, queue.joining(session):
+        send("joined")
+        session.commit()
+    assert sent() == ["joined", "listener"]
+
+
 @SERVERS
 def test_a_send_after_the_block_or_for_another_queue_does_not_join(send, sent, queue, engine):
     with Session(engine) as session:
@@ -104,13 +127,15 @@ def test_a_send_after_the_block_or_for_another_queue_does_not_join(send, sent, q
 
 
 @pytest.mark.databases("sqlite")
-def test_on_sqlite_a_send_outside_a_block_does_not_wait_for_its_own_transaction(send, queue, engine):
+def test_on_sqlite_a_send_outside_a_block_does_not_wait_for_its_own_transaction(app, send, queue, engine):
     with Session(engine) as session:
         queue.configure(engine, current_session=lambda: session)
         with queue.joining(session):
             send("joined")
         with pytest.raises(LockTimeout, match=r"(?s)SQLite has one writer.*queue\.joining"):
             send("after the block")
+        with pytest.raises(LockTimeout, match="revoke"):
+            app.control.revoke("any")
 
 
 @pytest.mark.any_database
@@ -217,7 +242,8 @@ class TestAnAsyncSession:
                 await session.commit()
         assert (sent(), caplog.messages) == (["outer", "released", "last"], [])
 
-    async def test_writes_when_it_commits_around_an_open_savepoint(self, send, sent, queue, async_engine):
+    async def test_writes_when_it_commits_around_an_open_savepoint(self, send, sent, queue, async_engine, monkeypatch):
+        monkeypatch.setattr(BoundJob, "enqueue_now", None)
         async with AsyncSession(async_engine) as session, session.begin():
             with queue.joining(session):
                 send("outer")
@@ -225,7 +251,27 @@ class TestAnAsyncSession:
                 send("inner")
         assert (len(savepoints), sent()) == (2, ["outer", "inner"])
 
-    async def test_writes_what_a_later_listener_of_the_commit_sends(self, send, sent, queue, async_engine):
+    async def test_still_joins_after_savepoints_and_a_commit_that_was_refused(self, send, sent, queue, async_engine):
+        async with AsyncSession(async_engine) as session:
+            with queue.joining(session):
+                async with session.begin_nested():
+                    inner = await session.begin_nested()
+                event.listen(session.sync_session, "before_commit", lambda session: 1 / 0)
+                with pytest.raises(ZeroDivisionError):
+                    await session.commit()
+                send("dropped")
+                await session.rollback()
+        assert (inner.is_active, sent()) == (False, [])
+
+    async def test_is_not_joined_after_a_rollback_before_its_first_statement(self, send, sent, queue, async_engine):
+        async with AsyncSession(async_engine) as session:
+            with queue.joining(session):
+                await session.rollback()
+                send("kept")
+        assert sent() == ["kept"]
+
+    async def test_writes_what_a_later_listener_of_the_commit_sends(self, send, sent, queue, async_engine, monkeypatch):
+        monkeypatch.setattr(BoundJob, "enqueue_now", None)  # it has to be part of the transaction
         async with AsyncSession(async_engine) as session:
             with queue.joining(session):
                 event.listen(session.sync_session, "before_commit", lambda session: send("listener"))

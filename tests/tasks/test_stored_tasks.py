@@ -7,12 +7,13 @@ from __future__ import annotations
 import json
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from functools import wraps
 from typing import Annotated
 from uuid import UUID
 
 import dramatiq
 import pytest
-from celery import chain, chord, group
+from celery import Task, chain, chord, group
 from celery.exceptions import TaskError
 
 from sqlqueue import Queue, Sensitive
@@ -73,6 +74,22 @@ def test_a_sensitive_argument_of_a_celery_task_is_in_no_plain_column(app, queue,
 
     drain_without_leaks(queue, observer)
     assert seen == [SECRET] * 8
+
+
+def test_a_wrapper_that_shifts_the_arguments_does_not_reveal_a_sensitive_one(app, broker, queue, observer):
+    seen = []
+
+    def charge(db, user, card: Annotated[str, Sensitive]):
+        seen.append(card)
+
+    class WithDatabase(Task):
+        def __call__(self, *args):
+            return self.run("db", *args)
+
+    app.task(name="task", base=WithDatabase, typing=False)(charge).delay(7, SECRET)
+    dramatiq.actor(wraps(charge)(lambda *args: charge("db", *args))).send(7, SECRET)
+    drain_without_leaks(queue, observer)
+    assert seen == [SECRET] * 2
 
 
 def test_a_sensitive_argument_of_an_actor_is_in_no_plain_column(broker, queue, observer):
