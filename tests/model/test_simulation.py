@@ -17,7 +17,7 @@ import pytest
 
 from tests.model.simulation.tables import Tables
 from tests.model.simulation.workloads import WORKLOADS
-from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, World, first_of
+from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, TASK_SEEDS, World, first_of
 from tests.support.internals import FairLane, keeping, search
 from tests.support.servers import Database
 
@@ -43,6 +43,10 @@ SITUATIONS = (
     *("reencrypted", "missing key"),
     *("stop with jobs", "handed back", "death", "crash", "stall", "cut-off", "slow claim"),
     *("lost answer in claim", "lost answer in settle", "lost answer, applied", "lost answer, not applied"),
+)
+TASK_SITUATIONS = (
+    *("rewritten", "rewritten in a series", "revoked", "discarded as late", "lost answer in settle"),
+    *(f"notice: {reason}" for reason in ("cancelled", "deadline_exceeded", "exception", "skipped", "worker_lost")),
 )
 
 
@@ -145,6 +149,36 @@ def test_workers_keep_the_guarantees_beside_locked_keys(simulate):
 
 
 @pytest.mark.slow
+@pytest.mark.any_database
+def test_workers_keep_the_guarantees_for_tasks(simulate):
+    reached = Counter()
+    for seed in TASK_SEEDS[:MORE_SEEDS]:
+        reached += simulate(seed).history.reached
+        if not (missing := [situation for situation in TASK_SITUATIONS if not reached[situation]]):
+            return
+    pytest.fail(f"no seed has reached {missing}")
+
+
+FAULTS_IN_TASKS = {
+    "no rewrite": ("sqlqueue._consumer.settlements.rewrite_rows", lambda *arguments: None, "T1"),
+    "the fair key is lost": ("sqlqueue._lifecycle.rewriting.fair_key_in", lambda stored: "", "T1"),
+    "no notice": ("sqlqueue._lifecycle.transition.notice_jobs", lambda *arguments: [], "T2"),
+    "no revocation": ("sqlqueue._consumer.screening.find_revoked", lambda *arguments: set(), "T3"),
+}
+
+
+@pytest.mark.nightly
+@pytest.mark.databases("sqlite")
+@pytest.mark.parametrize("fault", FAULTS_IN_TASKS)
+def test_the_checks_notice_faults_in_tasks(simulate, monkeypatch, fault):
+    target, replacement, promise = FAULTS_IN_TASKS[fault]
+    monkeypatch.setattr(target, replacement)
+    with pytest.raises(AssertionError, match=f"^{promise} "):  # noqa: PT012
+        for seed in TASK_SEEDS[:MORE_SEEDS]:
+            simulate(seed)
+
+
+@pytest.mark.slow
 @pytest.mark.databases("postgresql")
 def test_workers_keep_the_guarantees_under_an_old_snapshot(simulate):
     reached = Counter()
@@ -164,13 +198,14 @@ def test_workers_keep_the_guarantees_under_an_old_snapshot_with_other_workloads(
 
 @pytest.mark.slow
 @pytest.mark.any_database
-def test_a_seed_replays_exactly(simulate):
-    def trace(seed):
+@pytest.mark.parametrize("seed", [22, pytest.param(TASK_SEEDS[1], marks=pytest.mark.nightly)])
+def test_a_seed_replays_exactly(simulate, seed):
+    def trace():
         return [line for line in simulate(seed).scheduler.trace if " logs: " not in line]  # some warnings are about real time
 
-    first = trace(22)
+    first = trace()
     assert len(first) > TAIL
-    assert trace(22) == first
+    assert trace() == first
 
 
 @pytest.mark.nightly

@@ -26,6 +26,7 @@ from sqlqueue._arguments import serialization as _serialization
 from sqlqueue._arguments.encryption import Keyring
 from sqlqueue._arguments.json_codecs import JSON
 from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
+from sqlqueue._arguments.task_payloads import StoredTask
 from sqlqueue._consumer import job_source, lanes, leases, outcome_writer
 from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.consumer import Consumer
@@ -86,12 +87,15 @@ from sqlqueue._jobs.registry import Registry
 from sqlqueue._jobs.signature import Signature
 from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
+from sqlqueue._lifecycle.revoking import revocation_key, revoke
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
 from sqlqueue._runs.handler_run import HandlerRun, Host
 from sqlqueue._runs.held_job import HeldJob
 from sqlqueue._schedules.rules import cron_rule
 from sqlqueue._schedules.scheduler import Scheduler
+from sqlqueue._tasks.bridge import Bridge
+from sqlqueue._tasks.runs import TaskRun
 from sqlqueue._telemetry.event_bus import Listeners
 from sqlqueue._unique import freeing as unique_keys
 from sqlqueue._unique.freeing import LONGEST_AGO, start
@@ -152,6 +156,7 @@ __all__ = [
     "UNTIL_STARTED",
     "Backoff",
     "BlockingCalls",
+    "Bridge",
     "Budget",
     "ClaimRequest",
     "ClaimedRow",
@@ -196,10 +201,12 @@ __all__ = [
     "Slots",
     "SocketWakeup",
     "Status",
+    "StoredTask",
     "Summary",
     "Supervisor",
     "Tables",
     "Task",
+    "TaskRun",
     "ThreadWatch",
     "TimeoutWatch",
     "Timeouts",
@@ -281,6 +288,8 @@ __all__ = [
     "renew_leases",
     "renewing",
     "report_cache",
+    "revocation_key",
+    "revoke",
     "run_of",
     "run_one",
     "scheduler_of",

@@ -19,6 +19,7 @@ from tests.model.simulation import starts
 from tests.model.simulation.broker import Broker
 from tests.model.simulation.history import BACKOFF, DAMAGED, LIMITS, RELEASE_DELAY, UNKNOWN, Act, Batch, Job, Run
 from tests.model.simulation.tables import contested, effects
+from tests.model.simulation.tasks import Library
 from tests.support.internals import cursors, own_database, run_of
 from tests.support.rows import conflicts
 
@@ -56,6 +57,7 @@ class Application:
             with self.queue.begin() as session:
                 world.network.attach(session.get_bind())
         self._handlers = self._register()
+        self._library = Library(world, self) if "tasks" in world.workloads else None
         self._drivers_in_use: list[object] = []
         if world.has_listeners:
             self.queue.on(FinalEvent)(lambda event: world.check(starts.check_event, event))
@@ -67,19 +69,19 @@ class Application:
         queue, jobs = self.queue, self._world.history.jobs
 
         def plain(context: JobContext, label: str) -> None:
-            self._call([jobs[label]], context)
+            self.call([jobs[label]], context)
 
         def transactional(context: JobContext, session: Session, label: str) -> None:
-            self._call([jobs[label]], context, session)
+            self.call([jobs[label]], context, session)
 
         def chunked(labels: list[str]) -> None:
-            self._call([jobs[label] for label in labels])
+            self.call([jobs[label] for label in labels])
 
         def chunked_transactional(session: Session, labels: list[str]) -> None:
-            self._call([jobs[label] for label in labels], session=session)
+            self.call([jobs[label] for label in labels], session=session)
 
         def tick(context: JobContext) -> None:
-            self._call([self._world.history.tick(context.headers["scheduled_at"])], context)
+            self.call([self._world.history.tick(context.headers["scheduled_at"])], context)
 
         if self._world.keys is not None:
             for function in (plain, transactional):
@@ -89,6 +91,7 @@ class Application:
         handlers = {
             "plain": queue.job(name="plain")(plain),
             "once": queue.job(name="once", on_worker_lost="fail")(plain),
+            "expiring": queue.job(name="expiring", on_deadline="discard")(plain),
             "transactional": queue.job(name="transactional")(transactional),
             "chunked": queue.chunked(name="chunked", size=5)(chunked),
             "chunked_transactional": queue.chunked(name="chunked_transactional", size=4)(chunked_transactional),
@@ -126,8 +129,8 @@ class Application:
             starts.end(world, runs, "waited")
         return call_next()
 
-    def _call(self, jobs: list[Job], context: JobContext | None = None, session: Session | None = None) -> None:
-        """One call of a handler. A chunk acts as its first job does, unless it has a bad item or meets an outage."""
+    def call(self, jobs: list[Job], context: JobContext | None = None, session: Session | None = None) -> str:
+        """One call of a handler, and its ending. A chunk acts as its first job does, unless it has a bad item or meets an outage."""
         world, act = self._world, jobs[0].next_act
         runs: list[Run] = world.check(starts.begin, jobs, context)
         ending = "raise"  # if its write fails
@@ -147,6 +150,7 @@ class Application:
             starts.end(world, runs, "shared" if ending == "raise" and len(jobs) > 1 else ending)
         if ending in RAISED:
             raise RAISED[ending]()
+        return ending
 
     @contextmanager
     def _alone_on(self, connection: sa.Connection) -> Iterator[None]:
@@ -194,7 +198,7 @@ class Application:
         """In one transaction."""
         works = list(works)
         with Session(self.engine) as session, session.begin():
-            if len(works) > 1 and not any(job.next_link for job in works):
+            if len(works) > 1 and not any(job.next_link or job.is_task for job in works):
                 self.queue.push_many(session, map(self._bind, works))
             else:
                 for work in works:
@@ -217,7 +221,10 @@ class Application:
         options = {name: getattr(job, name) for name in ("queue", "priority", "max_attempts", "delay", "deadline", "ordered_by", "fair_by")}
         options |= {"unique": job.unique and Key(job.unique), "unique_until": job.until_started and "started"}
         key = options.pop("ordered_by") if job.is_message else None
-        handler = self._handlers[job.handler].options(**{name: value for name, value in options.items() if value})
+        options = {name: value for name, value in options.items() if value}
+        if job.is_task:
+            return self._library.bind(job, options)
+        handler = self._handlers[job.handler].options(**options)
         return handler.bind(job.topic, job.label, key=key) if job.is_message else handler.bind(job.label)
 
     def close(self) -> None:

@@ -73,7 +73,7 @@ def check_exit(world: World, worker: Worker) -> None:
     for job in world.history.queued.values():
         lease = job.lease
         if lease is not None and lease.worker is worker and worker.is_healthy(min(lease.claimed_at, worker.stopping_since)):
-            is_cut_short = worker.has_crashed or (worker.has_handed_back and job.handler == "once")
+            is_cut_short = worker.has_crashed or (worker.has_handed_back and job.is_not_repeated)
             may_go_on = job.is_chunked or job.is_transactional  # after a call of its handler
             was_running = bool(lease.runs) and (may_go_on or lease.runs[-1].ended >= worker.last_try_at - 3 * world.preemption)
             assert is_cut_short and was_running, f"W4 {worker} exits, and leaves {lease} behind"  # noqa: PT018
@@ -149,7 +149,8 @@ def check_end(world: World) -> None:
     """All jobs have ended, and all workers have stopped."""
     history, tables = world.history, world.tables
     for job in history.jobs.values():
-        assert job.state != "planned" or job.unique or job.follows or job.callback_of, f"I1 {job} was pushed and never seen"
+        may_be_duplicate = job.unique and not job.is_task  # that of a task has a notice
+        assert job.state != "planned" or may_be_duplicate or job.follows or job.callback_of, f"I1 {job} was pushed and never seen"
     written = Counter(row.label for row in tables.all_of("effects"))
     done = Counter(job.label for job in history.jobs.values() if job.is_transactional and _has_committed(job))
     assert written == done, f"C9 transactional handlers have not written exactly once: {(written - done) + (done - written)}"
@@ -161,6 +162,10 @@ def check_end(world: World) -> None:
 
 def _has_committed(job: Job) -> bool:
     return job.state == "done" and job.leases[-1].runs[-1].ending == "done"
+
+
+def is_revocation(key: str) -> bool:
+    return key.startswith("revoked:")
 
 
 def _is_retained(world: World, table: str, row: dict[str, object]) -> bool:
@@ -176,4 +181,5 @@ def _is_retained(world: World, table: str, row: dict[str, object]) -> bool:
         return row["name"] == "tick"
     if table == "batches":
         return row["finished_at"] is not None
-    return table in ("failed_jobs", "effects", "contested", "schedules", "history", "job_stats")
+    is_revoked = table == "keys" and is_revocation(row["key"])
+    return is_revoked or table in ("failed_jobs", "effects", "contested", "schedules", "history", "job_stats")

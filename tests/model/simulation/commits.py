@@ -9,6 +9,7 @@ from collections import Counter
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
+from tests.model.simulation import tasks
 from tests.model.simulation.history import (
     BACKOFF,
     DAMAGED,
@@ -54,6 +55,8 @@ class Commit:
         self.claimed: list[Lease] = []
         self.parked: dict[Job, tuple[float, int]] = {}
         """With the positions that they had."""
+        self.untold: dict[Job, str] = {}
+        """The tasks that have ended without their library and have no notice yet, with the reasons."""
         self.events: dict[str, list[Job]] = {}
 
     def apply(self) -> None:
@@ -77,6 +80,7 @@ class Commit:
             self._enter(history.job_of(rows[id]), rows[id], left)
         for job in left:
             assert job.state != "done" or not job.next_link or job.next_link.state != "planned", f"B1 {job} is done without its next link"
+        assert not self.untold, f"T2 tasks have ended without a notice: {self.untold}"
         history.failed = self.failed
         if self.claimed:
             self._check_claim(self.process)
@@ -108,7 +112,7 @@ class Commit:
             promise = "S1" if job.handler == "tick" else "B2" if job.callback_of else "B1" if job.follows else "P1"
             assert job.state == "planned", f"{promise} {job} is pushed for the second time"
             assert row.id not in history.by_id, f"I6 the id of {history.by_id[row.id]} is used again"
-            self._check_cause(job, left)
+            self._check_cause(job, row, left)
         self._note("pushed" if job.state == "planned" else "retried", job)
         job.id, job.state, job.pushed_at, job.ready_since = row.id, "queued", self.now, math.inf
         history.by_id[row.id] = history.queued[row.id] = job
@@ -123,14 +127,16 @@ class Commit:
         if job.row != row:  # the same transaction has gone on with it
             self._change(job, row)
 
-    def _check_cause(self, job: Job, left: list[Job]) -> None:
-        """Links, callbacks and the runs of a schedule are written when they are due."""
+    def _check_cause(self, job: Job, row: Row, left: list[Job]) -> None:
+        """Links, callbacks, notices and the runs of a schedule are written when they are due."""
         if (link := job.follows) is not None:
             assert link in left, f"B1 {job} is not written in the transaction that completes {link}"
             assert link.state == "done", f"B1 {job} is written although {link} is {link.state}"
         if (batch := job.callback_of) is not None:
             self.history.reached["callback"] += 1
             assert job in batch.due_callbacks(), f"B2 a callback of {batch} is pushed too early: {job}, members {batch.states()}"
+        if job.notice_of is not None:
+            self.history.reached[f"notice: {tasks.check_notice(job, row, self.untold)}"] += 1
         if job.handler == "tick":
             self.history.reached["schedule"] += 1
             assert float(job.label.removeprefix("tick")) <= self.now, f"S1 {job} is pushed before its time"
@@ -139,7 +145,7 @@ class Commit:
 
     def _change(self, job: Job, row: Row) -> None:
         before, lease = job.row, job.lease
-        if row.payload != before.payload:
+        if row.payload != before.payload and not (job.is_task and isinstance(self.process, Worker)):
             assert decrypted(row.payload) == decrypted(before.payload), f"I2 the arguments of {job} have changed"
             assert row._replace(payload=before.payload) == before, f"I2 reencrypt has changed more of {job} than its payload"
             assert before.reserved_until is None, f"C7 reencrypt has changed {job} while it is leased"
@@ -159,6 +165,8 @@ class Commit:
             self._end_lease(lease, attempts - before.attempts, None if is_leased or row.is_parked else row.available_at)
         else:
             assert attempts == before.attempts, f"C3 the attempts of {job} have changed from {before.attempts} to {row.attempts}"
+        if job.is_task:
+            tasks.check_row(job, row)
         if row.is_parked != before.is_parked:
             assert job.gates, f"I4 {job} is parked, and has nothing to wait for"
             self._note("parked" if row.is_parked else "unparked", job)
@@ -199,7 +207,7 @@ class Commit:
         else:
             assert row.deadline is None or row.deadline > self.began, f"C5 {job} is delivered after its deadline"
             assert job.handler != DAMAGED, f"C6 the damaged {job} is delivered"
-        assert not (is_reclaim and job.handler == "once"), f'C4 {job} is delivered again in spite of on_worker_lost="fail"'
+        assert not (is_reclaim and job.is_not_repeated), f'C4 {job} is delivered again in spite of on_worker_lost="fail"'
         is_handover = self.thread.name == "settle"
         # A job that waited for another is leased by its id, also while it is parked.
         due = row.due_at if before.is_parked or (job.gates and before.reserved_until is not None) else before.available_at
@@ -247,20 +255,26 @@ class Commit:
     def _leave(self, job: Job, failure: FailedRow | None) -> None:
         lease, row = job.lease, job.row
         state = "failed" if failure else "done"
-        if not isinstance(self.process, Worker):
+        is_seen, reason = False, failure.reason if failure else "discarded"
+        if not isinstance(self.process, Worker) or (self.thread.name == "steer" and job.is_terminated):
+            self.history.reached["terminated"] += self.thread.name == "steer"
             assert failure is not None, f"I1 {job} has vanished"
             assert failure.reason == "cancelled", f"F1 the cancelled {job} has failed as {failure.reason}"
             if lease is not None:
                 lease.cancelled_at = self.now
                 self.history.cancelled.append(lease)
         elif lease is not None and self.process is lease.worker and self._settles(lease, failure.reason if failure else "done"):
-            lease.settled_as = state
+            lease.settled_as, is_seen = state, bool(lease.runs) and lease.runs[-1].ending in ("done", "told")
             self.history.reached["completed alone"] += self.thread.is_in_autocommit
         else:
             if lease is not None:
                 self._take_away(lease, failure.reason if failure else "deleted")
             state = "failed" if failure else "skipped"
             self._check_rejection(job, failure)
+            if failure is None:
+                reason = "deadline_exceeded" if (row.deadline or math.inf) <= self.now else "cancelled"
+        if job.is_task and not is_seen:
+            self.untold[job] = reason
         if failure is not None:
             assert failure.payload == row.payload, f"F1 C6 the payload of {job} has changed in the failed table"
             if job.batch is not None:
@@ -273,13 +287,18 @@ class Commit:
         """A claim removes jobs that must not run."""
         row, batch = job.row, job.batch
         match failure and failure.reason:
+            case None if job.revoking_since <= self.now:
+                self.history.reached["revoked"] += 1
+            case None if job.is_discarded_if_late and (row.deadline or math.inf) <= self.now:
+                self.history.reached["discarded as late"] += 1
             case None:
                 is_stopped = batch is not None and (batch.cancelling_since <= self.now or (batch.stop_on_failure and batch.has_failed))
                 assert is_stopped, f"I1 {job} has vanished"
             case "worker_lost":
                 assert job.is_abandoned, f"C4 {job} has failed as worker_lost, and no worker has lost it"
-                assert row.attempts >= row.max_attempts or job.handler == "once", f"C4 {job} has failed with attempts left"
+                assert row.attempts >= row.max_attempts or job.is_not_repeated, f"C4 {job} has failed with attempts left"
             case "deadline_exceeded":
+                assert not job.is_discarded_if_late, f'C5 {job} has failed in spite of on_deadline="discard"'
                 assert (row.deadline or math.inf) <= self.now, f"W7 {job} has failed for a deadline that it could still meet"
             case reason:
                 assert reason == job.handler == DAMAGED, f"I1 {job} has failed as {reason} without a run"
@@ -302,6 +321,9 @@ class Commit:
             self.history.reached["follower returned"] += is_returned and lease.follows is not None
             self.history.reached["missing key"] += lease.worker.application.lacks_keys and not (lease.runs or is_returned)
             job.is_abandoned &= is_returned
+            if how == "retrying" and lease.runs and lease.runs[-1].ending == "resend":
+                (job.queue, job.priority), job.retries, job.max_attempts = lease.runs[-1].act.lane, job.retries + 1, job.max_attempts + 1
+                self._note("rewritten in a series" if lease.follows else "rewritten", job)
             if not is_returned or not lease.worker.is_healthy(lease.claimed_at) or lease.worker.stopping_since < math.inf:
                 job.ready_since = math.inf
         else:
@@ -339,7 +361,7 @@ class Commit:
             # The worker reckons the deadline from the time before it sent its claim.
             margin = self.world.slack + worker.troubled_for(lease.claimed_at - self.world.slack - 30, lease.claimed_at)
             options = [(how, delay)] if earliest + delay < deadline + self.world.slack else []
-            return options + [("deadline_exceeded", 0)] * (latest + delay > deadline - margin)
+            return options + [("done" if job.is_discarded_if_late else "deadline_exceeded", 0)] * (latest + delay > deadline - margin)
 
         failed_attempt = [("exception", 0)] if lease.attempt >= job.max_attempts else again("retrying", BACKOFF)
         options: list[tuple[str, float]] = [("released", HAND_BACK_DELAY)] if worker.has_handed_back else []
@@ -350,8 +372,8 @@ class Commit:
                 options += [("released", 0), ("released", FREE_DELAY), *waits_for_broker] + failed_attempt * (job.handler == UNKNOWN)
             case "done" | "discard":
                 options += [("done", 0)]
-            case "raise":
-                options += failed_attempt
+            case "raise" | "told" | "resend":  # only its library retries a task
+                options += [("retrying", run.act.delay) if run.ending == "resend" else ("exception", 0)] if job.is_task else failed_attempt
             case "shared":  # it is not known to be at fault
                 options += [("released", 0), ("released", BACKOFF)]
             case "conflict":

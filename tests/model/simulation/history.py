@@ -23,6 +23,8 @@ QUEUES = ("high", "low")
 WEIGHTS, FAIR_KEYS = {"high": 3, "low": 1}, (None, "ann", "bob", "cy")
 LIMITS = {"single": 1, "pair": 2}
 """By handler."""
+TASKS = {"task": {}, "task_once": {"on_worker_lost": "fail"}, "task_expiring": {"on_deadline": "discard"}}
+"""The handlers that are tasks, with their options."""
 BACKOFF, RELEASE_DELAY = 0.3, 0.2
 TOPIC_WAIT, MISSPELT = 1.5, "ordres"
 FREE_RETRIES, LONGEST_CONFLICT_DELAY = 10, 2.0
@@ -38,9 +40,12 @@ class Act(NamedTuple):
 
     seconds: float = 0.0
     ending: str = "done"
-    """Or "raise", "release", "fail", "discard", "conflict", or "kill", which ends the worker's process."""
+    """Or "raise", "release", "fail", "discard", "conflict", or "kill", which ends its process. For a task also "resend" or "told"."""
     heeds_lost: bool = False
     """It returns as soon as it sees `context.lost`."""
+    lane: tuple[str, int] | None = None
+    """Like `delay`, for the message that "resend" sends."""
+    delay: float = 0.0
 
 
 @dataclass(eq=False, repr=False)
@@ -66,10 +71,11 @@ class Job:
     next_link: Job | None = None
     batch: Batch | None = None
     callback_of: Batch | None = None
+    notice_of: Job | None = None
 
     id: int | None = None
     state: str = "planned"
-    """Then "queued", and "done", "failed" or "skipped"."""
+    """Then "queued", and "done", "failed" or "skipped". A task whose unique key was taken is a "duplicate"."""
     row: Row | None = None
     failure: FailedRow | None = None
     lease: Lease | None = None
@@ -78,6 +84,12 @@ class Job:
     runs: list[Run] = field(default_factory=list)
     was_retried: bool = False
     """By an operator."""
+    retries: int = 0
+    """Those of a task's own that were settled. Each changes its lane and `max_attempts`."""
+    revoking_since: float = math.inf
+    revoked_at: float = math.inf
+    """When the call had returned."""
+    is_terminated: bool = False
     has_arrived: bool = False
     """At the broker."""
     is_abandoned: bool = False
@@ -111,6 +123,18 @@ class Job:
         return "relay" in self.handler
 
     @property
+    def is_task(self) -> bool:
+        return self.handler in TASKS
+
+    @property
+    def is_not_repeated(self) -> bool:
+        return "once" in self.handler
+
+    @property
+    def is_discarded_if_late(self) -> bool:
+        return "expiring" in self.handler
+
+    @property
     def handler_runs(self) -> list[Run]:
         """Those that were not the middleware's."""
         return [run for run in self.runs if run.ending not in MIDDLEWARE_ENDINGS]
@@ -119,7 +143,7 @@ class Job:
     def may_wait(self) -> bool:
         """Whether a worker may prefetch it, or might when it claimed it."""
         attempt = self.row.attempts + (self.lease is None)
-        return attempt < self.max_attempts and self.handler != "once" and not self.is_abandoned
+        return attempt < self.max_attempts and not self.is_not_repeated and not self.is_abandoned
 
     def links(self) -> Iterator[Job]:
         """It, and the rest of its chain."""
@@ -193,6 +217,7 @@ class Run:
     """The same for all jobs of a chunk."""
     size: int
     started: float
+    act: Act
     ended: float = math.inf
     ending: str | None = None
     """
@@ -296,7 +321,11 @@ class History:
     def job_of(self, row: Row) -> Job:
         if due := re.search(r'"scheduled_at": ?"(.*?)"', row.headers or ""):
             return self.tick(due[1])
-        return self.jobs[re.findall(r"job\d+", decrypted(row.payload))[0]]
+        job = self.jobs[re.findall(r"job\d+", decrypted(row.payload))[0]]
+        if '"ending":' not in row.payload:
+            return job
+        notice = {"handler": "notice", "queue": job.queue, "priority": 100, "max_attempts": 25, "fair_by": None}
+        return self.by_id.get(row.id) or self.plan(**notice, notice_of=job)
 
     def tick(self, timestamp: str) -> Job:
         due = virtual(timestamp)

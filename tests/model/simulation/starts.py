@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from sqlqueue import JobContext
 from sqlqueue.events import FinalEvent, JobDiscarded, JobProcessed, JobSettlementLost
-from tests.model.simulation import turns
+from tests.model.simulation import tasks, turns
 from tests.model.simulation.history import TWO_SECONDS, Job, Lease, Run
 
 if TYPE_CHECKING:
@@ -35,10 +35,11 @@ def begin(world: World, jobs: list[Job], context: JobContext | None) -> list[Run
         _check_steering(world, lease, began)
         _check_neighbours(world, lease, call)
         _check_series(world, lease)
+        tasks.check_start(world, lease)
         if worker.is_healthy(now - TWO_SECONDS) and not lease.runs and job is jobs[0]:  # a chunk is filled by name
             _check_precedence(world, worker, job)
             turns.check_start(world, worker, job)
-        runs.append(run := Run(lease, context, call, len(jobs), now))
+        runs.append(run := Run(lease, context, call, len(jobs), now, job.next_act))
         for kept in (lease.runs, job.runs, history.running):
             kept.append(run)
         job.ready_since = math.inf

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from sqlqueue import Fixed
-from tests.model.simulation import audits, commits, keys, locks
+from tests.model.simulation import audits, commits, keys, locks, tasks
 from tests.model.simulation.application import Application
 from tests.model.simulation.faults import FAULTS
 from tests.model.simulation.history import BACKOFF, FAIR_KEYS, QUEUES, History
@@ -40,6 +40,8 @@ OLD_SNAPSHOT_SEEDS = range(2000, 3000)
 """And every other one of the new seeds. It matters on PostgreSQL only."""
 LOCKED_KEY_SEEDS = range(3000, 4000)
 """And every eighth of the new seeds. SQLite has no row locks."""
+TASK_SEEDS = range(4000, 5000)
+"""And a third of the new seeds."""
 
 
 def first_of(names: Collection[str], seed: int) -> str | None:
@@ -67,6 +69,9 @@ class World:
         if "tenants" in self.workloads:
             self.history.fair_keys = partial(Random(seed).choice, FAIR_KEYS)
         self.operators, self.faults = some(OPERATORS, 0, 0, 1, 2), some(FAULTS, 0, 0, 1, 2)
+        if seed in TASK_SEEDS or (seed >= 2**16 and seed % 3 == 0):
+            self.workloads = ["tasks", "tasks", "tasks", *self.workloads[:2]]
+            self.operators, self.faults = ["cancel", *self.operators], [("lose_answer", "kill")[seed % 2], *self.faults]
         self._locks_keys = tables.dialect.name != "sqlite" and (seed in LOCKED_KEY_SEEDS or (seed >= 2**16 and seed % 8 == 0))
         if self._locks_keys:  # without operators, who would get lock timeouts
             self.workloads = [("ordered", "limited")[seed // 8 % 2], "ordered", "limited", *self.workloads]
@@ -215,7 +220,8 @@ class World:
         history, now = self.history, self.scheduler.now
         is_over = all(job.handler == "tick" for job in history.queued.values()) and all(thread.dead for thread in self._threads)
         is_over = is_over and all(worker.is_healthy(now) for worker in self.workers if worker.is_alive) and not history.running
-        return is_over and not any(self.tables.all_of(table) for table in ("batch_changes", "turns", "keys", "jobs"))
+        is_over = is_over and not any(self.tables.all_of(table) for table in ("batch_changes", "turns", "jobs"))
+        return is_over and all(audits.is_revocation(row.key) for row in self.tables.all_of("keys"))
 
     def _keep_running(self, place: int) -> None:
         """The first worker serves all queues."""
@@ -238,7 +244,7 @@ class World:
 
     def _produce(self) -> None:
         if len(self.history.queued) < MAX_QUEUED:
-            self._act(WORKLOADS, self.workloads[:1] if self.is_opening else self.workloads)
+            self._act({**WORKLOADS, "tasks": tasks.tasks}, self.workloads[:1] if self.is_opening else self.workloads)
 
     def _act(self, known: dict[str, Callable[..., None]], names: list[str], *arguments: object) -> None:
         name = self.random.choice(names)
