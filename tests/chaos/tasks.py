@@ -36,8 +36,8 @@ orders = sa.Table("chaos_orders", sa.MetaData(), sa.Column("id", sa.Integer))
 
 
 def note(what: str, **fields: object) -> None:
-    with Path(JOURNAL).open("ab", buffering=0) as file:  # one write, which no kill can tear
-        file.write(json.dumps({"what": what, "pid": os.getpid(), **fields}).encode() + b"\n")
+    with Path(JOURNAL).open("ab", buffering=0) as file:  # lines of one size cross no page, so a write is never seen in part
+        file.write(json.dumps({"what": what, "pid": os.getpid(), **fields}).encode().ljust(1023) + b"\n")
 
 
 def act(step: dict[str, Any], retries: int) -> str:

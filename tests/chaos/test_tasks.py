@@ -36,14 +36,14 @@ def read_journal(folder: Path) -> list[dict[str, Any]]:
 
 
 def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
-    """Kills in rounds: a child, its worker, and the worker with threads. Mostly while a task runs there, or has just ended."""
+    """Kills in rounds: children, their worker, and the worker with threads. Mostly while a task runs there, or has just ended."""
     dice, blows, journal = random.Random(seed), Counter[str](), host.folder / JOURNAL
 
     def start(pool: str) -> Any:
         return host.work(f"--app tests.chaos.tasks:{pool}() {OPTIONS}")
 
-    def next_active(pool: str, what: str) -> int:
-        """The process of this worker that next writes such a line."""
+    def next_active(pool: str, kind: str, what: str) -> int:
+        """The process of this worker that next writes such a line. Actors run in the worker itself, whatever Celery's pool is."""
         pid = workers[pool].process.pid
         with journal.open("rb") as file:
             file.seek(0, os.SEEK_END)
@@ -51,9 +51,9 @@ def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
             while time.monotonic() < until:
                 if not (line := file.readline()):
                     time.sleep(0.0005)
-                elif (event := json.loads(line))["what"] == what and event["pid"] in (pid, *children_of(pid)):
+                elif (event := json.loads(line))["what"] == what and event["pid"] in children_of(pid) + [pid] * (kind == "worker"):
                     return event["pid"]
-        pytest.fail(f"[exit] the worker with {pool} runs no tasks")
+        pytest.fail(f"[exit] the worker with {pool} runs no tasks, or the producer has ended")
 
     journal.touch()
     workers = {pool: start(pool) for pool in POOLS}
@@ -62,7 +62,7 @@ def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
     while not blows or time.monotonic() < until:
         for pool, kind in (("prefork", "child"), ("threads", "worker"), ("prefork", "child"), ("prefork", "worker")):
             time.sleep(dice.uniform(0.3, 1.2))
-            active = next_active(pool, dice.choice(("start", "start", "retry", "return")))
+            active = next_active(pool, kind, dice.choice(("start", "start", "retry", "return")))
             time.sleep(dice.choice((0, 0.003, 0.02)) * dice.random())
             if kind == "child":
                 with suppress(ProcessLookupError):

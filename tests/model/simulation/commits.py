@@ -55,8 +55,8 @@ class Commit:
         self.claimed: list[Lease] = []
         self.parked: dict[Job, tuple[float, int]] = {}
         """With the positions that they had."""
-        self.untold: dict[Job, str] = {}
-        """The tasks that have ended without their library and have no notice yet, with the reasons."""
+        self.untold: dict[Job, list[str]] = {}
+        """The tasks that have ended without their library and have no notice yet, each with the reasons that it may name."""
         self.events: dict[str, list[Job]] = {}
 
     def apply(self) -> None:
@@ -255,7 +255,7 @@ class Commit:
     def _leave(self, job: Job, failure: FailedRow | None) -> None:
         lease, row = job.lease, job.row
         state = "failed" if failure else "done"
-        is_seen, reason = False, failure.reason if failure else "discarded"
+        is_seen, reasons = False, [failure.reason if failure else "discarded"]
         if not isinstance(self.process, Worker) or (self.thread.name == "steer" and job.is_terminated):
             self.history.reached["terminated"] += self.thread.name == "steer"
             assert failure is not None, f"I1 {job} has vanished"
@@ -272,9 +272,9 @@ class Commit:
             state = "failed" if failure else "skipped"
             self._check_rejection(job, failure)
             if failure is None:
-                reason = "deadline_exceeded" if (row.deadline or math.inf) <= self.now else "cancelled"
+                reasons = ["deadline_exceeded"] * ((row.deadline or math.inf) <= self.now) + ["cancelled"] * (job.revoking_since < math.inf)
         if job.is_task and not is_seen:
-            self.untold[job] = reason
+            self.untold[job] = reasons
         if failure is not None:
             assert failure.payload == row.payload, f"F1 C6 the payload of {job} has changed in the failed table"
             if job.batch is not None:

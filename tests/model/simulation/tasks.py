@@ -121,10 +121,10 @@ def check_row(job: Job, row: Row) -> None:
     assert all(getattr(row, name) == getattr(job.row, name) for name in kept), f"T1 {job} has lost a key or its deadline: {row}"
 
 
-def check_notice(notice: Job, row: Row, untold: dict[Job, str]) -> str:
+def check_notice(notice: Job, row: Row, untold: dict[Job, list[str]]) -> str:
     """Takes its task out of `untold`, the endings of this transaction that need a notice. Returns the reason."""
     task, reason = notice.notice_of, json.loads(row.payload)["$sqlqueue"]["task"]["ending"]["reason"]
     if task.state == "planned" and task.unique:
-        task.state, untold[task] = "duplicate", "skipped"
-    assert untold.pop(task, None) == reason, f"T2 {notice} is one too many, or has the wrong reason: {reason}"
+        task.state, untold[task] = "duplicate", ["skipped"]
+    assert reason in untold.pop(task, ()), f"T2 a notice of {task} is one too many, or has the wrong reason: {reason}"
     return reason
