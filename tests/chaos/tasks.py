@@ -31,7 +31,7 @@ JOURNAL, CALM = "journal", "calm"
 """Files in the directory of all processes. The second one stops the producer."""
 KINDS = ("task", "ordered", "ordered", "chain", "chord", "actor", "pipeline")
 NAMES = ("early", "late", "actor")
-BACKLOG = 25
+BACKLOG, SLOW = 25, 0.15
 orders = sa.Table("chaos_orders", sa.MetaData(), sa.Column("id", sa.Integer))
 
 
@@ -44,7 +44,7 @@ def act(step: dict[str, Any], retries: int) -> str:
     """Returns what the task has to do next: "retry", "fail" or "return"."""
     job = current_job()
     run = {"label": step["label"], "job": job.id, "queue": job.queue, "retries": retries}
-    note("start", **run)
+    note("start", **run, name=step["name"], seconds=step["seconds"])
     time.sleep(step["seconds"])
     note(ending := "retry" if retries < step["retries"] else "fail" if step["fails"] else "return", **run)
     return ending
@@ -116,7 +116,7 @@ def plan(number: int, dice: random.Random) -> dict[str, Any]:
     def step(place: object, name: str) -> dict[str, Any]:
         course = {"retries": dice.choice((0, 0, 1, 2)), "fails": dice.random() < (0.4 if kind == "task" else 0.07)}
         moves_to = "other" if name != "actor" and dice.random() < 0.5 else "celery"
-        return {"label": f"{number}.{place}", "name": name, "seconds": dice.choice((0, 0.01, 0.15)), "moves_to": moves_to, **course}
+        return {"label": f"{number}.{place}", "name": name, "seconds": dice.choice((0, 0.01, SLOW)), "moves_to": moves_to, **course}
 
     names = dice.choices(NAMES[2:] if kind in ("actor", "pipeline") else NAMES[:2], k=3 if kind in ("chain", "chord", "pipeline") else 1)
     errback = step("errback", "late") if kind == "task" else None

@@ -21,7 +21,7 @@ import sqlalchemy as sa
 from celery import states
 from dramatiq.results import ResultFailure, ResultMissing
 
-from tests.chaos.tasks import CALM, JOURNAL, Shop, orders
+from tests.chaos.tasks import CALM, JOURNAL, SLOW, Shop, orders
 from tests.chaos.test_long_jobs import MINUTES, children_of
 from tests.processes.programs import Host
 from tests.support.brokers import Redis
@@ -29,6 +29,8 @@ from tests.support.workers import PATIENCE, failures, jobs
 
 POOLS = ("prefork", "threads")
 OPTIONS = "--concurrency 3 --lease 3"
+AIMS = ({"what": "start", "name": "early", "seconds": SLOW}, {"what": "start"}, {"what": "retry"}, {"what": "return"}, {"what": "fail"})
+"""Lines of the journal after which a kill comes. Every run has the first: in the middle of a task without `acks_late`."""
 
 
 def read_journal(folder: Path) -> list[dict[str, Any]]:
@@ -36,13 +38,13 @@ def read_journal(folder: Path) -> list[dict[str, Any]]:
 
 
 def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
-    """Kills in rounds: children, their worker, and the worker with threads. Mostly while a task runs there, or has just ended."""
+    """Kills in rounds: children, their worker, and the worker with threads."""
     dice, blows, journal = random.Random(seed), Counter[str](), host.folder / JOURNAL
 
     def start(pool: str) -> Any:
         return host.work(f"--app tests.chaos.tasks:{pool}() {OPTIONS}")
 
-    def next_active(pool: str, kind: str, what: str) -> int:
+    def next_active(pool: str, kind: str, aim: dict[str, object]) -> int:
         """The process of this worker that next writes such a line. Actors run in the worker itself, whatever Celery's pool is."""
         pid = workers[pool].process.pid
         with journal.open("rb") as file:
@@ -51,7 +53,7 @@ def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
             while time.monotonic() < until:
                 if not (line := file.readline()):
                     time.sleep(0.0005)
-                elif (event := json.loads(line))["what"] == what and event["pid"] in children_of(pid) + [pid] * (kind == "worker"):
+                elif aim.items() <= (event := json.loads(line)).items() and event["pid"] in children_of(pid) + [pid] * (kind == "worker"):
                     return event["pid"]
         pytest.fail(f"[exit] the worker with {pool} runs no tasks, or the producer has ended")
 
@@ -62,7 +64,7 @@ def rage(host: Host, seed: int, seconds: float) -> Counter[str]:
     while not blows or time.monotonic() < until:
         for pool, kind in (("prefork", "child"), ("threads", "worker"), ("prefork", "child"), ("prefork", "worker")):
             time.sleep(dice.uniform(0.3, 1.2))
-            active = next_active(pool, kind, dice.choice(("start", "start", "retry", "return")))
+            active = next_active(pool, kind, dice.choice(AIMS) if blows[f"killed {kind}"] else AIMS[0])
             time.sleep(dice.choice((0, 0.003, 0.02)) * dice.random())
             if kind == "child":
                 with suppress(ProcessLookupError):
