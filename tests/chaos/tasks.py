@@ -9,6 +9,7 @@ import json
 import os
 import random
 import time
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -25,6 +26,7 @@ from sqlalchemy.orm import Session
 from sqlqueue import Queue, current_job
 from sqlqueue.celery import attach
 from sqlqueue.dramatiq import SqlQueueBroker
+from sqlqueue.errors import LockTimeout
 from tests.support.servers import ASYNC_DRIVERS
 
 JOURNAL, CALM = "journal", "calm"
@@ -162,7 +164,8 @@ def produce(seed: int) -> None:
                 shop.revoke(step["label"], terminate=luck > 0.96)
             else:
                 note("cancel", label=step["label"])
-                queue.cancel(id)
+                with suppress(LockTimeout):  # a worker is claiming or settling it
+                    queue.cancel(id)
         ending = "rollback" if dice.random() < 0.15 else "commit"
         if dice.random() < 0.3:
             asyncio.run(take_async(order, ending))
