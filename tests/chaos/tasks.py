@@ -23,7 +23,7 @@ from dramatiq.results.backends import RedisBackend
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import Queue, current_job
+from sqlqueue import Fixed, Queue, current_job
 from sqlqueue.celery import attach
 from sqlqueue.dramatiq import SqlQueueBroker
 from sqlqueue.errors import LockTimeout
@@ -54,7 +54,7 @@ def act(step: dict[str, Any], retries: int) -> str:
 
 class Shop:
     def __init__(self, url: str, pool: str = "threads") -> None:
-        self.queue = Queue(url)
+        self.queue = Queue(url, backoff=Fixed(0.1))
         self.celery = app = Celery("chaos", backend=os.environ["CHAOS_BACKEND"], fixups=[], set_as_current=False)
         app.conf.update(worker_pool=pool, result_chord_retry_interval=0.3)
         attach(app, self.queue)
