@@ -23,6 +23,7 @@ from .._jobs.outcomes import Outcome, Status
 from .._lifecycle.failed_rows import failed_tokens
 from .._lifecycle.findings import store_findings
 from .._lifecycle.rewriting import rewrite_rows
+from .._lifecycle.start_marks import set_marks
 from .._lifecycle.transition import Transition, needs_row
 from .._runs.report import NO_REPORT, RunReport
 from .._waiting.admission import Admission
@@ -110,9 +111,13 @@ def settle(
     results.settled |= transition.complete(done)
     locked = lock_leases(connection, tables, others) if others else ()
     ours = [others[id] for id, token, is_held in locked if is_held and token == others[id].delivery.token]
+    if marked := [delivery for delivery, _, _ in ours if delivery.is_marked]:
+        set_marks(connection, tables, marked, marked=False)
     staying = [settlement for settlement in ours if settlement.outcome.status not in LEAVING]
     endings = [Ending.of(delivery, outcome, worker, report) for delivery, outcome, report in ours if outcome.status in LEAVING]
     results.blocked = transition.remove(endings, ignore_locked_keys=is_last_try)
+    if marked:  # a blocked job stays leased, and its worker may still die
+        set_marks(connection, tables, [delivery for delivery in marked if delivery.id in results.blocked], marked=True)
     results.settled |= {settlement.delivery.id for settlement in ours} - results.blocked
     results.has_woken = _end_leases(connection, tables, staying, worker)
     results.has_released = any(settlement.outcome.status is not Status.RETURNED for settlement in staying)

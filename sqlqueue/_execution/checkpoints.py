@@ -127,7 +127,8 @@ def _attempt_after(run: HandlerRun, cursor: str) -> int:
     every time still runs out of attempts.
     """
     run.resumed_at = first_cursor, attempt = run.resumed_at or (run.cursor, run.delivery.attempt)
-    return max(attempt - 1, 1) if run.delivery.reclaimed_from is not None and cursor != first_cursor else attempt
+    has_advanced = run.delivery.reclaimed_from is not None and cursor != first_cursor
+    return max(attempt - 1, 1) if has_advanced and not run.delivery.is_marked else attempt  # a marked attempt stays the last one
 
 
 def _write(run: HandlerRun, cursor: str, attempt: int, connection: sa.Connection, tables: Tables) -> None:

@@ -108,6 +108,8 @@ class Delivery:
     """The id of the first job of its series, whose turn or slot it uses."""
     is_discarded_if_late: bool = field(default=False, repr=False, compare=False)
     """It has a deadline, and `on_deadline="discard"`."""
+    is_marked: bool = field(default=False, repr=False, compare=False)
+    """Its row may have a lower `max_attempts`. See `start_marks.py`."""
 
     @property
     def is_gated(self) -> bool:

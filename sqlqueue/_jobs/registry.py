@@ -99,6 +99,8 @@ class Registry:
         """What is open while async handlers run."""
         self.async_names: set[str] = set()
         """The present and former names of the jobs that run on an event loop."""
+        self.marked_at_start: set[str] = set()
+        """The names of the tasks that fail when their worker dies after their start, unless a route has its own rule."""
         self.chunk_sizes: Mapping[str, int] = {}
         """Of the chunked handlers, by their present and former names."""
         self.outlets: Mapping[str, Outlet] = {}
@@ -170,6 +172,8 @@ class Registry:
                     raise OptionError(f"limit_key: {known_as} has no limit; say with limit how many may run at once")
         self._check_on_failure(jobs, routes, renamed)
         self.async_names = {name for name in (*jobs, *renamed) if jobs[renamed.get(name, name)].signature.is_async}
+        once = [name for name, job in jobs.items() if isinstance(job, Task) and job.code.on_worker_lost == "fail"]
+        self.marked_at_start = {name for name in once if _merge(routes, None, name).on_worker_lost is None}
         self._jobs, self._routes, self._renamed, self.chunk_sizes = jobs, routes, renamed, chunk_sizes
         self._handler_options = {}
         self.keeps_jobs |= any(job.code.keep for job in jobs.values()) or any(code.keep for _, code in routes.values())
@@ -360,12 +364,12 @@ class Registry:
 
     def not_repeated(self) -> frozenset[str]:
         """
-        The names of the jobs that fail when their worker dies, former names included.
+        The names of the jobs that fail when their worker dies, started or not. Former names are included.
         """
         version, found = self._never_rerun
         if version is not self._handler_options:
             version = self._handler_options  # before the names: a job that is added meanwhile is found next time
-            names = {*self._jobs, *self._routes, *self._renamed}
+            names = {*self._jobs, *self._routes, *self._renamed} - self.marked_at_start
             found = frozenset(name for name in names if self.handler_options(name).on_worker_lost == "fail")
             self._never_rerun = version, found
         return found

@@ -38,6 +38,7 @@ from .series import OpenSeries
 from .settings import Environment, Settings
 from .settler import Settler
 from .slots import Slots
+from .start_marker import StartMarker
 from .startup import start_up
 from .steering import STEER_EVERY, Steering
 from .vanished_workers import VanishedWorkers
@@ -87,7 +88,8 @@ class Services:
         self.renewer = LeaseRenewer(settings.lease, clock, database, in_flight, outages)
         self.host = host = make_host(settings, parts, self.renewer.renew_one)
         host.watch = consumer.watch
-        self.slots = slots = Slots(settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup)
+        marker = StartMarker(database, environment.new_lock())
+        self.slots = slots = Slots(settings, clock, registry, listeners, host, in_flight, ended, reporter, wakeup, marker)
         series = OpenSeries(clock, in_flight)
         self.intake = intake = Intake(settings, clock, consumer, registry, emit, in_flight, ended, slots, series)
         self.settler = settler = Settler(settings.name, clock, consumer, emit, in_flight, intake, series, reporter, outages, ended, wakeup)
@@ -177,7 +179,7 @@ class Services:
         Return running jobs to the database. Async handlers are cancelled, isolated ones are killed, plain ones go on.
         """
         # A job that must not be repeated is cut off in the middle, as by the death of its worker.
-        once = self._parts.registry.not_repeated()
+        once = self._parts.registry.not_repeated() | self._parts.registry.marked_at_start
         repeated = [held for held in jobs if held.delivery.name not in once]
         log.warning("%s: handing back %d running jobs, due again in %g s", why, len(repeated), HAND_BACK_DELAY)
         for held in repeated:

@@ -5,8 +5,10 @@ What the services of a worker know about it.
 from __future__ import annotations
 
 import random
+import threading
 import time
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
@@ -56,6 +58,7 @@ class Environment(NamedTuple):
     clock: Callable[[], float] = time.monotonic
     random: Callable[[], float] = random.random
     new_wakeup: Callable[[], Wakeup] = Wakeup
+    new_lock: Callable[[], AbstractContextManager[object]] = lambda: threading.Lock()  # noqa: PLW0108  # gevent may replace it later
 
 
 class Emit(Protocol):

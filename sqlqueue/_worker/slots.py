@@ -27,6 +27,7 @@ from .in_flight import InFlight
 from .outcome_reporter import OutcomeReporter
 from .policy.claiming import MAX_WAIT
 from .settings import Settings
+from .start_marker import StartMarker
 from .wakeups import Wakeup
 
 __all__ = ["Slots"]
@@ -50,6 +51,7 @@ class Slots:
     _ended: EndedJobs
     _reporter: OutcomeReporter
     _claim_wakeup: Wakeup
+    _marker: StartMarker
 
     def __post_init__(self) -> None:
         self._guard = threading.Lock()
@@ -152,7 +154,11 @@ class Slots:
         """
         (jobs, start_by), host = waiting, self._host
         held = jobs[0]
-        if (now := self._clock()) > start_by or not self._start(jobs, now):
+        if (now := self._clock()) > start_by:
+            self._return(jobs)
+        elif held.delivery.name in self._registry.marked_at_start and host.store is not None and (refusal := self._marker.mark(held)):
+            self._end(held, refusal)
+        elif not self._start(jobs, now):
             self._return(jobs)
         elif held.delivery.chunk is not None:
             for member, outcome in zip(jobs, run_chunk(self._registry, jobs, host, host.call), strict=True):

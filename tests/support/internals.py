@@ -88,6 +88,7 @@ from sqlqueue._jobs.signature import Signature
 from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
+from sqlqueue._lifecycle.start_marks import mark_all
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
 from sqlqueue._runs.handler_run import HandlerRun, Host
@@ -265,6 +266,7 @@ __all__ = [
     "listeners_of",
     "lock_delivery",
     "maintenance",
+    "mark_all",
     "memory_in_use",
     "migration_locking",
     "nesting",

@@ -36,13 +36,18 @@ def lose_worker(queue, when="before_run"):
     Clock(queue).advance(120)
 
 
+def lose_task(queue):
+    queue.route("note", on_worker_lost="fail")  # also before its start
+    lose_worker(queue)
+
+
 def delete(queue):
     with queue.begin() as session:
         assert queue.delete(session, queue.find()[0].id)
 
 
 ENDINGS = {
-    "lost worker": (lambda queue, result: lose_worker(queue), WorkerLostError, 1),
+    "lost worker": (lambda queue, result: lose_task(queue), WorkerLostError, 1),
     "expiry": (lambda queue, result: Clock(queue).advance(600), TaskRevokedError, 1),
     "cancel": (lambda queue, result: queue.cancel(queue.find()[0].id), TaskRevokedError, 1),
     "clear": (lambda queue, result: (queue.clear("celery"), queue.clear("celery")), TaskRevokedError, 0),

@@ -318,6 +318,12 @@ class Database(ABC):
         """
         return ""
 
+    def commit_without_flush(self) -> str:
+        """
+        A true condition that lets the statement's transaction commit without waiting for the disk, where the server allows that.
+        """
+        return "1 = 1"
+
     def stored_timestamp(self, timestamp: datetime) -> Any:
         """
         An aware datetime as the driver stores it in a column.

@@ -170,6 +170,9 @@ class PostgreSQL(Database):
         """
         return f"/* {time.monotonic() // 5:.0f} */ "
 
+    def commit_without_flush(self) -> str:
+        return "set_config('synchronous_commit', 'off', true) = 'off'"
+
     def stored_timestamp(self, timestamp: datetime) -> Any:
         return timestamp
 

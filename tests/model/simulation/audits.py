@@ -73,7 +73,7 @@ def check_exit(world: World, worker: Worker) -> None:
     for job in world.history.queued.values():
         lease = job.lease
         if lease is not None and lease.worker is worker and worker.is_healthy(min(lease.claimed_at, worker.stopping_since)):
-            is_cut_short = worker.has_crashed or (worker.has_handed_back and job.is_not_repeated)
+            is_cut_short = worker.has_crashed or (worker.has_handed_back and "once" in job.handler)
             may_go_on = job.is_chunked or job.is_transactional  # after a call of its handler
             was_running = bool(lease.runs) and (may_go_on or lease.runs[-1].ended >= worker.last_try_at - 3 * world.preemption)
             assert is_cut_short and was_running, f"W4 {worker} exits, and leaves {lease} behind"  # noqa: PT018

@@ -156,6 +156,8 @@ class Commit:
         if lease is not None and is_leased and row.reserved_token == lease.token:
             if self.process is not lease.worker and row == before._replace(available_at=row.available_at):
                 self._postpone(lease, row)
+            elif row.max_attempts != before.max_attempts:
+                self._mark(lease, row)
             else:
                 self._renew(lease, row)
             job.row = row
@@ -184,6 +186,15 @@ class Commit:
         assert row.available_at <= self.now + LOCKED_KEY_DELAY + RESOLUTION, f"I4 {lease.job} is postponed for too long: {row}"
         self._check_expiry(lease)
         self._note("postponed", lease.job)
+
+    def _mark(self, lease: Lease, row: Row) -> None:
+        job = lease.job
+        assert self.process is lease.worker, f"C7 {self.process} has changed {lease}"
+        assert job.handler == "task_once", f"T4 {job} is marked, and may be repeated"
+        assert row == job.row._replace(max_attempts=row.attempts), f"T4 the mark of {job} has changed more: {row}"
+        assert self.began <= job.revoked_at, f"T3 {job} is marked after it was revoked"
+        job.marked_at = self.now
+        self._note("marked", job)
 
     def _renew(self, lease: Lease, row: Row) -> None:
         assert self.process is lease.worker, f"C7 {self.process} has changed {lease}"
@@ -273,6 +284,9 @@ class Commit:
             self._check_rejection(job, failure)
             if failure is None:
                 reasons = ["deadline_exceeded"] * ((row.deadline or math.inf) <= self.now) + ["cancelled"] * (job.revoking_since < math.inf)
+        if job.marked_at is not None and lease is not None and lease.settled_as is None:  # nobody has taken its mark back
+            job.max_attempts = row.attempts
+        job.marked_at = None
         if job.is_task and not is_seen:
             self.untold[job] = reasons
         if failure is not None:
@@ -315,7 +329,7 @@ class Commit:
         """
         job, how = lease.job, {0: "retrying", -1: "released"}.get(attempts, f"attempts {attempts:+}")
         if self.process is lease.worker and self._settles(lease, how, due):
-            lease.settled_as = "queued"
+            lease.settled_as, job.marked_at = "queued", None
             is_returned = not lease.runs and how == "released" and (due is None or due <= self.now)
             self._note("returned" if is_returned else how, job)
             self.history.reached["follower returned"] += is_returned and lease.follows is not None

@@ -86,6 +86,8 @@ class Job:
     """By an operator."""
     retries: int = 0
     """Those of a task's own that were settled. Each changes its lane and `max_attempts`."""
+    marked_at: float | None = None
+    """When the start of a task that is not repeated was written, until its settlement."""
     revoking_since: float = math.inf
     revoked_at: float = math.inf
     """When the call had returned."""
@@ -128,7 +130,7 @@ class Job:
 
     @property
     def is_not_repeated(self) -> bool:
-        return "once" in self.handler
+        return "once" in self.handler and (not self.is_task or self.marked_at is not None)
 
     @property
     def is_discarded_if_late(self) -> bool:

@@ -52,7 +52,7 @@ class Library:
 
 
 def _message(job: Job, retries: int) -> StoredTask:
-    return StoredTask([job.label], {}, {"retries": retries}, {"awaited": True, "revoked_by": [revocation_key(job.label)]})
+    return StoredTask([job.label], {}, {"retries": retries}, {"id": job.label, "awaited": True, "revoked_by": [revocation_key(job.label)]})
 
 
 # --- the workload
@@ -105,6 +105,8 @@ def revoke_task(world: World, job: Job, *, terminate: bool = False) -> None:
 
 def check_start(world: World, lease: Lease) -> None:
     job, now = lease.job, world.scheduler.now
+    if job.handler == "task_once" and job.lease is lease:
+        assert job.row.max_attempts == job.row.attempts, f"T4 {job} starts, and would be repeated after a death"
     if job.revoked_at < math.inf:
         assert lease.claimed_at <= job.revoked_at, f"T3 {job} starts although it was revoked before its claim"
         is_late = job.revoked_at < now - TWO_SECONDS and lease.worker.is_healthy(lease.claimed_at)
@@ -115,7 +117,8 @@ def check_row(job: Job, row: Row) -> None:
     """After any change it has the message, the lane and the attempts of its last settled retry, and the keys of its push."""
     payload = json.loads(decrypted(row.payload))
     found = payload["$message"]["retries"], row.queue, row.priority, row.max_attempts, row.fair_key
-    expected = job.retries, job.queue, job.priority, job.max_attempts, job.fair_by and f"{job.queue}/{job.priority}/{job.fair_by}"
+    most = job.max_attempts if job.marked_at is None else row.attempts
+    expected = job.retries, job.queue, job.priority, most, job.fair_by and f"{job.queue}/{job.priority}/{job.fair_by}"
     assert found == expected, f"T1 the row of {job} has {found}, not {expected}"
     kept = ("ordered_by", "unique_key", "deadline")
     assert all(getattr(row, name) == getattr(job.row, name) for name in kept), f"T1 {job} has lost a key or its deadline: {row}"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import sqlqueue
 from tests.model.simulation import audits
 from tests.model.simulation.history import TWO_SECONDS, WEIGHTS, Job, Run
-from tests.model.simulation.scheduler import Process, Thread
+from tests.model.simulation.scheduler import Process, Thread, VirtualLock
 from tests.model.simulation.wakeups import VirtualWakeup
 from tests.support.internals import Environment, services_for
 from tests.support.internals import shutdown_policy as shutdown
@@ -56,7 +56,9 @@ class Worker(Process):
         queue = self.application.queue
         worker = sqlqueue.Worker(queue, self.weights or queues or None, concurrency=concurrency, lease=self.lease, notify=notify)
         worker.name = name
-        environment = Environment(self._clock, self._random.random, partial(VirtualWakeup, self._scheduler))
+        environment = Environment(
+            self._clock, self._random.random, partial(VirtualWakeup, self._scheduler), partial(VirtualLock, self._scheduler)
+        )
         self._services = services_for(worker, environment)
         self.claim_wakeup = self._services.claimer.wakeup
         self._scheduler.note(f"{name} starts: {queues=} {concurrency=} {notify=}")

@@ -1,0 +1,61 @@
+"""
+Records that tasks start which must not be repeated. See `_lifecycle/start_marks.py`.
+"""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from functools import partial
+
+from .._database import DATABASE_ERRORS, first_line
+from .._database.queue_database import QueueDatabase
+from .._jobs.faults import RETRY_DELAY
+from .._jobs.outcomes import RETURNED, Outcome, Status
+from .._lifecycle.start_marks import mark_all, mark_each
+from .._runs.held_job import HeldJob
+from .._telemetry.logs import log
+
+__all__ = ["StartMarker"]
+
+MAX_GROUP_SIZE = 20  # each size is a statement of its own
+
+
+@dataclass(eq=False)
+class StartMarker:
+    """
+    One slot at a time writes, for all that wait. So they share a commit, and need one connection.
+    """
+
+    _database: QueueDatabase
+    _turn: AbstractContextManager[object]
+    _waiting: dict[HeldJob, None] = field(default_factory=dict)
+    _refused: dict[HeldJob, Outcome | None] = field(default_factory=dict)
+
+    def mark(self, held: HeldJob) -> Outcome | None:
+        """
+        Returns the task's outcome if it cannot start.
+        """
+        held.delivery.is_marked = True  # before the write, whose answer may be lost
+        self._waiting[held] = None
+        with self._turn:
+            if held in self._waiting:
+                others = [other for other in list(self._waiting) if other is not held and other.delivery.token == held.delivery.token]
+                self._write([held, *others][:MAX_GROUP_SIZE])
+        return self._refused.pop(held)
+
+    def _write(self, group: list[HeldJob]) -> None:
+        database, jobs = self._database, [held.delivery for held in group]
+        write = partial(database.write, maybe_applied=lambda: None)  # to repeat it does no harm
+        refusal, marked = RETURNED, set[int]()
+        try:
+            if write(partial(mark_all, tables=database.tables, jobs=jobs), alone=True):
+                marked = {job.id for job in jobs}
+            else:
+                marked = write(partial(mark_each, tables=database.tables, jobs=jobs))
+        except DATABASE_ERRORS as error:
+            log.warning("%d tasks wait, because their start could not be recorded: %s", len(group), first_line(error))
+            refusal = Outcome(Status.RELEASED, RETRY_DELAY, note="its start could not be recorded")
+        for held in group:
+            del self._waiting[held]
+            self._refused[held] = None if held.delivery.id in marked else refusal
