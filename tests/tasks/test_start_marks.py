@@ -5,12 +5,14 @@ A task without `acks_late` may wait in a worker's memory, and is not repeated on
 from __future__ import annotations
 
 import logging
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
 import sqlalchemy as sa
 
-from sqlqueue import current_job
+from sqlqueue import Queue, current_job
+from sqlqueue.celery import attach
 from sqlqueue.events import JobProcessing
 from sqlqueue.testing import Clock, worker_dies
 from tests.support.internals import mark_all, tables_of
@@ -91,6 +93,41 @@ def test_a_task_that_another_worker_has_taken_does_not_start(shop, queue, observ
         [taken] = queue.claim()
         assert frozen.run_slot()
         assert (shop.ran, [row["max_attempts"] for row in jobs(observer, queue)]) == ([], [taken.max_attempts])
+
+
+def test_a_task_that_its_worker_has_returned_keeps_its_attempts(shop, queue, observer):
+    shop.note.apply_async((1,), max_attempts=3)
+    with SteppedWorker(queue) as worker:
+        claimed(worker)
+        taken = worker.services.slots.take()
+    worker.services.slots.run(taken)  # a slot that was slower than the worker's stop
+    assert (shop.ran, [(row["attempts"], row["max_attempts"]) for row in jobs(observer, queue)]) == ([], [(0, 3)])
+
+
+def test_a_task_that_is_cut_off_by_a_second_signal_is_not_repeated(app, queue, observer):
+    ran = []
+
+    @app.task(name="long")
+    def long():
+        ran.append(1)
+        worker.services.hand_back("second signal", worker.services.in_flight.running())
+        worker.advance(1)
+        expire(observer, queue)
+        queue.claim()
+
+    long.delay()
+    with SteppedWorker(queue) as worker:
+        worker.run_until(lambda: ran)
+    assert (ran, reasons(observer, queue)) == ([1], ["worker_lost"])
+
+
+def test_a_task_runs_inline_without_tables_to_mark_it_in(make_app, tmp_path):
+    engine = sa.create_engine(f"sqlite:///{tmp_path}/empty.db", poolclass=sa.NullPool)
+    with closing(Queue(engine)) as queue:
+        attach(app := make_app(), queue)
+        with queue.inline():
+            result = app.task(name="double")(lambda number: 2 * number).delay(4)
+    assert result.get(timeout=1) == 8
 
 
 def test_a_settlement_restores_the_attempts(app, queue, observer):
