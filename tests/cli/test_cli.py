@@ -289,8 +289,9 @@ def test_wrong_settings_are_told_in_one_line(directory: Path, content: str, mess
 @pytest.mark.parametrize("name", ["postgresql", "mysql", "mariadb"])
 def test_a_missing_driver_names_its_extra(directory: Path, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     monkeypatch.setattr(database_engines, "find_spec", lambda package: None)
-    extra = "postgresql" if name == "postgresql" else "mysql"
-    assert refused(1, "status", "--url", f"{name}://user:secret@host/db").endswith(f"pip install 'sqlqueue-outbox[{extra}]'")
+    driver, extra = ("psycopg", "postgresql") if name == "postgresql" else ("pymysql", "mysql")
+    advice = f"the driver {driver}, which is not installed: pip install 'sqlqueue-outbox[{extra}]'"
+    assert refused(1, "status", "--url", f"{name}://user:secret@host/db").endswith(advice)
 
 
 @pytest.mark.databases("postgresql", "mysql", "mariadb")

@@ -109,7 +109,8 @@ def _usable(url: URL) -> Database:
     """
     database = database_of(dialect := url.get_dialect())
     if find_spec(database.package) is None:
-        raise NotConfigured(f"the driver for {dialect.name} is not installed: pip install 'sqlqueue-outbox[{database.title.lower()}]'")
+        extra = f"pip install 'sqlqueue-outbox[{database.title.lower()}]'"
+        raise NotConfigured(f"sqlqueue connects to {dialect.name} with the driver {database.package}, which is not installed: {extra}")
     try:
         import_module(database.package)
     except ImportError as error:
