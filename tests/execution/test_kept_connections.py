@@ -266,3 +266,56 @@ def test_a_forked_child_does_not_use_a_connection_of_its_parent(run, own):
             assert second.scalar(ask) == kept
 
     assert run(fork) == {"done": 1}
+
+
+def alone(queue, statement="SELECT 1"):
+    """Sends it as a worker sends the start of a task or the end of a job in a series. Returns the driver's connection."""
+
+    def send(connection):
+        connection.exec_driver_sql(statement)
+        return connection.connection.dbapi_connection
+
+    return own_database(queue).write(send, alone=True)
+
+
+@on_postgresql
+def test_consecutive_statements_that_commit_by_themselves_need_one_checkout(own):
+    checkouts = []
+    own_database(own).engine.pool.on_get = checkouts.append
+    assert (len({alone(own) for _ in range(3)}), len(checkouts)) == (1, 1)
+
+
+@on_postgresql
+def test_the_next_transaction_gets_the_connection_of_such_a_statement_without_its_autocommit(own):
+    def look(connection):
+        return connection.connection.dbapi_connection, connection.connection.dbapi_connection.autocommit
+
+    driver = alone(own)
+    assert own_database(own).write(look) == (driver, False)
+
+
+@on_postgresql
+@pytest.mark.parametrize("name", ["checkout", "reset", "checkin"])
+def test_listeners_of_the_application_run_for_each_such_statement(own, name):
+    heard = []
+    alone(own)
+    with listening(sa.Pool, name, lambda driver, *rest: heard.append(driver)):
+        drivers = [alone(own) for _ in range(3)]
+    assert heard.count(drivers[0]) >= 3
+
+
+@on_postgresql
+def test_such_a_statement_returns_its_connection_after_an_error(own):
+    with pytest.raises(sa.exc.DataError) as raised:  # its traceback keeps the garbage collector from doing that
+        alone(own, "SELECT 1 / 0")
+    assert own_database(own).engine.pool.checkedout() == 0, raised
+
+
+@on_postgresql
+def test_after_a_disconnect_such_a_statement_gets_a_new_connection(own, observer):
+    with own_database(own).engine.connect() as other:
+        before = alone(own)
+        end_session(observer, other.connection.dbapi_connection)
+        with pytest.raises(sa.exc.OperationalError):
+            other.exec_driver_sql("SELECT 1")
+    assert alone(own) is not before

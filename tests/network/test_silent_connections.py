@@ -9,6 +9,7 @@ import threading
 import time
 import uuid
 from contextlib import ExitStack, contextmanager
+from functools import partial
 
 import pytest
 import sqlalchemy as sa
@@ -17,7 +18,7 @@ from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import Discard, Fixed, JobContext, Queue, current_job
 from tests.network.test_vanished_workers import is_locked
-from tests.support.internals import local_address, own_database, server_sessions, silence, sockets, watch_quickly
+from tests.support.internals import keeping, local_address, own_database, server_sessions, silence, sockets, watch_quickly
 from tests.support.network import COMMIT
 from tests.support.servers import find_pgbouncer, needed, pooler_before
 from tests.support.stepped import SteppedWorker
@@ -178,6 +179,16 @@ def test_an_answer_that_waits_for_a_blocked_event_loop_is_no_silence(queue, netw
     register(far, driver, work)
     run_to_the_end(far, queue)
     assert attempts == [1]
+
+
+def test_a_statement_on_a_kept_connection_has_a_deadline(network, monkeypatch, caplog):
+    monkeypatch.setattr(keeping, "PING_AFTER_IDLE", 3600)
+    with queue_through(network, "url") as far:
+        send = partial(own_database(far).write, lambda connection: connection.exec_driver_sql("SELECT 4711").scalar(), alone=True)
+        send()
+        network.cut("swallow", new_connections=False)
+        assert send(maybe_applied=lambda: None) == 4711
+    assert CLOSED in caplog.text
 
 
 def test_a_long_statement_of_the_queues_own_is_left_alone(network, database):

@@ -26,7 +26,7 @@ from ..errors import ErrorKind, kind_of, note_failed_connect
 from ..sockets import enable_keepalive
 from .connecting import connect_like, connect_through, connect_to_url
 from .forks import FilePool
-from .keeping import KeepingPool, keep_between_jobs
+from .keeping import KeepingPool, KeepingSharingPool, keep_between_jobs
 from .pools import PING_AFTER_IDLE, RETURNED, SharingPool, ShrinkingPool, copy_pool
 
 __all__ = ["PRODUCER_WAIT", "consumer_engine", "producer_engine"]
@@ -44,7 +44,7 @@ def consumer_engine(source: URL | Engine) -> Engine:
     url = consumer_url(source if isinstance(source, URL) else source.url)
     database = _usable(url)
     options: dict[str, Any] = {"hide_parameters": True, "execution_options": _inherited_options(source)}
-    pool_class = SharingPool if database.locks_rows else FilePool
+    pool_class = KeepingSharingPool if url.get_driver_name() == "psycopg" else SharingPool if database.locks_rows else FilePool
     if isinstance(source, Engine) and source.driver == url.get_driver_name() and not source.dialect.is_async and not _shares(source.pool):
         options["pool"] = pool = copy_pool(source.pool, pool_class)
         event.listen(pool, "connect", _end_transaction)

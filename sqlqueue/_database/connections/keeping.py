@@ -2,7 +2,7 @@
 Passes a connection of the queue's own PostgreSQL engine from one job to the next, without the pool's checkin and checkout.
 
 The pool keeps it, not the slot, so whoever needs a connection gets it as if it had been checked in. Each job has its own `Connection` and
-its own `_Handle`, which are closed when it ends.
+its own `_Handle`, which are closed when it ends. A worker's statements that commit by themselves pass on a whole `Connection`.
 """
 
 from __future__ import annotations
@@ -18,11 +18,10 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..._jobs.context import current_run
-from .pools import KEPT_AT, PING_AFTER_IDLE, ShrinkingPool
+from .pools import KEPT_AT, PING_AFTER_IDLE, SharingPool, ShrinkingPool
 
-__all__ = ["KeepingPool", "keep_between_jobs"]
+__all__ = ["KeepingPool", "KeepingSharingPool", "keep_between_jobs"]
 
-OWN_CHECKOUT_LISTENERS = 2  # one marks the session, one pings
 IDLE = 0  # libpq's status outside a transaction
 CLOSED = SimpleNamespace(dbapi_connection=None, driver_connection=None, is_valid=False, close=lambda: None)
 
@@ -39,7 +38,7 @@ def _connect(engine: sa.Engine) -> Any:
     if (run := current_run()) is None or pool.is_observed():
         return sa.Engine.raw_connection(engine)
     # A checkout would mark the session of another worker anew, and replace a connection from before a disconnect or a failover.
-    terms = run.host.worker, pool._invalidate_time  # noqa: SLF001  # no event tells
+    terms = run.host.worker, pool.generation
     return _Handle(pool.take_kept(terms) or sa.Engine.raw_connection(engine), pool, terms)
 
 
@@ -48,26 +47,36 @@ class KeepingPool(ShrinkingPool):
     Leaves the connections of jobs checked out, until somebody else needs one or the pool shrinks.
     """
 
+    own_checkout_listeners, own_checkin_listeners = 2, 0  # one marks the session, one pings
+
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
-        self._kept: deque[tuple[sa.PoolProxiedConnection, object, float]] = deque()
+        self._kept: deque[tuple[sa.PoolProxiedConnection | sa.Connection, object, float]] = deque()
         self._callers: deque[None] = deque()
         """A counter. `connect` adds to it and then reads `_kept`, and `keep` does the reverse, so one of them sees the other."""
+
+    @property
+    def generation(self) -> float:
+        """
+        Changes with each disconnect or failover, of which no event tells.
+        """
+        return self._invalidate_time
 
     def is_observed(self) -> bool:
         """
         Whether the application listens to this pool, or to all. Its listeners have to run around each job.
         """
-        return len(self.dispatch.checkout) > OWN_CHECKOUT_LISTENERS or bool(self.dispatch.checkin or self.dispatch.reset)
+        events = self.dispatch
+        return len(events.checkout) > self.own_checkout_listeners or len(events.checkin) > self.own_checkin_listeners or bool(events.reset)
 
-    def keep(self, connection: sa.PoolProxiedConnection, terms: object) -> None:
+    def keep(self, connection: sa.PoolProxiedConnection | sa.Connection, terms: object) -> None:
         self._kept.append((connection, terms, time.monotonic()))
         if self._callers:
             self._check_in_kept()
 
-    def take_kept(self, terms: object) -> sa.PoolProxiedConnection | None:
+    def take_kept(self, terms: object) -> Any:
         """
-        The connection that was kept last, if that was under equal terms and it needs no ping yet.
+        The connection that was kept last, if that was under equal terms and it needs no ping yet. Otherwise None.
         """
         try:
             connection, its_terms, kept_at = kept = self._kept.pop()
@@ -100,6 +109,14 @@ class KeepingPool(ShrinkingPool):
                 connection, _, kept_at = self._kept.popleft()
                 connection.info[KEPT_AT] = kept_at
                 connection.close()
+
+
+class KeepingSharingPool(KeepingPool, SharingPool):
+    """
+    For the queue's own transactions.
+    """
+
+    own_checkout_listeners, own_checkin_listeners = 1, 1  # those of `watch_own`
 
 
 class _Handle:

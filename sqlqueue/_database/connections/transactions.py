@@ -6,8 +6,8 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Protocol, TypeVar
 
 import sqlalchemy as sa
@@ -17,6 +17,7 @@ from sqlalchemy.exc import DBAPIError
 from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
 from ..dialects.urls import database_of, has_server
 from .forks import OwnEngine
+from .keeping import KeepingPool
 from .pools import ShrinkingPool
 from .silence import SilenceWatch, Wait
 from .watching import watch_own
@@ -90,11 +91,9 @@ class Transactions:
         for left in reversed(range(tries)):
             committing, connection, began = False, None, time.monotonic()
             try:
-                with self.deadline(), self._own.get().connect() as connection:
+                with self.deadline(), self._sending_alone() if alone else self._own.get().connect() as connection:
                     if reads:
                         connection.execution_options(**{READS: True})
-                    if alone:
-                        database_of(connection.dialect).send_alone(connection)
                     with connection.begin():  # a conflict may first show at the COMMIT
                         committing = alone
                         result = operation(connection)
@@ -116,6 +115,29 @@ class Transactions:
                     raise
                 time.sleep(RETRY_PAUSE * (tries - left) * (0.5 + random.random()))
         raise AssertionError("unreachable")
+
+    @contextmanager
+    def _sending_alone(self) -> Iterator[sa.Connection]:
+        """
+        Such statements come one for each job, and a checkout costs as much as one of them. So the pool keeps their connection if it can.
+        """
+        engine = self._own.get()
+        if not isinstance(pool := engine.pool, KeepingPool) or pool.is_observed():
+            with engine.connect() as connection:
+                database_of(engine.dialect).send_alone(connection)
+                yield connection
+            return
+        kept = pool.take_kept(generation := pool.generation)
+        connection = kept or engine.connect()
+        try:
+            with self.deadline(connection):
+                if kept is None:
+                    database_of(engine.dialect).send_alone(connection)
+                yield connection
+        except BaseException:
+            connection.close()
+            raise
+        pool.keep(connection, generation)
 
 
 class Run(Protocol):
