@@ -4,13 +4,11 @@ Celery's tasks as jobs, and the signals of a worker's start and end.
 
 from __future__ import annotations
 
-import logging
 import os
 import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
 from functools import partial
-from typing import Any
 
 from celery import Celery, Task, signals
 from celery.app import trace
@@ -26,6 +24,7 @@ from ..errors import NotConfigured
 from ._beat import Beat
 from ._control import NO_EVENTS, NoWorker, check_settings
 from ._interrupting import Interruptions
+from ._logs import logging_set_up
 from ._notices import CHORD_UNLOCK, tell
 from ._requests import WorkerInfo
 from ._running import Runner
@@ -116,25 +115,25 @@ class CeleryLibrary:
         self._check_worker_settings()
         signals.celeryd_init.send(sender=worker.hostname, instance=worker, conf=app.conf, options={"concurrency": worker.concurrency})
         app.loader.init_worker()
-        self._set_up_logging()
-        signals.worker_init.send(sender=worker)
-        signals.celeryd_after_setup.send(sender=worker.hostname, instance=worker, conf=app.conf)
-        try:
-            yield
-        finally:
-            app.loader.shutdown_worker()
-            signals.worker_shutdown.send(sender=worker)
+        with logging_set_up(app, is_child=False):
+            signals.worker_init.send(sender=worker)
+            signals.celeryd_after_setup.send(sender=worker.hostname, instance=worker, conf=app.conf)
+            try:
+                yield
+            finally:
+                app.loader.shutdown_worker()
+                signals.worker_shutdown.send(sender=worker)
 
     @contextmanager
     def _as_child(self) -> Iterator[None]:
         self._app.loader.init_worker()
         self._app.loader.init_worker_process()
-        self._set_up_logging()
-        signals.worker_process_init.send(sender=self._worker.hostname)
-        try:
-            yield
-        finally:
-            signals.worker_process_shutdown.send(sender=self._worker.hostname, pid=os.getpid(), exitcode=0)
+        with logging_set_up(self._app, is_child=True):
+            signals.worker_process_init.send(sender=self._worker.hostname)
+            try:
+                yield
+            finally:
+                signals.worker_process_shutdown.send(sender=self._worker.hostname, pid=os.getpid(), exitcode=0)
 
     def claiming(self) -> AbstractContextManager[None]:
         return self._claiming.using(self._ready)
@@ -149,16 +148,6 @@ class CeleryLibrary:
 
     def slot(self) -> AbstractContextManager[None]:
         return nullcontext()
-
-    def _set_up_logging(self) -> None:
-        """
-        Only the signals: sqlqueue's worker sets up the loggers, unless the application has.
-        """
-        conf, root = self._app.conf, logging.getLogger()
-        about: dict[str, Any] = {"sender": None, "loglevel": root.level, "logfile": None, "colorize": False}
-        if not signals.setup_logging.send(**about, format=conf.worker_log_format):
-            signals.after_setup_logger.send(**about, logger=root, format=conf.worker_log_format)
-            signals.after_setup_task_logger.send(**about, logger=logging.getLogger("celery.task"), format=conf.worker_task_log_format)
 
     def _check_worker_settings(self) -> None:
         app = self._app

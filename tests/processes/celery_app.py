@@ -4,6 +4,7 @@ A Celery application with its default pool, for `sqlqueue work`. It writes to fi
 
 from __future__ import annotations
 
+import logging
 import os
 import signal
 import time
@@ -11,6 +12,7 @@ from pathlib import Path
 
 from celery import Celery, signals
 from celery.exceptions import SoftTimeLimitExceeded
+from celery.utils.log import get_task_logger
 
 from sqlqueue import Queue
 from sqlqueue.celery import attach
@@ -52,6 +54,19 @@ def sleep():
 @app.task(name="errback", shared=False)
 def errback(request, error, trace):
     note("errors", type(error).__name__)
+
+
+def tell(secret):
+    task_log.info("a line of the task")
+    raise KeyError
+
+
+task_log = get_task_logger("shop.tasks")
+for name in ("tell_in_child", "tell_in_thread"):
+    app.task(name=name, shared=False)(tell)
+queue.route("tell_in_thread", isolated=False)
+if "LOG_ITSELF" in os.environ:
+    logging.basicConfig(level="INFO", format="%(name)s says %(message)s")
 
 
 def crash(self):

@@ -4,6 +4,8 @@ Celery's prefork pool as isolated children: limits, termination, crashes, and th
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from celery import Celery
 from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
@@ -55,3 +57,23 @@ def test_a_task_that_kills_its_child_is_repeated_only_with_reject_on_worker_lost
     assert [outcome(result) for result in results] == [WorkerLostError, WorkerLostError, None]
     assert [host.notes(name) for name in names] == [["False"], ["False"], ["False", "True"]]
     assert sorted(job.name for job in host.queue.failed.list()) == ["early", "late"]
+
+
+@pytest.mark.parametrize("task", ["tell_in_child", "tell_in_thread"])
+def test_without_a_logging_configuration_a_worker_prints_celerys_lines_but_no_arguments(host, app, task):
+    app.send_task(task, ["hunter2"])
+    worker = host.work(f"{WORK} --stop-when-empty --log-format json")
+    assert worker.wait() == 0
+    lines = [json.loads(line) for line in worker.log.splitlines()]
+    theirs = [(line["logger"], line["level"], line["job_name"]) for line in lines if not line["logger"].startswith("sqlqueue")]
+    assert theirs == [("shop.tasks", "info", task), ("celery.app.trace", "error", task)]
+    assert "hunter2" not in worker.log
+
+
+@pytest.mark.parametrize("task", ["tell_in_child", "tell_in_thread"])
+def test_an_application_that_configures_logging_gets_each_of_celerys_lines_once(host, app, monkeypatch, task):
+    monkeypatch.setenv("LOG_ITSELF", "1")
+    app.send_task(task, [0])
+    worker = host.work(f"{WORK} --stop-when-empty")
+    assert worker.wait() == 0
+    assert [worker.log.count(text) for text in ("a line of the task", "] received", "raised unexpected")] == [1, 1, 1]

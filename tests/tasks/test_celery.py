@@ -4,6 +4,7 @@ Celery's tasks behave as they did on its own worker, and are real jobs.
 
 from __future__ import annotations
 
+import logging
 import math
 import sys
 import time
@@ -17,6 +18,7 @@ import kombu
 import pytest
 from celery import Task, chain, chord, group, signals
 from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded, TimeLimitExceeded
+from celery.utils.log import get_task_logger
 from celery.worker.request import Request
 from kombu.common import Broadcast
 from sqlalchemy import QueuePool, create_engine
@@ -27,7 +29,7 @@ from sqlqueue.celery import attach
 from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
 from tests.cli.test_cli import run
-from tests.support.workers import jobs, work_off_in_threads
+from tests.support.workers import PATIENCE, jobs, work_off_in_threads, working
 
 if TYPE_CHECKING:
     from shop import Order
@@ -468,3 +470,15 @@ def test_the_commands_and_the_dashboard_show_a_task_and_retry_it(app, queue, mon
     assert run("failed", "retry", "--id", id, "--app", "shop:queue").exit_code == 0
     queue.drain().assert_all_done()
     assert app.backend.get_task_meta(result.id)["result"] == "shipped"
+
+
+def test_two_workers_in_a_program_without_logging_print_a_tasks_warning_once(app, queue, monkeypatch, capsys):
+    monkeypatch.setattr(logging.getLogger("celery"), "propagate", False)  # pytest's handlers are on the root logger
+    log = get_task_logger("shop.two_workers")
+    task = app.task(name="warn")(lambda: log.warning("the card expires soon"))
+    with working(queue, None), working(queue, None):
+        task.delay()
+        assert queue.wait_empty(PATIENCE)
+    log.warning("the workers have stopped")
+    assert capsys.readouterr().err == "the card expires soon\n"
+    assert logging.getLogger("celery.app.trace").level == logging.NOTSET

@@ -1,0 +1,66 @@
+"""
+Celery's loggers in a worker. sqlqueue sets up the handlers, unless the application has.
+"""
+
+from __future__ import annotations
+
+import copy
+import logging
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import Any
+
+from celery import Celery, signals
+from celery.app import trace
+from celery.worker import strategy
+
+from .._tasks.runs import Shared
+
+__all__ = ["logging_set_up"]
+
+_users = Shared()
+
+
+@contextmanager
+def logging_set_up(app: Celery, *, is_child: bool) -> Iterator[None]:
+    conf, root = app.conf, logging.getLogger()
+    about: dict[str, Any] = {"sender": None, "loglevel": root.level, "logfile": None, "colorize": False}
+    if not signals.setup_logging.send(**about, format=conf.worker_log_format):
+        signals.after_setup_logger.send(**about, logger=root, format=conf.worker_log_format)
+        signals.after_setup_task_logger.send(**about, logger=logging.getLogger("celery.task"), format=conf.worker_task_log_format)
+    with _users.using(partial(_printing, is_child=is_child)):
+        yield
+
+
+@contextmanager
+def _printing(*, is_child: bool) -> Iterator[None]:
+    celery = logging.getLogger("celery")
+    with ExitStack() as undo:
+        celery.addHandler(handler := _LastResort())
+        undo.callback(celery.removeHandler, handler)
+        # Two lines for each task, which Celery hides by default too. A child has got the levels of its worker.
+        for logger in () if is_child else (strategy.logger, trace.logger):
+            if not (logger.level or celery.level or _has_handler(logger)):
+                logger.setLevel(logging.WARNING)
+                undo.callback(logger.setLevel, logging.NOTSET)
+        yield
+
+
+class _LastResort(logging.Handler):
+    """
+    Celery gives each of its loggers a `NullHandler`, also those of `get_task_logger`. That keeps their records from `logging.lastResort`.
+    """
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        if (fallback := logging.lastResort) and record.levelno >= fallback.level and not _has_handler(logging.getLogger(record.name)):
+            record = copy.copy(record)
+            vars(record).pop("data", None)  # it has the task's arguments, which the JSON format would print
+            fallback.handle(record)
+        return True
+
+
+def _has_handler(logger: logging.Logger) -> bool:
+    if any(not isinstance(handler, logging.NullHandler | _LastResort) for handler in logger.handlers):
+        return True
+    return logger.propagate and logger.parent is not None and _has_handler(logger.parent)
