@@ -282,7 +282,8 @@ def alone(queue, statement="SELECT 1"):
 def test_consecutive_statements_that_commit_by_themselves_need_one_checkout(own):
     checkouts = []
     own_database(own).engine.pool.on_get = checkouts.append
-    assert (len({alone(own) for _ in range(3)}), len(checkouts)) == (1, 1)
+    [driver] = {alone(own) for _ in range(3)}
+    assert (driver.autocommit, len(checkouts)) == (True, 1)
 
 
 @on_postgresql

@@ -65,8 +65,14 @@ task_log = get_task_logger("shop.tasks")
 for name in ("tell_in_child", "tell_in_thread"):
     app.task(name=name, shared=False)(tell)
 queue.route("tell_in_thread", isolated=False)
-if "LOG_ITSELF" in os.environ:
+
+
+def configure_logging(**arguments):
     logging.basicConfig(level="INFO", format="%(name)s says %(message)s")
+
+
+if configured_on := os.environ.get("CONFIGURE_LOGGING_ON"):
+    getattr(signals, configured_on).connect(configure_logging)
 
 
 def crash(self):

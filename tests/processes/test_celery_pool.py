@@ -70,9 +70,11 @@ def test_without_a_logging_configuration_a_worker_prints_celerys_lines_but_no_ar
     assert "hunter2" not in worker.log
 
 
-@pytest.mark.parametrize("task", ["tell_in_child", "tell_in_thread"])
-def test_an_application_that_configures_logging_gets_each_of_celerys_lines_once(host, app, monkeypatch, task):
-    monkeypatch.setenv("LOG_ITSELF", "1")
+@pytest.mark.parametrize(
+    ("task", "signal"), [("tell_in_thread", "setup_logging"), ("tell_in_child", "setup_logging"), ("tell_in_child", "celeryd_init")]
+)
+def test_an_application_that_configures_logging_gets_each_of_celerys_lines_once(host, app, monkeypatch, task, signal):
+    monkeypatch.setenv("CONFIGURE_LOGGING_ON", signal)
     app.send_task(task, [0])
     worker = host.work(f"{WORK} --stop-when-empty")
     assert worker.wait() == 0

@@ -475,10 +475,21 @@ def test_the_commands_and_the_dashboard_show_a_task_and_retry_it(app, queue, mon
 def test_two_workers_in_a_program_without_logging_print_a_tasks_warning_once(app, queue, monkeypatch, capsys):
     monkeypatch.setattr(logging.getLogger("celery"), "propagate", False)  # pytest's handlers are on the root logger
     log = get_task_logger("shop.two_workers")
-    task = app.task(name="warn")(lambda: log.warning("the card expires soon"))
+    log.setLevel("INFO")
+    task = app.task(name="warn")(lambda: log.info("Python's last resort hides this") or log.warning("the card expires soon"))
     with working(queue, None), working(queue, None):
         task.delay()
         assert queue.wait_empty(PATIENCE)
     log.warning("the workers have stopped")
     assert capsys.readouterr().err == "the card expires soon\n"
     assert logging.getLogger("celery.app.trace").level == logging.NOTSET
+
+
+@pytest.mark.parametrize("name", ["celery", "celery.app.trace"])
+def test_a_worker_leaves_a_level_that_the_application_has_given_celerys_loggers(app, queue, monkeypatch, caplog, name):
+    monkeypatch.setattr(logging.getLogger("celery"), "propagate", False)
+    levels = []
+    app.task(name="look")(lambda: levels.append(logging.getLogger("celery.app.trace").getEffectiveLevel())).delay()
+    with caplog.at_level(logging.DEBUG, name):
+        work_off_in_threads(queue)
+    assert levels == [logging.DEBUG]
