@@ -320,3 +320,24 @@ def test_after_a_disconnect_such_a_statement_gets_a_new_connection(own, observer
         with pytest.raises(sa.exc.OperationalError):
             other.exec_driver_sql("SELECT 1")
     assert alone(own) is not before
+
+
+@on_postgresql
+def test_kept_connections_are_given_up_for_a_handler_that_was_refused_one(own):
+    def outer(connection):
+        return connection.connection.dbapi_connection, alone(own)
+
+    drivers = own_database(own).write(outer, alone=True)
+    own_database(own).engine.pool.free_connections()
+    assert sorted(driver.closed for driver in drivers) == [False, True]
+
+
+@on_postgresql
+def test_no_connection_is_kept_once_the_queue_is_closed(own):
+    def close(connection):
+        own.close()
+        return connection, connection.connection.dbapi_connection
+
+    connection, driver = own_database(own).write(close, alone=True)
+    with driver:  # SQLAlchemy leaves it to the garbage collector, like any that was in use
+        assert connection.closed

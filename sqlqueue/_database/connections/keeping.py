@@ -54,6 +54,7 @@ class KeepingPool(ShrinkingPool):
         self._kept: deque[tuple[sa.PoolProxiedConnection | sa.Connection, object, float]] = deque()
         self._callers: deque[None] = deque()
         """A counter. `connect` adds to it and then reads `_kept`, and `keep` does the reverse, so one of them sees the other."""
+        self._is_disposed = False
 
     @property
     def generation(self) -> float:
@@ -71,7 +72,7 @@ class KeepingPool(ShrinkingPool):
 
     def keep(self, connection: sa.PoolProxiedConnection | sa.Connection, terms: object) -> None:
         self._kept.append((connection, terms, time.monotonic()))
-        if self._callers:
+        if self._callers or self._is_disposed:
             self._check_in_kept()
 
     def take_kept(self, terms: object) -> Any:
@@ -99,7 +100,12 @@ class KeepingPool(ShrinkingPool):
         self._check_in_kept()
         super().shrink()
 
+    def free_connections(self) -> None:
+        self._check_in_kept()
+        super().free_connections()
+
     def dispose(self) -> None:
+        self._is_disposed = True
         self._check_in_kept()
         super().dispose()
 
