@@ -52,6 +52,8 @@ class JSONFormatter(logging.Formatter):
         for name, value in vars(record).items():
             if name not in STANDARD and name not in JOB_FIELDS and not str(name).startswith("_"):
                 line.setdefault(str(name), _for_json(value))
+        if str(record.name).startswith("celery."):
+            line.pop("data", None)  # a task's arguments, which may be sensitive
         return json.dumps(line, default=str)
 
 

@@ -4,7 +4,6 @@ Celery's loggers in a worker. sqlqueue sets up the handlers, unless the applicat
 
 from __future__ import annotations
 
-import copy
 import logging
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -54,8 +53,6 @@ class _LastResort(logging.Handler):
 
     def handle(self, record: logging.LogRecord) -> bool:
         if (fallback := logging.lastResort) and record.levelno >= fallback.level and not _has_handler(logging.getLogger(record.name)):
-            record = copy.copy(record)
-            vars(record).pop("data", None)  # it has the task's arguments, which the JSON format would print
             fallback.handle(record)
         return True
 

@@ -75,7 +75,7 @@ def test_without_a_logging_configuration_a_worker_prints_celerys_lines_but_no_ar
 )
 def test_an_application_that_configures_logging_gets_each_of_celerys_lines_once(host, app, monkeypatch, task, signal):
     monkeypatch.setenv("CONFIGURE_LOGGING_ON", signal)
-    app.send_task(task, [0])
-    worker = host.work(f"{WORK} --stop-when-empty")
+    app.send_task(task, ["hunter2"])
+    worker = host.work(f"{WORK} --stop-when-empty --log-format json")
     assert worker.wait() == 0
-    assert [worker.log.count(text) for text in ("a line of the task", "] received", "raised unexpected")] == [1, 1, 1]
+    assert [worker.log.count(text) for text in ("a line of the task", "] received", "raised unexpected", "hunter2")] == [1, 1, 1, 0]
