@@ -1,8 +1,8 @@
 """
 Celery's and Dramatiq's no-op tasks on their own workers with Redis, and on `sqlqueue work`: `python -m benchmarks.tasks`.
 
-Workers find their queue full. The first fifth of the tasks is the warm-up, in which processes start. The database syncs every commit to
-disk, while Redis writes nothing to it.
+Workers find their queue full. The first fifth of the tasks is the warm-up, in which processes start. The database syncs claims and
+settlements to disk, while Redis writes nothing to it.
 """
 
 from __future__ import annotations
