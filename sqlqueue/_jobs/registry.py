@@ -82,7 +82,7 @@ class Registry:
         self._imported = False
         self._defaults = defaults
         self._backoff = handler_defaults.backoff or DEFAULT_BACKOFF
-        self.handler_defaults = HandlerOptions(timeout=handler_defaults.timeout, retry_on=handler_defaults.retry_on)
+        self.handler_defaults: HandlerOptions = HandlerOptions(timeout=handler_defaults.timeout, retry_on=handler_defaults.retry_on)
         self._keep = handler_defaults.keep or 0.0
         self.keeps_jobs: bool = self._keep > 0
         """False if no job has a `retention`."""
