@@ -10,7 +10,7 @@ import math
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import closing
+from contextlib import AbstractContextManager, closing
 from datetime import UTC, datetime
 from typing import Any
 
@@ -85,6 +85,7 @@ from sqlqueue._jobs.options import DEFAULT_ATTEMPTS, PushOptions
 from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status
 from sqlqueue._jobs.registry import Registry
 from sqlqueue._jobs.signature import Signature
+from sqlqueue._jobs.tasks import Process, entering
 from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
@@ -474,6 +475,11 @@ def services_for(worker: Worker, environment: Environment, **options: Any) -> Se
     """The parts of a worker without threads."""
     check_jobs(worker)
     return Services(settings_of(worker), parts_of(worker.queue), environment, **options)
+
+
+def serving_libraries(worker: Worker) -> AbstractContextManager[object]:
+    """What Celery's and Dramatiq's adapters keep open while a worker runs, such as the thread for soft time limits."""
+    return entering(library.serving(Process("test", worker.name)) for library in parts_of(worker.queue).registry.libraries)
 
 
 def reencrypt_all(queue):

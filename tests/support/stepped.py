@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from sqlqueue import Queue, Worker
-from tests.support.internals import Environment, SocketWakeup, Wakeup, services_for
+from tests.support.internals import Environment, SocketWakeup, Wakeup, services_for, serving_libraries
 
 SERVICES = ("settler", "renewer", "steering", "claimer", "scheduling", "heartbeat", "maintenance")
 MAX_STEPS = 1_000_000
@@ -41,13 +41,14 @@ class SteppedWorker:
         """Names of services, or "slots", that do nothing for now."""
         self._running = 0
         self._stepping: set[str] = set()
-        self._claiming = ExitStack()
+        self._serving, self._claiming = ExitStack(), ExitStack()
 
     @property
     def counts(self) -> Counter[str]:
         return self.services.in_flight.counts
 
     def __enter__(self) -> SteppedWorker:
+        self._serving.enter_context(serving_libraries(self.worker))
         if self.services.start():
             self.services.register()
             self._claiming.enter_context(self.services.claiming())
@@ -65,6 +66,7 @@ class SteppedWorker:
         services.host.close()
         services.deregister()
         services.withdraw_schedules()
+        self._serving.close()
 
     def run(self) -> Counter[str]:
         """From the start until it stops by itself, as with `stop_when_empty`."""
