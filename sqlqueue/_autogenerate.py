@@ -54,7 +54,8 @@ def leave_tables(context: AutogenContext, upgrade: UpgradeOps) -> Any:
     names = [*(table.name for table in build_tables(None, prefix="").all), _citus.NAME]
     left = set()
     for op in list(upgrade.ops):
-        table, schema = getattr(op, "table_name", ""), getattr(op, "schema", None)
+        table = getattr(op, "table_name", "")
+        schema = getattr(op, "schema", None)
         prefixes = {table.removesuffix(name) for name in names if table.endswith(name)}
         if any(find_version(context.connection, prefix, schema) is not None for prefix in prefixes):
             upgrade.ops.remove(op)

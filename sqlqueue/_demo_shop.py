@@ -27,7 +27,9 @@ from ._worker import Worker
 
 __all__ = ["open_shop"]
 
-FIRST_ORDER, OPENING_ORDERS, ORDERS_PER_IMPORT = 4700, 30, 100
+FIRST_ORDER = 4700
+OPENING_ORDERS = 30
+ORDERS_PER_IMPORT = 100
 SECONDS_PER_ORDER = 0.7
 
 queue: Queue = Queue(keep=timedelta(hours=1), keep_failed=timedelta(hours=1))
@@ -115,7 +117,8 @@ def open_shop() -> Iterator[Queue]:
             connection.exec_driver_sql("PRAGMA journal_mode=WAL")
         stack.enter_context(queue).reconfigure(engine)
         queue.metadata.create_all(engine)
-        worker, customers = Worker(queue), threading.Thread(target=take_orders, name="customers")
+        worker = Worker(queue)
+        customers = threading.Thread(target=take_orders, name="customers")
         worker.start()
         stack.callback(worker.stop)
         customers.start()

@@ -52,7 +52,8 @@ class _Moved:
     """
 
     def __init__(self, path: str, new: str) -> None:
-        self._path, self._new = path, new
+        self._path = path
+        self._new = new
 
     def __set_name__(self, owner: type, name: str) -> None:
         self._name = name
@@ -134,7 +135,8 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
     """
     Run a job inside a function of `headers.read`, which can neither fail the job nor swallow its error.
     """
-    manager, failure = None, None
+    manager = None
+    failure = None
     try:
         entering = (contextmanager(function) if inspect.isgeneratorfunction(function) else function)(headers)
         entering.__enter__()

@@ -88,7 +88,8 @@ class SqlQueueBroker(Broker):
 
     def _write(self, message: dramatiq.Message[Any], retrying: TaskRun | None) -> None:
         fields = parse(_checked_encoder().encode(message.asdict()), type(dramatiq.get_encoder()).__name__)
-        options, actor = message.options, self.actors.get(message.actor_name)
+        options = message.options
+        actor = self.actors.get(message.actor_name)
         fields["queue_name"] = queue = q_name(message.queue_name)
         given = {name: options.get(name) for name in SEND_OPTIONS if name not in self.actor_options}  # unless a middleware has it
         if isinstance(eta := fields["options"].pop("eta", None), int | float):
@@ -170,7 +171,8 @@ class SqlQueueBroker(Broker):
                         if (message := next(consumer)) is not None:
                             self._write(message.copy(), None)
                             consumer.ack(message)
-                            moved, until = moved + 1, time.monotonic() + idle
+                            moved = moved + 1
+                            until = time.monotonic() + idle
         return moved
 
 
@@ -193,7 +195,8 @@ class _Worker:
         """What middleware gets as the worker. It is never started."""
         self._broker = broker
         self._is_shutting_down = False
-        self._serving, self._claiming = Shared(), Shared()
+        self._serving = Shared()
+        self._claiming = Shared()
 
     def load(self) -> None:
         return  # an actor is registered when it is declared

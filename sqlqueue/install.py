@@ -72,10 +72,12 @@ def apply_steps(engine: sa.Engine, tables: Tables) -> tuple[int, bool, list[Defe
     """
     Returns what `migrate` returns, whether the tables are new, and what it has repaired.
     """
-    prefix, schema = tables.prefix, schema_of(engine, tables.jobs)
+    prefix = tables.prefix
+    schema = schema_of(engine, tables.jobs)
     with exclusive_transaction(engine, prefix, schema) as connection:
         op = operations.Operations(MigrationContext.configure(connection, opts={"target_metadata": tables.metadata}))
-        before, is_new = migrations.recorded_version(connection, prefix, schema) or 0, table_version(connection, tables) is None
+        before = migrations.recorded_version(connection, prefix, schema) or 0
+        is_new = table_version(connection, tables) is None
         try:
             repaired = _repair(op, tables) if before else []
             migrations.upgrade(op, migrations.VERSION, prefix=prefix, schema=schema)
@@ -111,7 +113,8 @@ def render_script(given: Queue | Tables, dialect: str, *, after: int, unversione
     """
     if dialect not in OFFLINE_URLS:
         raise OptionError(f"dialect must be one of {', '.join(OFFLINE_URLS)}, got {dialect!r}")
-    tables, script = _tables(given), io.StringIO()
+    tables = _tables(given)
+    script = io.StringIO()
     prefix, schema = _names(tables)
     options = {"as_sql": True, "literal_binds": True, "output_buffer": script, "target_metadata": tables.metadata}
     # On PostgreSQL, Alembic adds BEGIN and COMMIT, between which an error undoes everything. New tables leave that to the caller.
@@ -137,7 +140,8 @@ def _tables(given: Queue | Tables) -> Tables:
         if any(_names(other) != _names(first) for other in others):
             raise InstallError(f"the shards have different schemas, so do this for each with --shard: {', '.join(given.shards)}")
         return first
-    tables, source = parts_of(given).database.tables, parts_of(given).database.source
+    tables = parts_of(given).database.tables
+    source = parts_of(given).database.source
     if not isinstance(source, sa.Engine) or (schema := schema_of(source, tables.jobs)) == tables.jobs.schema:
         return tables
     return build_tables(sa.MetaData(naming_convention=tables.metadata.naming_convention), prefix=tables.prefix, schema=schema)
@@ -255,7 +259,8 @@ def _find_config(directory: Path) -> Config:
 
 
 def _write(given: Queue | Tables, config: Config, head: str | None, *, repairs: bool) -> Revision:
-    tables, script = _tables(given), ScriptDirectory.from_config(config)
+    tables = _tables(given)
+    script = ScriptDirectory.from_config(config)
     env = Path(script.dir, "env.py")
     # The env.py of Flask-Migrate asks Flask for the database. Flask-Alembic has no env.py.
     program = "alembic" if env.is_file() and "current_app" not in env.read_text(encoding="utf-8") else "flask db"

@@ -101,7 +101,8 @@ class _Tracer:
                 yield mark_failed
 
     def report(self, job: Mapping[str, Any], outcome: Outcome, error: BaseException | None) -> bool:
-        is_final, integration = outcome.status is Status.FAILED, _integration()
+        is_final = outcome.status is Status.FAILED
+        integration = _integration()
         if outcome.failure is None or integration is None or not (is_final or integration.capture_retries):
             return False
         if error is not None and type(error).__name__ in _reported.get(()):
@@ -109,7 +110,8 @@ class _Tracer:
         event: Any
         if error is None:
             failure = outcome.failure
-            event, hint = {"message": clean_text(failure.last_error, LOGGED_MESSAGE_LENGTH)}, None
+            event = {"message": clean_text(failure.last_error, LOGGED_MESSAGE_LENGTH)}
+            hint = None
             event["fingerprint"] = ["sqlqueue", job["job_name"], failure.error_class or str(failure.reason)]
         else:
             event, hint = event_from_exception(error, mechanism={"type": "sqlqueue", "handled": not is_final}, **_event_options())

@@ -70,7 +70,9 @@ def list_batches(connection: sa.Connection, tables: Tables, *where: sa.ColumnEle
     """
     The newest first.
     """
-    batches, changes, failed = tables.batches.c, tables.batch_changes.c, tables.failed.c
+    batches = tables.batches.c
+    changes = tables.batch_changes.c
+    failed = tables.failed.c
     # In the same statement as the batch: a fold between two statements would make the changes vanish from the counts.
     unfolded = (
         sa.select(sa.func.coalesce(sa.func.sum(changes[name]), 0)).where(changes.batch_id == batches.id).label(f"more_{name}")

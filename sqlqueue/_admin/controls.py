@@ -63,7 +63,9 @@ class Controls:
         Delete the jobs of a queue that are waiting, not those that a worker holds. Returns how many.
         """
         check_queue_name(queue)
-        deleted, above, tables = 0, 0, self._database.tables
+        deleted = 0
+        above = 0
+        tables = self._database.tables
         # Not what is pushed meanwhile, such as the callback of a batch that this ends.
         last = self._database.read(lambda connection: connection.scalar(sa.select(sa.func.max(tables.jobs.c.id)))) or 0
         while ids := self._database.read(partial(_waiting_ids, tables=tables, queue=queue, above=above, last=last)):

@@ -27,7 +27,8 @@ __all__ = ["copy_queue"]
 
 MAX_ROWS = 1000
 MAX_BYTES = 4 * 1024 * 1024
-MARK, COMPLETE = "copied_from", "complete"
+MARK = "copied_from"
+COMPLETE = "complete"
 OWN_CONTROLS = ("schema_version", MARK, RESTART, LAST_BATCH_ID)
 
 Columns = Sequence[sa.Column[Any]]
@@ -56,7 +57,8 @@ def copy_queue(source: QueueDatabase, target: QueueDatabase, tables: Tables, tel
     if tables.steps in copied:
         target.read(lambda connection: require_v4(connection, tables, "the target"))
     target.write(lambda connection: _begin(connection, tables, hashlib.sha256(str(source.engine.url).encode()).hexdigest()))
-    wanted, done = {table: source.read(partial(_count, table=table)) for table in copied}, 0
+    wanted = {table: source.read(partial(_count, table=table)) for table in copied}
+    done = 0
     for table, columns in copied.items():
         last, before = target.read(partial(_progress, table=table))
         done += before

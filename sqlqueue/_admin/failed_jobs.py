@@ -118,7 +118,8 @@ class FailedJobs:
             raise OptionError("rate must be a number above 0")
         if rate is not None and rate < MIN_RATE:
             raise OptionError("rate must allow at least one job a year")
-        retried, groups = 0, self._selected(id, all, filters)
+        retried = 0
+        groups = self._selected(id, all, filters)
         for group in filter(None, map(self._without_cancelled, groups)) if skip_cancelled else groups:
             for ids in [group] if rate is None else [[number] for number in group]:
                 if rate is not None and retried:

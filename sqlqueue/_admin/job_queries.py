@@ -122,7 +122,8 @@ def oldest_unfinished(connection: sa.Connection, tables: Tables, queue: str, lim
     """
     The earliest original due time by job name, in any state, among the first `limit` jobs of each lane of a queue.
     """
-    jobs, oldest = tables.jobs.c, dict[str, datetime]()
+    jobs = tables.jobs.c
+    oldest = dict[str, datetime]()
     for lane in find_lanes(connection, tables, [queue]):
         query = sa.select(jobs.name, jobs.due_at).where(*in_lane(tables, lane))
         first = by_ready_index(query.order_by(jobs.available_at).limit(limit), tables).subquery().c
@@ -140,14 +141,17 @@ def _limited(queue: str, lanes: list[dict[str, Any]], limit: int) -> QueueStats:
 
 
 def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: int) -> dict[str, Any]:
-    jobs, count, instant = tables.jobs.c, sa.func.count, tables.jobs.c.available_at.type
+    jobs = tables.jobs.c
+    count = sa.func.count
+    instant = tables.jobs.c.available_at.type
 
     def up_to(condition: sa.ColumnElement[bool], *columns: sa.Column[Any]) -> sa.Subquery:
         query = sa.select(*columns).where(*in_lane(tables, lane), condition)
         return by_ready_index(query.order_by(jobs.available_at).limit(limit), tables).subquery()
 
     is_due = in_state(tables, "pending")
-    due, parked = up_to(is_due, jobs.available_at), up_to(jobs.available_at > FAR, jobs.due_at)
+    due = up_to(is_due, jobs.available_at)
+    parked = up_to(jobs.available_at > FAR, jobs.due_at)
     later = up_to(~is_due & (jobs.available_at <= FAR), jobs.reserved_until, jobs.reserved_by, jobs.attempts)
     again = sa.case((later.c.reserved_until.is_(None) & backs_off(later.c), 1))
     blocked_since = sa.case((parked.c.due_at <= now(), parked.c.due_at))

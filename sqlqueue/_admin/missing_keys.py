@@ -41,7 +41,8 @@ def count_waiting_for_keys(connection: sa.Connection, tables: Tables, limit: int
     """
     The jobs that a worker has released for lack of their key, among the last `limit` jobs of each lane, where a release puts them.
     """
-    jobs, count = tables.jobs.c, 0
+    jobs = tables.jobs.c
+    count = 0
     for lane in find_lanes(connection, tables, ()):
         query = sa.select(jobs.reserved_by).where(*in_lane(tables, lane)).order_by(jobs.available_at.desc()).limit(limit)
         reason = by_ready_index(query, tables).subquery().c.reserved_by

@@ -73,13 +73,15 @@ def _is_migrated(database: QueueDatabase) -> bool:
 def _prune(
     database: QueueDatabase, column: sa.Column[Any], seconds: float, delete: Callable[[sa.Connection, Sequence[int]], object] | None = None
 ) -> bool:
-    table, is_old = column.table, column <= after(-microseconds(seconds))
+    table = column.table
+    is_old = column <= after(-microseconds(seconds))
     # Read without locks first: usually there is nothing, and on SQLite a write transaction stops everybody.
     oldest = sa.select(table.c.id).where(is_old).order_by(column).limit(ROWS_PER_STEP)
     ids = sorted(database.read(lambda connection: connection.scalars(oldest).all()))
 
     def step(connection: sa.Connection) -> bool:
-        kind, has_deleted = database_of(connection.dialect), False
+        kind = database_of(connection.dialect)
+        has_deleted = False
         # The age is checked again, as a job may have been retried and failed anew. In WHERE it could lure the planner to its index.
         lock = kind.lock_by_key(sa.select(table.c.id, is_old), table)
         for group in in_groups(ids):

@@ -135,7 +135,8 @@ def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
     Describe a row of `select_records`. Damaged rows are described as far as they can be read.
     """
     same: dict[str, Any] = {name: row.get(name) for name in SHOWN_AS_STORED}
-    errors, available_at = read_errors(row.get("errors")), row.get("available_at")
+    errors = read_errors(row.get("errors"))
+    available_at = row.get("available_at")
     final_error = ": ".join(str(part) for part in (row.get("error_class"), row.get("error_message")) if part)
     last_error = None if row.get("last_error") == RETRIED else row.get("last_error")
     is_marked = row.get("reserved_until") is None and str(row.get("reserved_by")).startswith(WAIT_MARKS)

@@ -72,7 +72,8 @@ def reencrypt(database: QueueDatabase, registry: Registry) -> Reencrypted:
     """
     if not registry.keyring:
         raise NotConfigured("the queue has no encryption_keys")
-    tables, report = database.tables, Reencrypted()
+    tables = database.tables
+    report = Reencrypted()
     encrypted = database.read(partial(encrypted_columns, tables=tables))
     for _ in range(MAX_PASSES):  # a job may move to a table, or a part of one, that has been read
         report = Reencrypted(before := report.rewritten)

@@ -17,7 +17,8 @@ __all__ = ["MAX_CACHE_SECONDS", "Cache", "unless_out_of_time"]
 T = TypeVar("T")
 CACHE_FROM = 0.25  # seconds that a count has to take before it is cached
 MAX_CACHE_SECONDS = 60.0  # even the slowest count is repeated this often
-CACHE_FACTOR, MAX_CACHED = 20, 100
+CACHE_FACTOR = 20
+MAX_CACHED = 100
 
 
 @dataclass(slots=True)
@@ -48,7 +49,8 @@ class Cache:
         with entry.lock:
             if (began := time.monotonic()) < entry.expires_at:
                 return entry.value, began - entry.computed_at
-            entry.value, entry.computed_at = unless_out_of_time(compute), began
+            entry.value = unless_out_of_time(compute)
+            entry.computed_at = began
             if (took := time.monotonic() - began) >= CACHE_FROM:
                 entry.expires_at = began + took + min(CACHE_FACTOR * took, MAX_CACHE_SECONDS)
             return entry.value, 0.0

@@ -65,7 +65,8 @@ class Reports:
         if (row := self._row(id)) is None:
             return None
         self._registry.import_all()
-        job, tables = record_of(row, self._registry), self._database.tables
+        job = record_of(row, self._registry)
+        tables = self._database.tables
         if f'"{STEPS.name}":' in str(row["headers"]):
             job = replace(job, steps=self._database.read(lambda connection: list_steps(connection, tables, id)))
         return self._database.read(lambda connection: explain(connection, tables, row, job))

@@ -105,7 +105,8 @@ class Results:
                 if expired := next((row for row in rows if not row["is_kept"]), None):
                     raise ResultNotKept(f"results of {expired['name']} in batch {batch} have expired: give that job a longer keep=…")
                 yield [self._restore(row) for row in rows]
-                after, expected = rows[-1]["id"], expected - len(rows)
+                after = rows[-1]["id"]
+                expected = expected - len(rows)
             if expected > 0:  # a batch that was forgotten meanwhile has no tombstones
                 raise ResultNotKept(f"{expected} results of batch {batch} expired while they were read: give its jobs a longer keep=…")
 
@@ -113,7 +114,9 @@ class Results:
         """
         The batches inside a batch, and how many results it has itself. A sum over some of the results would be silently wrong.
         """
-        tables, finished, batches = self._tables, self._tables.finished.c, self._tables.batches.c
+        tables = self._tables
+        finished = self._tables.finished.c
+        batches = self._tables.batches.c
         require_v2(connection, tables, "keeping results")
         if (batch := get_batch(connection, tables, id)) is None:
             raise JobNotFound(f"there is no batch {id}")

@@ -30,7 +30,8 @@ def marked(database: QueueDatabase) -> Iterator[Callable[[sa.Connection], bool]]
     """
     Keep a row in the table of keys inside the block. Yields a function that says whether a connection sees it.
     """
-    tables, mark = database.tables, _new_mark()
+    tables = database.tables
+    mark = _new_mark()
     database.write(partial(_insert, tables=tables, mark=mark))
     try:
         yield lambda connection: has_row(connection, sa.select(tables.keys.c.key).where(tables.keys.c.key == mark))
@@ -63,7 +64,8 @@ def _compare(database: QueueDatabase) -> dict[str, set[str]]:
     """
     For each shard that answers, the others with the same tables. Each writes its mark and then reads all, so of two the later sees both.
     """
-    tables, shards = database.tables, database.shards
+    tables = database.tables
+    shards = database.shards
     marks = {name: _new_mark() for name, shard in shards.items() if shard.source is not None and not missing_file(shard.source)}
 
     def read(connection: sa.Connection) -> set[str]:

@@ -234,8 +234,10 @@ class Search:
         """
         Find ids first, then read their rows: a scan is much slower if it has to carry all columns.
         """
-        id, size = table.c.id, min(size, MAX_ROWS_PER_READ)
-        order, where = id if ascending else id.desc(), wanted.conditions(self.tables, table)
+        id = table.c.id
+        size = min(size, MAX_ROWS_PER_READ)
+        order = id if ascending else id.desc()
+        where = wanted.conditions(self.tables, table)
         finding = sa.select(id).where(*where)
         if table is self.tables.jobs and wanted.key is None:
             where = replace(wanted, queue=None).conditions(self.tables, table)
@@ -255,13 +257,15 @@ class Search:
             yield from (row for row in rows if not wanted.terms or self._confirms(row, wanted.terms))
             if len(ids) < size:
                 return
-            page, size = finding.where(id > ids[-1] if ascending else id < ids[-1]), MAX_ROWS_PER_READ
+            page = finding.where(id > ids[-1] if ascending else id < ids[-1])
+            size = MAX_ROWS_PER_READ
 
     def _probe(self, wanted: JobFilter, connection: sa.Connection) -> list[int] | None:
         """
         The ids in the wanted queue and state if they are few, from the claim index. By id, one running job is behind the whole backlog.
         """
-        tables, state = self.tables, "queued" if wanted.state == "all" else wanted.state
+        tables = self.tables
+        state = "queued" if wanted.state == "all" else wanted.state
         if wanted.queue is None and state in ("queued", "waiting", "abandoned"):
             return None
         lanes = find_lanes(connection, tables, () if wanted.queue is None else (wanted.queue,))

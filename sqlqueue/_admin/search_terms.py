@@ -124,7 +124,8 @@ def _encodings(name: str, value: object) -> tuple[JSON, ...]:
     """
     The value as it is stored with an annotation of its type, and without one. They differ in the order of a set, for example.
     """
-    found, refusal = [], ArgumentError(f"arguments: {name} is a {type(value).__name__}, which JSON cannot carry")
+    found = []
+    refusal = ArgumentError(f"arguments: {name} is a {type(value).__name__}, which JSON cannot carry")
     for annotation in (object, type(value)):
         try:
             found.append(split(Serializer(f"arguments: {name}", annotation).encode(value))[0])

@@ -65,7 +65,8 @@ def in_state(tables: Tables, state: str) -> sa.ColumnElement[bool]:
     The condition on the jobs table for one of `QUEUED_FILTERS`.
     """
     jobs = tables.jobs.c
-    is_due, is_held = jobs.available_at <= now(), jobs.reserved_until.is_not(None)
+    is_due = jobs.available_at <= now()
+    is_held = jobs.reserved_until.is_not(None)
     is_later = ~is_held & ~is_due & (jobs.available_at <= FAR)
     conditions: dict[str, sa.ColumnElement[bool]] = {
         "pending": is_due,

@@ -38,7 +38,8 @@ class StepSweeps:
         tables = self._database.tables
         if not self._database.read(partial(has_v4, tables=tables)):
             return False
-        steps, signals = tables.steps.c, tables.signals.c
+        steps = tables.steps.c
+        signals = tables.signals.c
         expired = sa.select(signals.expires_at, signals.key).where(signals.expires_at <= now())
         return any(
             [
@@ -53,7 +54,8 @@ class StepSweeps:
         Args:
             query: is read in the order of its first column. The functions get the values of its last.
         """
-        tables, column = self._database.tables, query.selected_columns[0]
+        tables = self._database.tables
+        column = query.selected_columns[0]
 
         def read(connection: sa.Connection) -> tuple[Sequence[sa.Row[Any]], list[Any]]:
             rest = query if (position := self._positions.get(column.name)) is None else query.where(column >= position)

@@ -22,7 +22,8 @@ def fits(source: Any, target: Any, levels: int = MAX_LEVELS) -> bool:
     """
     if source == target:
         return True
-    sources, targets = _members(source), _members(target)
+    sources = _members(source)
+    targets = _members(target)
     if any(map(is_untyped, targets)):
         return not codec_for(source, {}).restores
     values = [member for member in targets if member is not NoneType]
@@ -47,10 +48,12 @@ def _member_fits(source: Any, target: Any, levels: int) -> bool:
         return True
     if get_origin(source) is Literal:
         return not codec_for(source, {}).restores and _member_fits(type(get_args(source)[0]), target, levels)
-    kind, other = get_origin(source) or source, get_origin(target) or target
+    kind = get_origin(source) or source
+    other = get_origin(target) or target
     for kinds, bare in ((LISTS, (Any,)), (MAPPINGS, (Any, Any))):
         if kind in kinds and other in kinds and (issubclass(kind, other) or not issubclass(str, kind)):  # an Iterable[str] may be a str
-            parts, others = get_args(source) or bare, get_args(target) or bare
+            parts = get_args(source) or bare
+            others = get_args(target) or bare
             if kinds is MAPPINGS and parts[0] != others[0] and parts[0] is not str:
                 return False  # JSON objects have only string keys, and the annotation decides how others are stored
             return all(fits(part, wanted, levels) for part, wanted in zip(parts, others, strict=True))

@@ -67,7 +67,8 @@ def alias_value(annotation: Any) -> Any:
     """
     What an alias stands for, with its type arguments filled in.
     """
-    alias, arguments = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
+    alias = typing.get_origin(annotation) or annotation
+    arguments = typing.get_args(annotation)
     declared = alias.__type_params__
     names = getattr(sys.modules.get(alias.__module__), "__dict__", {})
     value = evaluate(alias.__value__, names, {parameter.__name__: parameter for parameter in declared})

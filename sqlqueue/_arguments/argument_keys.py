@@ -101,7 +101,8 @@ def _unified(written: Any, value: Any, *, in_model: bool) -> Any:
     if type(written) not in JSON_TYPES:  # left to _tagged
         return written
     if hasattr(type(value), "model_fields"):
-        value, in_model = value.model_dump(round_trip=True, warnings=False), True
+        value = value.model_dump(round_trip=True, warnings=False)
+        in_model = True
     elif dataclasses.is_dataclass(value):
         value = {name: getattr(value, name) for name in written}
     if isinstance(written, dict) and isinstance(value, Mapping):

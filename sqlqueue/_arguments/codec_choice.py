@@ -70,7 +70,8 @@ def _reference(name: str, annotation: Any, known: dict[Any, Codec], reads: froze
 
 
 def _read_alias(annotation: Any, known: dict[Any, Codec]) -> Codec:
-    alias, value = typing.get_origin(annotation) or annotation, alias_value(annotation)
+    alias = typing.get_origin(annotation) or annotation
+    value = alias_value(annotation)
     if not any(part is alias for part in parts_of(alias_value(alias), [])):
         return codec_for(value, known)
     if annotation in known:
@@ -91,7 +92,8 @@ def _read_form(annotation: Any, of: Callable[[Any], Codec]) -> Codec:  # noqa: P
     """
     Read an annotation that is made of others: `list[…]`, `… | None`.
     """
-    origin, parts = typing.get_origin(annotation), typing.get_args(annotation)
+    origin = typing.get_origin(annotation)
+    parts = typing.get_args(annotation)
     name = getattr(origin, "_name", None)  # by name, as typing_extensions has classes of its own
     if isinstance(annotation, NewType):
         return of(annotation.__supertype__)

@@ -93,7 +93,8 @@ def as_dict(value: Mapping[Any, Any]) -> dict[Any, Any]:
     """
     The entries of a mapping. Refuses one that holds more than a dict can, such as a form with a repeated field.
     """
-    kind, items = type(value), list(value.items())
+    kind = type(value)
+    items = list(value.items())
     plain = dict(items)
     # The items of Werkzeug's, Django's and Starlette's forms show only one value for each key.
     getlist = getattr(kind, "getlist", None)
@@ -205,7 +206,8 @@ def dict_codec(name: str, key: Codec, part: Codec) -> Codec:
             raise
         return converted
 
-    encode, decode = partial(convert, key.encode, part.encode), partial(convert, key.decode, part.decode)
+    encode = partial(convert, key.encode, part.encode)
+    decode = partial(convert, key.decode, part.decode)
     return Codec(name, encode, decode, frozenset((dict,)), key.restores or part.restores)
 
 

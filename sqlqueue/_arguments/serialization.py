@@ -147,7 +147,8 @@ def from_json(text: object) -> dict[str, JSON]:
     try:
         payload, end = _DECODER.raw_decode(stripped)
     except (ValueError, RecursionError):
-        payload, end = None, 0
+        payload = None
+        end = 0
     if type(payload) is not dict or end != len(stripped):
         # Not inside of a handler: a JSONDecodeError holds the whole text, and must not be chained.
         raise ArgumentError("payload is not a JSON object")
@@ -192,7 +193,8 @@ def with_types(payload: Mapping[str, JSON], place: str) -> dict[str, Any]:
     Raises:
         ArgumentError: what stands under the reserved key is damaged, or from a newer version.
     """
-    arguments, entries = without_reserved(payload), payload.get(RESERVED, {})
+    arguments = without_reserved(payload)
+    entries = payload.get(RESERVED, {})
     if isinstance(entries, dict) and (unknown := entries.keys() - {"types"}):
         raise ArgumentError(f"{place}: the payload has the entry {shown_name(min(unknown))}, which needs a newer version of sqlqueue")
     types = entries.get("types", {}) if isinstance(entries, dict) else None

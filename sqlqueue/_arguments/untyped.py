@@ -121,7 +121,8 @@ def split(encoded: Any) -> tuple[JSON, JSON]:
 
 def _split_items(name: str, items: list[Any]) -> tuple[JSON, JSON]:
     parts = [split(item) for item in items]
-    values, tables = [value for value, _ in parts], [table for _, table in parts] or [None]
+    values = [value for value, _ in parts]
+    tables = [table for _, table in parts] or [None]
     if tables.count(tables[0]) == len(tables):
         del tables[1:]
     return values, None if name == "list" and tables == [None] else [name, *tables]
@@ -141,7 +142,8 @@ def restore(value: JSON, table: JSON, levels: int = MAX_TABLE_LEVELS) -> Any:
     if levels and isinstance(table, dict) and isinstance(value, dict) and table.keys() <= value.keys():
         return value | {key: restore(value[key], part, levels - 1) for key, part in table.items()}
     if levels and isinstance(table, list) and isinstance(value, list) and len(table) in (2, len(value) + 1):
-        name, tables = table[0], table[1:] * len(value) if len(table) == 2 else table[1:]
+        name = table[0]
+        tables = table[1:] * len(value) if len(table) == 2 else table[1:]
         items = [restore(item, part, levels - 1) for item, part in zip(value, tables, strict=True)]
         if isinstance(name, str) and name in CONTAINERS and (name != "dict" or all(type(item) is list for item in items)):
             try:

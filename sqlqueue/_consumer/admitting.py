@@ -45,7 +45,8 @@ def admit(
         take_by_id: leases and screens more jobs, which join a chunk.
         has_surplus: the search has asked for more rows than the claim wants.
     """
-    admitted, admission = Admitted([job.delivery for job in candidates]), transition.admission
+    admitted = Admitted([job.delivery for job in candidates])
+    admission = transition.admission
     if request.find_limits is not None:
         request.find_limits(admitted.deliveries)
     admission.lock(waiting := gated(admitted.deliveries))
@@ -73,7 +74,8 @@ def admit_ungated(request: ClaimRequest, candidates: Sequence[Candidate], *, is_
 
 
 def _choose(transition: Transition, request: ClaimRequest, candidates: list[Candidate], take_by_id: TakeById) -> Admitted:
-    admitted, admission = Admitted([]), transition.admission
+    admitted = Admitted([])
+    admission = transition.admission
 
     def take_followers(lane: Lane, ids: list[int]) -> list[Candidate]:
         found = take_by_id(lane, ids)
@@ -86,7 +88,8 @@ def _choose(transition: Transition, request: ClaimRequest, candidates: list[Cand
     runs = 0  # single jobs and chunks
     left_out: set[int] = set()
     for job in candidates:  # grows by the followers that chunks lease
-        delivery, room = job.delivery, max_jobs - len(admitted.deliveries)
+        delivery = job.delivery
+        room = max_jobs - len(admitted.deliveries)
         if job.id in chunker.joined:
             continue
         is_chunked = delivery.name in request.chunk_sizes

@@ -63,7 +63,8 @@ class _Chunk:
         self.ids.append(job.id)
         self.jobs_left -= 1
         self.bytes_left -= len(job.row.payload)
-        job.delivery.chunk, job.delivery.payload_text = self.ids[0], job.row.payload
+        job.delivery.chunk = self.ids[0]
+        job.delivery.payload_text = job.row.payload
 
 
 @dataclass(eq=False)
@@ -124,7 +125,8 @@ class Chunker:
         """
         Whether a job with such a context would need a transaction of its own. The commit before it ends the turn, so it could not run.
         """
-        registry, name = self._transition.registry, first.delivery.name
+        registry = self._transition.registry
+        name = first.delivery.name
         if (headers, batch) == (first.row.headers, first.row.batch_id) or registry.find(name).signature.session_type is None:
             return False
         try:
@@ -137,7 +139,8 @@ class Chunker:
         """
         Returns the ids of the jobs that directly follow this one, as far as they have its name and its lane.
         """
-        delivery, ids = job.delivery, list[int]()
+        delivery = job.delivery
+        ids = list[int]()
         for row in self._transition.admission.followers(delivery, count):
             bytes_left -= row.size
             if _kind(row) != _kind(delivery) or bytes_left < 0 or self._ends_run(job, row.headers, row.batch_id):

@@ -61,7 +61,8 @@ class Claim:
         """
         Take the jobs in these lanes for which a settlement has made room, with their followers. That saves them being unparked and claimed.
         """
-        transition, request = self._transition, self._request
+        transition = self._transition
+        request = self._request
         ids = transition.admission.successors()[: request.limit + request.prefetch]
         for lane in lanes if ids else ():
             self._take_waiting(lane, ids)

@@ -76,7 +76,8 @@ class Deliveries:
         """
         Take ready jobs, for one's own loop instead of a worker.
         """
-        names, weights = check_queues(queues), check_weights(queues)
+        names = check_queues(queues)
+        weights = check_weights(queues)
         check_integer(limit, "limit", most=MAX_CLAIMED)
         length = check_lease(lease)
         until = time.monotonic() + seconds(wait, "wait")

@@ -89,7 +89,9 @@ def _renew(connection: sa.Connection, tables: Tables, leases: Iterable[tuple[int
     Extend leases (id, token) that are ours, also those that have ended if the job has not been claimed since. Never shortens one. Returns
     the ids of those that were extended.
     """
-    tokens, progress, started = dict(leases), notes.progress, notes.started
+    tokens = dict(leases)
+    progress = notes.progress
+    started = notes.started
     database = database_of(connection.dialect)
     ids = [row.id for row in lock_leases(connection, tables, tokens) if row.held and row.reserved_token == tokens[row.id]]
     if ids:
@@ -97,7 +99,8 @@ def _renew(connection: sa.Connection, tables: Tables, leases: Iterable[tuple[int
         connection.execute(_extending(tables, database), lengths | {"ids": ids})
         said = {id: asdict(progress[id]) for id in ids if id in progress}
         if running := [id for id in ids if id in started]:
-            timestamp, clock = connection.execute(sa.select(now())).scalar_one(), notes.clock()
+            timestamp = connection.execute(sa.select(now())).scalar_one()
+            clock = notes.clock()
             for id in running:  # with a part of the token, as the note stays when another claim takes the job from a dead worker
                 said.setdefault(id, {})["run"] = [tokens[id][:8], (timestamp - timedelta(seconds=clock - started[id])).isoformat()]
         if said:
@@ -157,7 +160,8 @@ def _noting_progress(tables: Tables) -> sa.Update:
 @built_once
 def _extending(tables: Tables, database: Database) -> sa.Update:
     jobs = tables.jobs.c
-    longer, reach = after(sa.bindparam("lease")), after(sa.bindparam("reach"))
+    longer = after(sa.bindparam("lease"))
+    reach = after(sa.bindparam("reach"))
     return (
         sa.update(tables.jobs)
         .where(database.among(jobs.id), jobs.reserved_until < longer)

@@ -122,7 +122,8 @@ class JobSource:
                 first = self._first_due([lane for lane in self._finder.open_lanes(request.queues) if lane.due_in <= 0])
                 if first is None:
                     break
-                quarantine, skip = max(request.quarantine, quarantine_of(taken)), {*request.skip, *self._refused}
+                quarantine = max(request.quarantine, quarantine_of(taken))
+                skip = {*request.skip, *self._refused}
                 claim = self._claim(replace(request, limit=1, prefetch=0, quarantine=quarantine, skip=skip, best_effort=False))
                 if claim is None or not (claim.admitted.deliveries or claim.may_have_more):
                     break

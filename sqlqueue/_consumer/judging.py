@@ -26,7 +26,8 @@ __all__ = ["Quarantine", "checked_headers", "judge", "quarantine_of"]
 
 UNKNOWN_WORKER = "an unknown worker"
 # Most jobs have nothing in the columns from `headers` to `chained`, and need fewer checks.
-ORDINARY_COLUMNS, ORDINARY = slice(ClaimedRow._fields.index("headers"), ClaimedRow._fields.index("due")), (*[None] * 6, False)
+ORDINARY_COLUMNS = slice(ClaimedRow._fields.index("headers"), ClaimedRow._fields.index("due"))
+ORDINARY = (*[None] * 6, False)
 
 
 class Quarantine(IntEnum):
@@ -73,9 +74,14 @@ def judge(
         return _damaged(str(error))
     # Without keywords, which take longer to match than all the rest.
     delivery = Delivery(id, name, lane.queue, payload, attempts + 1, max_attempts, lease.token, _lease_end(now, lease.seconds), headers)
-    delivery.priority, delivery.due, delivery.created = lane.priority, row.due, row.created or row.due
-    delivery.place, delivery.fair_key = row.place, row.fair_key
-    delivery.claimed_at, delivery.lease_seconds, delivery.clock = lease.began, lease.seconds, lease.clock
+    delivery.priority = lane.priority
+    delivery.due = row.due
+    delivery.created = row.created or row.due
+    delivery.place = row.place
+    delivery.fair_key = row.fair_key
+    delivery.claimed_at = lease.began
+    delivery.lease_seconds = lease.seconds
+    delivery.clock = lease.clock
     delivery.may_wait = not (is_last or is_abandoned or name in never_rerun or len(text) > SMALL)
     if not is_ordinary:
         take_own_headers(delivery)
@@ -96,7 +102,8 @@ def _find_failure(row: ClaimedRow, now: datetime, never_rerun: Collection[str]) 
 
 
 def _add_details(delivery: Delivery, row: ClaimedRow, now: datetime) -> None:
-    delivery.unique, delivery.ordered_by = row.unique_key is not None, row.ordered_by
+    delivery.unique = row.unique_key is not None
+    delivery.ordered_by = row.ordered_by
     delivery.batch, delivery.is_chained = row.batch_id, bool(row.chained)
     delivery.last_error = row.last_error
     if row.deadline is not None:

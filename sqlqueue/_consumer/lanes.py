@@ -59,7 +59,8 @@ def find_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str])
         if queues and not named and queue not in ranks:
             continue
         searched = in_utc(moment)
-        first, due_in = next_at, (in_utc(next_at) - searched).total_seconds()
+        first = next_at
+        due_in = (in_utc(next_at) - searched).total_seconds()
         if due_in > 0 and isinstance(moment, str) and _sorts_before(next_at, moment):
             first, due_in = "", 0.0  # or this damaged row would hide the due jobs behind it
         lanes.append(Lane(queue, priority, first, due_in, ranks.get(queue, 0), searched))

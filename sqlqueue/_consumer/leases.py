@@ -20,7 +20,8 @@ from .._database.versions import has_fair_keys
 
 __all__ = ["MAX_LEASE", "MIN_LEASE", "ClaimedRow", "Lease", "lease_due", "undo_lease"]
 
-MIN_LEASE, MAX_LEASE = 1.0, 86_400.0
+MIN_LEASE = 1.0
+MAX_LEASE = 86_400.0
 
 
 class Lease(NamedTuple):

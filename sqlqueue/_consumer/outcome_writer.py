@@ -88,7 +88,8 @@ class OutcomeWriter:
         A shortcut of `settle` for a done job whose series continues: one statement, which commits by itself. Returns False if `settle` has
         to find out what to do.
         """
-        lease, tables = (member.id, member.token), self._database.tables
+        lease = (member.id, member.token)
+        tables = self._database.tables
         note = partial(self._maybe_applied.setdefault, lease)
         try:
             is_done = self._database.write(lambda connection: complete_member(connection, tables, member), maybe_applied=note, alone=True)

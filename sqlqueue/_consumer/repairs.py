@@ -48,7 +48,8 @@ class Repairs:
         """
         if work.unparked:
             self._finder.note_unparked(work.unparked)
-        has_changed, batches = work.has_woken, work.batches
+        has_changed = work.has_woken
+        batches = work.batches
         if work.keys:
             with _logging_errors():
                 has_changed |= self._locked.write(partial(self._hand_on, work))
@@ -77,7 +78,9 @@ class Repairs:
         """
         `find_stalls` for a worker, which calls it every second. While order keys or limits are in use, it also looks for an old snapshot.
         """
-        stalls, engine, watch = self.find_stalls(), self._database.engine, self._watch
+        stalls = self.find_stalls()
+        engine = self._database.engine
+        watch = self._watch
         was_on = watch.is_on
         if database_of(engine.dialect).walks_dead_rows and (stalls or was_on or watch.has_seen_keys):
             with suppress(*DATABASE_ERRORS):  # the role may be denied the server's views. The repair has to go on, and the journal ends

@@ -78,7 +78,8 @@ class Screening:
         self.takes_no_abandoned = request.quarantine is Quarantine.LAST_ATTEMPT
         """More abandoned jobs would only be put back."""
         self._transition = transition
-        self._connection, self._tables = transition.connection, transition.tables
+        self._connection = transition.connection
+        self._tables = transition.tables
         self._request = request
 
     def narrow(self, wanted: ClaimFilter) -> ClaimFilter:
@@ -149,7 +150,10 @@ class Screening:
         """
         Sort rows into those that may run, those that fail, and abandoned ones that must not run beside another.
         """
-        candidates, failures, quarantined, precedence = [], [], [], lane.precedence
+        candidates = []
+        failures = []
+        quarantined = []
+        precedence = lane.precedence
         for row in rows:
             verdict = judge(row, lane, lease, now=now, quarantine=self._quarantine, never_rerun=self._request.never_rerun)
             if isinstance(verdict, Delivery):

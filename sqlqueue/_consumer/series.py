@@ -39,7 +39,8 @@ def lease_followers(
     Args:
         take: leases and screens jobs that may wait in memory.
     """
-    connection, tables = transition.connection, transition.tables
+    connection = transition.connection
+    tables = transition.tables
     if not (ids := _next_in_line(transition, request, lead)) or has_worker_of(connection, tables, WITHOUT_HOLDS):
         return []
     leased = {job.id: job for job in take(Lane(lead.queue, lead.priority), ids)}

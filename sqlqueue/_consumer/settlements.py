@@ -96,7 +96,9 @@ def settle(
         repeated: the ids of jobs that an earlier try may have settled, although its answer was lost. If a row is as such a
             try would have left it, the job counts as settled.
     """
-    connection, tables, admission = transition.connection, transition.tables, transition.admission
+    connection = transition.connection
+    tables = transition.tables
+    admission = transition.admission
     results = Results()
     done: list[Delivery] = []
     others: dict[int, Settlement] = {}
@@ -225,7 +227,8 @@ def _releasing(tables: Tables) -> sa.Update:
     """
     The token stays. If the answer is lost, it proves that this delivery has released the job.
     """
-    jobs, unused = tables.jobs.c, sa.bindparam("unused", type_=sa.Integer())
+    jobs = tables.jobs.c
+    unused = sa.bindparam("unused", type_=sa.Integer())
     return (
         sa.update(tables.jobs)
         .where(jobs.id == sa.bindparam("row"))
@@ -245,7 +248,8 @@ def _returning(tables: Tables) -> sa.Update:
     """
     Put a job back where it was, as if it had not been claimed. One whose last worker died stays marked as such: it may be what killed it.
     """
-    jobs, by = tables.jobs.c, sa.bindparam("by", type_=tables.jobs.c.reserved_by.type)
+    jobs = tables.jobs.c
+    by = sa.bindparam("by", type_=tables.jobs.c.reserved_by.type)
     return (
         sa.update(tables.jobs)
         .where(jobs.id == sa.bindparam("row"))

@@ -25,7 +25,11 @@ __all__ = [
     "set_control",
 ]
 
-PAUSE, CANCEL, RESTART, TROUBLE, TERMINATE = "pause:", "cancel:", "restart", "trouble:", "terminate:"
+PAUSE = "pause:"
+CANCEL = "cancel:"
+RESTART = "restart"
+TROUBLE = "trouble:"
+TERMINATE = "terminate:"
 CANCELS_KEPT = 600 * 1_000_000
 """Microseconds after which every worker has seen that a job was cancelled."""
 
@@ -49,7 +53,8 @@ def set_control(connection: sa.Connection, tables: Tables, name: str, value: str
     """
     Write a control, with a new value if none is given.
     """
-    controls, values = tables.controls, {"value": value or secrets.token_hex(8), "created_at": now()}
+    controls = tables.controls
+    values = {"value": value or secrets.token_hex(8), "created_at": now()}
     if not database_of(connection.dialect).insert_if_absent(connection, controls, {"name": name, **values}):
         connection.execute(sa.update(controls).where(controls.c.name == name).values(values))
 

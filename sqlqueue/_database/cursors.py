@@ -39,7 +39,8 @@ def count_changed(connection: sa.Connection, statement: str, parameters: Any) ->
     """
     if _needs_sqlalchemy(connection):
         return connection.exec_driver_sql(statement, parameters).rowcount
-    pooled, cursor = connection.connection, None
+    pooled = connection.connection
+    cursor = None
     try:
         cursor = pooled.info.pop(CURSOR, None) or pooled.cursor()  # an error closes it
         _send(connection, cursor, statement, parameters)
@@ -78,7 +79,8 @@ def _needs_sqlalchemy(connection: sa.Connection) -> bool:
     """
     Whether a log, a listener or a dialect of the application's has to see the statement, or SQLAlchemy may have to begin or refuse.
     """
-    dialect, events = connection.dialect, connection.dispatch
+    dialect = connection.dialect
+    events = connection.dispatch
     may_listen = connection._has_events or connection.engine._has_events  # noqa: SLF001  # a connection builds its lists on first use
     return bool(
         connection._echo  # noqa: SLF001  # covers both `echo` and the logger's level

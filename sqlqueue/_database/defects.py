@@ -36,7 +36,8 @@ def find_defects(connection: sa.Connection, tables: Tables, version: int | None)
     """
     if not version or version > migrations.VERSION:
         return []
-    catalog, is_concurrent = read_catalog(connection, tables.all), database_of(connection.dialect).builds_indexes_concurrently
+    catalog = read_catalog(connection, tables.all)
+    is_concurrent = database_of(connection.dialect).builds_indexes_concurrently
     later = (*(JOB_COLUMNS_SINCE_V2 if version < 2 else ()), *((*JOB_COLUMNS_SINCE_V3, tables.fair_index) if version < 3 else ()))
     defects: list[Defect] = []
     for table in tables.of_version(version):
@@ -61,7 +62,9 @@ def _examine_replacement(tables: Tables, version: int, indexes: dict[str, Found]
     """
     The traces of version 3's change of the index of ready jobs.
     """
-    jobs, ready, lanes = tables.jobs, tables.ready_index, f"{tables.jobs.name}_lanes"
+    jobs = tables.jobs
+    ready = tables.ready_index
+    lanes = f"{tables.jobs.name}_lanes"
     leftovers = [f"{ready}_old", f"{lanes}_old"]
     if version >= 3:  # until then, the migration sees to these
         leftovers.append(f"{ready}_new")

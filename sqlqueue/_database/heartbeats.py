@@ -25,5 +25,6 @@ def overdue_workers(connection: sa.Connection, tables: Tables) -> dict[tuple[str
 
 @built_once
 def _overdue(tables: Tables) -> Query:
-    workers, limit = tables.workers.c, after(sa.literal(-microseconds(OVERDUE), sa.BigInteger()))
+    workers = tables.workers.c
+    limit = after(sa.literal(-microseconds(OVERDUE), sa.BigInteger()))
     return sa.select(workers.id, workers.heartbeat, now()).where(workers.heartbeat < limit)

@@ -58,7 +58,8 @@ class _Before:
     """
 
     def __init__(self, listener: Listener, others: Collection[Listener]) -> None:
-        self._listener, self._others = listener, others
+        self._listener = listener
+        self._others = others
 
     def __iter__(self) -> Iterator[Listener]:
         return chain([self._listener], self._others)

@@ -108,7 +108,8 @@ class QueueDatabase:
         for name, engine in engines.items():
             shard = self.shards.get(check_shard_name(name, "shards: each key")) or copy(self)
             if shard.shard is None:
-                shard.shard, shard.lost_claims = name, []
+                shard.shard = name
+                shard.lost_claims = []
             try:
                 shard.configure(engine)
             except OptionError as error:
@@ -124,7 +125,8 @@ class QueueDatabase:
         """
         How much speaks for it that this leads to the queue's tables.
         """
-        known, schema = self._likeness.setdefault(bind.engine.pool, {}), schema_of(bind, self.tables.jobs)
+        known = self._likeness.setdefault(bind.engine.pool, {})
+        schema = schema_of(bind, self.tables.jobs)
         if schema not in known:
             ours = schema_of(self.source, self.tables.jobs) if isinstance(self.source, Engine) else self.tables.jobs.schema
             known[schema] = likeness(self.source, bind.engine) if schema == ours else Likeness.NOTHING

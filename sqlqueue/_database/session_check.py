@@ -50,7 +50,8 @@ def examine_sessions(database: QueueDatabase) -> Iterator[tuple[str, str]]:
 
 
 def _try_to_end_a_session(database: QueueDatabase, engine: sa.Engine) -> tuple[str, str] | None:
-    kind, owner = database_of(engine.dialect), secrets.token_hex(16)
+    kind = database_of(engine.dialect)
+    owner = secrets.token_hex(16)
     with engine.connect() as victim:
         victim.detach()
         with closing(driver := victim.connection.dbapi_connection):  # type: ignore[type-var]

@@ -35,7 +35,8 @@ def lock_or_insert(
         locking: locks and reads the rows whose keys are in the parameter `ids`.
         exist: they are expected to be there, which saves a statement.
     """
-    missing, locked = {row["key"]: row for row in rows}, list[sa.Row[Any]]()
+    missing = {row["key"]: row for row in rows}
+    locked = list[sa.Row[Any]]()
     while missing:  # again if the transaction that we waited for has deleted some
         groups = list(in_groups(sorted(missing)))
         for keys in () if exist else groups:

@@ -82,7 +82,8 @@ def _build_concurrently(op: Resumable, tables: Tables, schema: str | None, versi
 
 def _build(op: Resumable, index: sa.Index, schema: str | None) -> None:
     assert index.table is not None
-    names, where = [column.name for column in index.columns], _condition(index)
+    names = [column.name for column in index.columns]
+    where = _condition(index)
     op.create_index(str(index.name), index.table.name, names, schema=schema, sqlite_where=sa.text(where) if where else None)
 
 

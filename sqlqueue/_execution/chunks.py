@@ -74,7 +74,8 @@ def _into_calls(registry: Registry, jobs: Sequence[HeldJob], *, is_ordered: bool
         return 1 if job in unreadable else item.findings.max_call, *context
 
     for (max_call, *_), group in groupby(jobs if is_ordered else sorted(jobs, key=kind_of), kind_of):
-        part, size = list(group), max_call or len(jobs)
+        part = list(group)
+        size = max_call or len(jobs)
         yield from (part[start : start + size] for start in range(0, len(part), size))
 
 
@@ -148,7 +149,8 @@ class _ChunkRun:
         return None
 
     def _call_with(self, run: HandlerRun) -> Outcome:
-        lead, members = run.held, run.members
+        lead = run.held
+        members = run.members
         lead.is_committing = False
 
         def has_lock() -> bool:  # the rows share the transaction of the first

@@ -46,10 +46,14 @@ def judge_error(
 
     options = registry.handler_options(delivery.name)
     if issubclass(kind, Fail):
-        reason, is_final, fault = Reason.FAILED_BY_JOB, True, None
+        reason = Reason.FAILED_BY_JOB
+        is_final = True
+        fault = None
     # Drivers raise errors of their own in place of a JobTimeout, because it is a TimeoutError.
     elif any(issubclass(type(link), JobTimeout) for link in chain(error)):
-        reason, is_final, fault = Reason.TIMED_OUT, bool(options.fail_on_timeout) and not issubclass(kind, Retry), None
+        reason = Reason.TIMED_OUT
+        is_final = bool(options.fail_on_timeout) and not issubclass(kind, Retry)
+        fault = None
     else:
         reason = Reason.EXCEPTION
         is_final = is_handlers and options.retry_on is not None and not _is_one_of(error, (*options.retry_on, *ALWAYS_RETRIED))

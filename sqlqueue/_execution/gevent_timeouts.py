@@ -35,7 +35,8 @@ class GreenletWatch(Watch):
     def run(self, call: Callable[[], T]) -> T:
         self._gevent: Any = sys.modules["gevent"]
         self._greenlet, self._loop = self._gevent.getcurrent(), self._gevent.get_hub().loop
-        self._may_raise, self._shields = True, 0
+        self._may_raise = True
+        self._shields = 0
         self.start()
         try:
             return call()

@@ -45,7 +45,8 @@ class HandlerSession:
             with contextlib.suppress(Exception):  # whatever is wrong with it, the pool looks after its connection
                 self.sync.close()
         finally:
-            after_close, self.after_close = self.after_close, lambda: None
+            after_close = self.after_close
+            self.after_close = lambda: None
             after_close()
 
 

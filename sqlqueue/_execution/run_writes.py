@@ -87,9 +87,11 @@ def update_own_row(
     Raises:
         StaleDelivery: it is not this run's any more. Roll back.
     """
-    delivery, database = run.delivery, database_of(connection.dialect)
+    delivery = run.delivery
+    database = database_of(connection.dialect)
     place = checked_place(connection, tables, delivery)
-    lease, ours = {"job": delivery.id, "token": delivery.token} | ({"place": place} if place else {}), OURS_AT_PLACE if place else OURS
+    lease = {"job": delivery.id, "token": delivery.token} | ({"place": place} if place else {})
+    ours = OURS_AT_PLACE if place else OURS
     values: dict[str, Any] = {**lease, **columns}
     if renews := run.held.has_lock():
         values["lease"] = microseconds(delivery.lease_seconds)
@@ -113,7 +115,8 @@ def _saving(tables: Tables, ours: str, *, renews: bool, follows: bool) -> sa.Upd
         renews: renewals skip a row that its handler has locked, so the job could be claimed between two pages.
         follows: return the row's new place.
     """
-    jobs, until = tables.jobs.c, after(sa.bindparam("lease", type_=sa.BigInteger()))
+    jobs = tables.jobs.c
+    until = after(sa.bindparam("lease", type_=sa.BigInteger()))
     statement = sa.update(tables.jobs).where(sa.text(ours))
     if renews:
         statement = statement.values(

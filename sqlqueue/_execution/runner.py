@@ -177,7 +177,8 @@ class _Call:
         self._database = app.database
         self._registry = app.registry
         self._run = run
-        self._held, delivery = run.held, run.held.delivery
+        self._held = run.held
+        delivery = run.held.delivery
         self._options = app.registry.handler_options(delivery.name)
         self._timeout = delivery.timeout or self._options.timeout
         self._timeouts = timeouts
@@ -188,7 +189,8 @@ class _Call:
         """
         Find the job, restore its arguments, and wrap its handler in middleware. Returns the function to call, or to await for an async job.
         """
-        run, delivery = self._run, self._held.delivery
+        run = self._run
+        delivery = self._held.delivery
         job = self._registry.find(delivery.name)
         signature = job.signature
         is_sensitive = bool(signature.sensitive or (RESERVED in delivery.payload and "hidden" in (task_entry(delivery.payload) or ())))
@@ -209,7 +211,8 @@ class _Call:
         run.steps = self._step_runner
         if (self._registry.keeps_jobs and self._registry.retention(delivery.name)) or delivery.lineage is not None:
             self._held.note(started=delivery.clock())
-        registry, options = self._registry, self._options
+        registry = self._registry
+        options = self._options
         may_have_layers = registry.header_readers or registry.middleware or registry.queue_middleware or options.limit or options.middleware
         layers = self._layers() if may_have_layers else ()
         frees_key = any(held.delivery.until_started for held in self._jobs) if self._chunked else delivery.until_started
@@ -310,7 +313,8 @@ class _Call:
                 return self._checked(handler())
             kind = GreenletWatch if threads_are_greenlets() else ThreadWatch
             self._watch = watch = kind(self._timeouts, self._timeout, self._held.delivery, self._interruption)
-            self._run.shielded, self._run.was_interrupted = watch.shielded, watch.was_raised_here
+            self._run.shielded = watch.shielded
+            self._run.was_interrupted = watch.was_raised_here
             try:
                 return self._checked(watch.run(handler))
             except Interrupted as interrupted:
@@ -341,7 +345,8 @@ class _Call:
 
     def _commit_page(self, commit: CommitPage, operation: Callable[[Any, Any], object]) -> None:
         if self._watch is not None and (self._watch.fired or time.monotonic() >= self._watch.due):
-            self._watch.fired, self._watch.is_pending = True, False
+            self._watch.fired = True
+            self._watch.is_pending = False
             raise JobTimeout(self._watch.text)
         commit(operation)
 
@@ -385,7 +390,8 @@ class _Call:
         """
         Returns whether that has caused the error. Called before middleware judges the handler's error, and again for the middleware's own.
         """
-        run, is_lacking = self._run, any(map(is_lack_of_connection, chain(error)))
+        run = self._run
+        is_lacking = any(map(is_lack_of_connection, chain(error)))
         if is_lacking and run.fault not in (Fault.CONFLICT, Fault.FAILOVER):
             if run.has_advanced:
                 self._held.learn(free_retries=0)
@@ -455,7 +461,8 @@ class _Call:
         is_lacking = self._excuse_lack_of_connection(error)
         is_sensitive = self._is_sensitive and type(error) is not StepFailed
         outcome = judge_error(self._registry, self._jobs, error, self._run.fault, is_handlers=is_handlers, is_sensitive=is_sensitive)
-        outcome, error = replace(outcome, timed_out=self._timed_out, lacked_connection=is_lacking), cause_of(error)
+        outcome = replace(outcome, timed_out=self._timed_out, lacked_connection=is_lacking)
+        error = cause_of(error)
         if self._trace is not None:
             # A chunk's error may be another item's, and a handler that has lost its job may have been interrupted for that.
             # The trace began before a step had secrets, so it would show the error's variables.

@@ -170,7 +170,8 @@ class StepHistory:
         """
         Bring the delivery up to date with what a step has written to the job's row.
         """
-        run, attempt = self._run, self._attempt(finishes_step)
+        run = self._run
+        attempt = self._attempt(finishes_step)
         if attempt != run.delivery.attempt or not run.delivery.has_steps:
             run.held.note(attempt=attempt, has_steps=True)
             run.resumed_at = run.resumed_at and (run.resumed_at[0], attempt)  # or a checkpoint would restore the old count

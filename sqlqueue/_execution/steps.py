@@ -64,7 +64,9 @@ class RunSteps:
         self._started = 0.0
         """When the function of the present step was called."""
         waits = Waits(run, self._history, registry, pusher)
-        self.sleep, self.wait_for, self.join = waits.sleep, waits.wait_for, waits.join
+        self.sleep = waits.sleep
+        self.wait_for = waits.wait_for
+        self.join = waits.join
 
     def step(self, name: str, function: StepFunction, /) -> Any:
         with self._history.running(name):
@@ -111,7 +113,8 @@ class RunSteps:
             self._history.fail(name, f"cannot store its result: {error}")
         if is_sensitive:
             self._history.fail(name, "returns a Sensitive value, which would be stored as plain text")
-        step, self._started = self._history.find(Kind.STEP, name), self._run.delivery.clock()
+        step = self._history.find(Kind.STEP, name)
+        self._started = self._run.delivery.clock()
         return step
 
     def _replay(self, step: Step, function: StepFunction) -> Any:
@@ -157,7 +160,9 @@ class RunSteps:
         def work(session: HandlerSession) -> Step:
             nonlocal is_own_error
             zope.refuse_managed(session.sync)
-            sessions.handler, run.commit_page, is_own_error = (self._database, session.argument, session.sync), _refuse_checkpoint, True
+            sessions.handler = (self._database, session.argument, session.sync)
+            run.commit_page = _refuse_checkpoint
+            is_own_error = True
             step = self._encode(name, function, call(session.argument))
             if self._has_timed_out():
                 raise JobTimeout("the step has returned after the timeout, so what it has written is rolled back")
@@ -182,14 +187,16 @@ class RunSteps:
                     halt(run, error)
                 run.fault = None
                 raise
-            step, run.fault = recorded[0], None
+            step = recorded[0]
+            run.fault = None
         finally:
             sessions.handler = run.commit_page = None
         self._history.note_commit(finishes_step=True)
         return step
 
     def _was_committed(self, name: str) -> bool:
-        ask, in_thread = partial(self._history.was_committed, name), self._run.in_thread
+        ask = partial(self._history.was_committed, name)
+        in_thread = self._run.in_thread
         return not self._has_timed_out() and bool(await_only(in_thread(ask)) if in_thread is not None and can_await() else ask())
 
 

@@ -14,7 +14,9 @@ from .._jobs.failure import NOT_RECORDED, clean_text, words_of
 
 __all__ = ["restore_error", "store_error"]
 
-MAX_TEXT, MAX_VALUES, MAX_DEPTH = 2000, 20, 3
+MAX_TEXT = 2000
+MAX_VALUES = 20
+MAX_DEPTH = 3
 OS_ERROR_FIELDS = ("errno", "strerror", "filename")
 
 
@@ -24,7 +26,8 @@ def store_error(error: BaseException, *, is_sensitive: bool) -> str:
 
 def restore_error(text: str) -> BaseException:
     loaded: dict[tuple[str, str], list[type]] = {}
-    seen, waiting = set[int](), list[type]([BaseException])
+    seen = set[int]()
+    waiting = list[type]([BaseException])
     while waiting:
         if id(kind := waiting.pop()) not in seen and "_sqlqueue_replayed" not in _of_class(kind, "__dict__"):
             seen.add(id(kind))
@@ -75,7 +78,8 @@ def _restored(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]])
     # The methods of the original may need attributes that were not stored.
     body = {"__module__": module, "__qualname__": name, "_sqlqueue_replayed": True, "__init__": lambda self, *args: None}
     body |= {"__str__": lambda self: message, "__repr__": lambda self: f"{name}({message!r})"}
-    error, bases = Exception(message), list[type]()
+    error = Exception(message)
+    bases = list[type]()
     # Several classes can have one name, if a function makes them. A class that allows no subclass is instantiated itself.
     for base in (kind for entry in stored["classes"] for kind in loaded.get((entry[0], entry[1]), ())):
         if not any(issubclass(known, base) for known in bases):
@@ -84,7 +88,8 @@ def _restored(stored: dict[str, Any], loaded: dict[tuple[str, str], list[type]])
                 bases.append(base)
             if not bases:
                 with suppress(Exception):
-                    error, bases = _instance(base, message, members), [base]
+                    error = _instance(base, message, members)
+                    bases = [base]
     for attribute, value in {"args": tuple(stored.get("args", [message])), **stored.get("attributes", {})}.items():
         with suppress(Exception):
             object.__setattr__(error, attribute, value)  # also of a frozen dataclass

@@ -202,7 +202,8 @@ class AsyncWatch(Watch):
         """
         self._thread, self._task, self._work = threading.get_ident(), asyncio.current_task(), work
         self.start()
-        timeout, was_cancelled = asyncio.timeout(self.seconds), False
+        timeout = asyncio.timeout(self.seconds)
+        was_cancelled = False
         try:
             async with timeout:
                 try:
@@ -297,7 +298,8 @@ class Timeouts:
         """
         Log that a handler does not react, and where it is.
         """
-        stack, delivery = watch.stack(), watch.delivery
+        stack = watch.stack()
+        delivery = watch.delivery
         if watch not in self._running:  # it has ended meanwhile, and this is the stack of another job
             return
         text = "job %d (%s) is stuck: its timeout of %g s ended %g s ago, and it has not reacted; it is at %s"

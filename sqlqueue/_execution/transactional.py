@@ -71,7 +71,8 @@ def run_in_session(
     """
     opened, connection, is_locked = _begin(partial(open_session, database, kind), database, run)
     transaction = _Transaction(database.tables, run, opened.sync, connection, is_locked=is_locked)
-    run.held.has_lock, opened.commit_page = transaction.has_lock, transaction.commit_page
+    run.held.has_lock = transaction.has_lock
+    opened.commit_page = transaction.commit_page
     try:
         if run.held.lost and not is_locked:
             raise NotStarted("its lease ended before there was one")
@@ -300,7 +301,9 @@ def _begin(
     A lock costs a statement, and keeps the job from being renewed and returned, so it is taken only where it is needed.
     """
     opened: HandlerSession | None = None
-    tables, delivery, host = database.tables, run.delivery, run.host
+    tables = database.tables
+    delivery = run.delivery
+    host = run.host
     connection: sa.Connection | None = None
     is_on_own_connection = host.store is not None and host.test_connection is None
     try:

@@ -67,7 +67,8 @@ class Waits:
                 return step
             return end_step(connection, tables, step._replace(state=DONE if state == signals.TAKEN else TIMED_OUT, result=value))
 
-        job, length = self._run.delivery, _length(timeout)
+        job = self._run.delivery
+        length = _length(timeout)
         with self._history.running(key):
             step, ends = self._begin(Kind.SIGNAL, key, length)
             if step.state == WAITING:
@@ -80,7 +81,8 @@ class Waits:
             return self._history.restore(key, step.result, None)
 
     def join(self, name: str, jobs: Iterable[Any], timeout: float | timedelta | None, /) -> list[Any]:
-        job, length = self._run.delivery, _length(timeout)
+        job = self._run.delivery
+        length = _length(timeout)
         with self._history.running(name):
             step, ends = self._begin(Kind.JOIN, name, length, jobs)
             if step.batch is None:
@@ -103,7 +105,8 @@ class Waits:
         """
         if self._run.host.store is None:
             raise NotConfigured("a job that waits needs the queue's tables, also in inline(): queue.metadata.create_all(engine)")
-        step, since = self._history.find(kind, name), self._history.read_at
+        step = self._history.find(kind, name)
+        since = self._history.read_at
         if step is None:
             new = Step(kind, name, timeout=timeout)
             step = (
@@ -130,7 +133,9 @@ class Waits:
         """
         Store a join together with its children.
         """
-        job, children, written = self._run.delivery, self._checked_children(jobs), list[Any]()
+        job = self._run.delivery
+        children = self._checked_children(jobs)
+        written = list[Any]()
 
         def push(connection: sa.Connection, tables: Tables) -> Step:
             if not children:

@@ -17,7 +17,8 @@ from .._database.versions import has_v2
 
 __all__ = ["WORKER_LOST", "AttemptError", "append_errors", "read_errors"]
 
-FIRST_KEPT, LAST_KEPT = 5, 15
+FIRST_KEPT = 5
+LAST_KEPT = 15
 MAX_ERROR_LENGTH = 1000
 WORKER_LOST = "the worker died or lost its lease"
 

@@ -26,7 +26,8 @@ def delete_expired(connection: sa.Connection, tables: Tables, ids: Sequence[int]
     Delete records that this transaction has locked, except for one tombstone for each batch and job name among them. Returns the ids
     of those that have steps.
     """
-    database, finished = database_of(connection.dialect), tables.finished
+    database = database_of(connection.dialect)
+    finished = tables.finished
     query = sa.select(*finished.c["id", "batch_id", "name", "state"], has_steps(finished).label("has_steps"))
     rows = connection.execute(database.lock_by_key(query, finished), {"ids": ids}).all()
     if tombstones := _choose_tombstones(connection, tables, rows):

@@ -60,7 +60,8 @@ def record_finished(
         if not has_v2(connection, tables):
             _warn_once(tables)
             return
-        payloads, missing = _redacted_payloads(connection, tables, registry, group), missing_job_columns(connection, tables)
+        payloads = _redacted_payloads(connection, tables, registry, group)
+        missing = missing_job_columns(connection, tables)
         for rows in _portions(group, payloads):
             values = {"rows": json.dumps(rows), "state": status.value, "keep": microseconds(seconds)}
             database = database_of(connection.dialect)
@@ -81,7 +82,8 @@ def _redacted_payloads(connection: sa.Connection, tables: Tables, registry: Regi
     """
     may_show = cache(registry.may_show(group[0].name))  # the jobs of a group repeat the same few names
     ids = [job.id for job in group if job.delivery is None or not all(map(may_show, job.delivery.payload))]
-    jobs, payloads = tables.jobs.c, {}
+    jobs = tables.jobs.c
+    payloads = {}
     for row in connection.execute(sa.select(jobs.id, jobs.payload).where(jobs.id.in_(ids))) if ids else ():
         try:
             payloads[row.id] = to_json(redacted(from_json(row.payload), may_show))
@@ -94,16 +96,20 @@ def _portions(group: Sequence[Ending], payloads: dict[int, str]) -> Iterator[lis
     rows: list[tuple[Any, ...]] = []
     size = 0
     for job in group:
-        delivery, report, payload = job.delivery, job.report, payloads.get(job.id)
+        delivery = job.delivery
+        report = job.report
+        payload = payloads.get(job.id)
         now = 0.0 if delivery is None else delivery.clock()
         started = None if delivery is None else int(((report.started or delivery.claimed_at) - now) * 1e6)
-        ended, attempts = int(((report.ended or now) - now) * 1e6), job.attempts if type(job.attempts) is int else None
+        ended = int(((report.ended or now) - now) * 1e6)
+        attempts = job.attempts if type(job.attempts) is int else None
         result, problem = (report.result, report.result_error) if job.status is Status.DONE else (None, None)
         rows.append((job.id, started, ended, attempts, payload, result, problem, report.progress))
         size += len(payload or "") + len(result or "")
         if size > MAX_STATEMENT_BYTES:
             yield rows
-            rows, size = [], 0
+            rows = []
+            size = 0
     if rows:
         yield rows
 
@@ -115,7 +121,8 @@ def _warn_once(tables: Tables) -> None:
 
 @built_once
 def _recording(tables: Tables, database: Database, plan_comment: str, at_place: bool, missing: tuple[str, ...]) -> sa.Insert:
-    jobs, finished = tables.jobs.c, tables.finished.c
+    jobs = tables.jobs.c
+    finished = tables.finished.c
     texts = dict.fromkeys(("payload", "result", "result_error", "progress"), finished.payload.type)
     types = {"id": sa.BigInteger(), "started": sa.BigInteger(), "ended": sa.BigInteger(), "attempts": sa.Integer(), **texts}
     joined, listed = database.joined_by_id(tables.jobs, types, at_place=at_place)

@@ -180,7 +180,8 @@ def read_job_stats(connection: sa.Connection, tables: Tables, since: datetime, q
     The slowest first, from the start of the period that contains `since`.
     """
     require_v2(connection, tables, "counting runs by job name")
-    stats, by_name = tables.job_stats.c, defaultdict[str, Tally](Tally)
+    stats = tables.job_stats.c
+    by_name = defaultdict[str, Tally](Tally)
     query = sa.select(stats.name, stats.done, stats.failed, stats.retried, stats.run_times, stats.wait_times)
     query = query.where(stats.ended_at >= period_of(since), sa.true() if queue is None else stats.queue == queue)
     for row in connection.execute(query).mappings():

@@ -119,7 +119,8 @@ class Exponential:
         """
         doublings = min(max(attempt - 1, 0), _LAST_DOUBLING)
         wait = min(self.cap, self.base * 2.0**doublings)
-        least, most = wait * (1 - self.jitter), min(self.cap, wait * (1 + self.jitter))
+        least = wait * (1 - self.jitter)
+        most = min(self.cap, wait * (1 + self.jitter))
         return least + (most - least) * random()
 
 

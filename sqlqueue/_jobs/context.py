@@ -72,12 +72,18 @@ class JobContext:
         """
         Workers make contexts. A test can make one to call a handler with, also one that is `lost` or `stopping`, or has a `cursor`.
         """
-        self.id, self.name, self.queue = id, name, queue
-        self.attempt, self.max_attempts = attempt, max_attempts
+        self.id = id
+        self.name = name
+        self.queue = queue
+        self.attempt = attempt
+        self.max_attempts = max_attempts
         self.headers = {} if headers is None else headers
         self.deadline = deadline
-        self._lost, self._job, self._shard = lost, _job, shard
-        self._cursor, self._stopping = None if cursor is None else _encode_cursor(cursor), stopping
+        self._lost = lost
+        self._job = _job
+        self._shard = shard
+        self._cursor = None if cursor is None else _encode_cursor(cursor)
+        self._stopping = stopping
 
     @property
     def lost(self) -> bool:
@@ -195,7 +201,8 @@ class JobContext:
         """
         `checkpoint` for async handlers.
         """
-        run, save = self._job, partial(self._save, _encode_cursor(cursor))
+        run = self._job
+        save = partial(self._save, _encode_cursor(cursor))
         if run is None or run.in_thread is None:
             save()
         else:

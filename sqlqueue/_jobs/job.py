@@ -280,7 +280,8 @@ class Job(Generic[P, R_co]):
         """
         This job as the `on_failure` of another, with that one's stored arguments and headers. Workers call it.
         """
-        options, inherited = self._push_options(), without_own_headers(headers)
+        options = self._push_options()
+        inherited = without_own_headers(headers)
         inherited.pop(CHECKPOINT.name, None)
         headers = {**inherited, **(options.headers or {}), **FAILURE_OF.entry(id)}
         return BoundJob(self.name, payload, replace(options, headers=headers), self._pusher)
@@ -386,7 +387,8 @@ def default_name(function: Callable[..., Any]) -> str:
     Raises:
         RegistrationError: another process would not find the function under this name.
     """
-    module, qualname = getattr(function, "__module__", None), getattr(function, "__qualname__", None)
+    module = getattr(function, "__module__", None)
+    qualname = getattr(function, "__qualname__", None)
     if module in (None, "__main__") or qualname is None or "<locals>" in qualname or "<lambda>" in qualname:
         where = "in __main__" if module == "__main__" else "inside a function"
         raise RegistrationError(f"a job defined {where} has no name that a worker would find: give it one with @queue.job(name=…)")

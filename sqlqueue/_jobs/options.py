@@ -61,7 +61,8 @@ MIN_DURATION = 0.001  # of an option that must not be zero
 SURROGATE = re.compile("[\ud800-\udfff]")
 
 # Between these every database stores an instant, and every session reads it as a datetime, whatever its time zone is.
-EARLIEST, LATEST = datetime(1000, 1, 2, tzinfo=UTC), datetime(9000, 1, 1, tzinfo=UTC)
+EARLIEST = datetime(1000, 1, 2, tzinfo=UTC)
+LATEST = datetime(9000, 1, 1, tzinfo=UTC)
 
 INSTEAD = {
     "autoretry_for": "retry_on",

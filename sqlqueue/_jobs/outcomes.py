@@ -68,7 +68,8 @@ class Suspended(Release):
 
     def __init__(self, wait: Wait, delay: float) -> None:
         super().__init__()
-        self.wait, self.delay = wait, min(max(delay, 0.0), MAX_DURATION)
+        self.wait = wait
+        self.delay = min(max(delay, 0.0), MAX_DURATION)
         self.args = (f"suspended for a {wait.kind}",)  # not its name, which may hold an argument
 
 

@@ -152,13 +152,17 @@ def _date(text: str, name: str, today: date) -> date | None:
     if len(words) != 3 or len(numbers) + len(named) != 3 or len(named) > 1:
         return None
     if named:
-        year, month, day = max(numbers), named[0], min(numbers)
+        year = max(numbers)
+        month = named[0]
+        day = min(numbers)
     elif len(words[0]) == 4:
         year, month, day = numbers
     elif "." in text and numbers[1] <= 12:  # with dots the day comes first
         day, month, year = numbers
     else:
-        year, month, day = numbers[2], min(numbers[:2]), max(numbers[:2])
+        year = numbers[2]
+        month = min(numbers[:2])
+        day = max(numbers[:2])
         if month < day <= 12:
             raise OptionError(f"{name}: the day or the month could come first; write year-month-day, as in 2026-01-31")
     with suppress(ValueError):
@@ -183,7 +187,8 @@ def parse_timezone(value: object, name: str = "timezone") -> tzinfo:
         return ZoneInfo(text)
     if offset := OFFSET.fullmatch(text.lower()):
         return timezone(timedelta(hours=int(offset[2]), minutes=int(offset[3] or 0)) * (-1 if offset[1] == "-" else 1))
-    names, key = _zone_names(), text.lower().replace(" ", "_")
+    names = _zone_names()
+    key = text.lower().replace(" ", "_")
     if key in names:
         return ZoneInfo(names[key])
     similar = [zone for zone in names if zone.endswith(f"/{key}")] or difflib.get_close_matches(key, names, 1, cutoff=0.8)

@@ -174,7 +174,10 @@ class Registry:
         self.async_names = {name for name in (*jobs, *renamed) if jobs[renamed.get(name, name)].signature.is_async}
         once = [name for name, job in jobs.items() if isinstance(job, Task) and job.code.on_worker_lost == "fail"]
         self.marked_at_start = {name for name in once if _merge(routes, None, name).on_worker_lost is None}
-        self._jobs, self._routes, self._renamed, self.chunk_sizes = jobs, routes, renamed, chunk_sizes
+        self._jobs = jobs
+        self._routes = routes
+        self._renamed = renamed
+        self.chunk_sizes = chunk_sizes
         self._handler_options = {}
         self.keeps_jobs |= any(job.code.keep for job in jobs.values()) or any(code.keep for _, code in routes.values())
 
@@ -238,7 +241,8 @@ class Registry:
         if is_secret:
             payload = to_json(self.keyring.decrypt(from_json(payload)))
         if RESERVED in payload and task_entry(stored := from_json(payload)):
-            payload, is_secret = arguments_only(stored), is_secret and (self.is_sensitive(name) or not self.knows(name))
+            payload = arguments_only(stored)
+            is_secret = is_secret and (self.is_sensitive(name) or not self.knows(name))
         plain, literal = (stored_key(key, name) for key in (self.arguments_key(name, payload), literal_arguments_key(payload)))
         former = [literal, *self.keyring.keyed(literal)] if literal != plain else []
         if not (keyed := self.keyring.keyed(plain)):

@@ -341,18 +341,22 @@ class Signature:
         """
         arguments = self._read_parameters()
         by_name = {parameter.name for parameter in arguments if parameter.kind is Parameter.POSITIONAL_OR_KEYWORD}
-        self.takes_context, self.session_type, is_certain = False, None, True
+        self.takes_context = False
+        self.session_type = None
+        is_certain = True
         if arguments and arguments[0].kind in BY_POSITION and self._class_of(arguments[0])[0] is self._context_type:
             self.takes_context = True
             del arguments[0]
         if arguments and arguments[0].kind in BY_POSITION:
             kind, is_known = self._class_of(arguments[0])
             if _is_session(kind):
-                self.session_type, is_certain = kind, is_known
+                self.session_type = kind
+                is_certain = is_known
                 del arguments[0]
         arguments = self._arguments(arguments)
         self.required = frozenset(arg.name for arg in arguments if arg.kind not in VARIADIC and arg.default is Parameter.empty)
-        serializers, unresolved = dict[str, Serializer](), list[str]()
+        serializers = dict[str, Serializer]()
+        unresolved = list[str]()
         for parameter in arguments:
             try:
                 serializers[parameter.name] = self._serializer(parameter)

@@ -124,7 +124,8 @@ class StepFunction:
             function = function.function  # type: ignore[attr-defined]
         self.signature: StepSignature = _signature_of_step(function, type(context))
         self._function = partial(function, context) if self.signature.takes_context else function
-        self._args, self._kwargs = args, kwargs
+        self._args = args
+        self._kwargs = kwargs
 
     def __call__(self, *session: object) -> Any:
         return self._function(*session, *self._args, **self._kwargs)

@@ -62,7 +62,8 @@ def cancel_job(transition: Transition, id: int) -> bool:
     Raises:
         LockTimeout: a transaction holds its row or its unique key.
     """
-    connection, tables = transition.connection, transition.tables
+    connection = transition.connection
+    tables = transition.tables
     jobs = tables.jobs.c
     query = reading(tables).add_columns(jobs.reserved_token, jobs.available_at, now().label("now")).where(jobs.id == id)
     row = connection.execute(database_of(connection.dialect).lock(query)).one_or_none()
@@ -87,7 +88,8 @@ def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
     """
     Skip those of up to 500 jobs that still wait in this queue and are not locked. Returns how many. Notices and jobs with steps stay.
     """
-    connection, tables = transition.connection, transition.tables
+    connection = transition.connection
+    tables = transition.tables
     waiting = reading(tables).add_columns(tables.jobs.c.queue).where(tables.jobs.c.reserved_until.is_(None), ~has_steps(tables.jobs))
     rows = connection.execute(database_of(connection.dialect).lock_by_key(waiting, tables.jobs), {"ids": ids})
     endings = [ending_of(row, row.priority) for row in rows if row.queue == queue and row.name not in NOTICE_NAMES.values()]

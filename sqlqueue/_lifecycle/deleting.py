@@ -33,7 +33,9 @@ def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wa
     """
     if isinstance(wanted, int) and not 0 < wanted <= MAX_ID:
         return False
-    database, jobs, keys = database_of(connection.dialect), tables.jobs.c, tables.keys.c
+    database = database_of(connection.dialect)
+    jobs = tables.jobs.c
+    keys = tables.keys.c
     database.lock_for_writing(connection, tables)
     waiting = reading(tables).add_columns(jobs.created_at).where(jobs.reserved_until.is_(None), ~has_steps(tables.jobs))
     if isinstance(wanted, int):

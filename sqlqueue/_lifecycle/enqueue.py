@@ -104,7 +104,9 @@ class _Writer:
         """
         Returns the jobs that can start, in order, what each belongs to, and the ids of the new batches.
         """
-        jobs, memberships, batches = list[BoundJob](), list[Membership](), list[int]()
+        jobs = list[BoundJob]()
+        memberships = list[Membership]()
+        batches = list[int]()
         stack = list(reversed(items))
         while stack:
             item, parent = stack.pop()
@@ -124,14 +126,16 @@ class _Writer:
             self._is_stopped[parent] = bool(stopped_batches(self._connection, self._tables, [parent]))
         is_cancelled = parent is not None and self._is_stopped[parent]
         id = insert_batch(self._connection, self._tables, batch, membership, is_cancelled=is_cancelled)
-        self._sizes[id], self._is_stopped[id] = len(batch.members), is_cancelled
+        self._sizes[id] = len(batch.members)
+        self._is_stopped[id] = is_cancelled
         return id
 
     def _write_jobs(self, jobs: Sequence[BoundJob], memberships: Sequence[Membership]) -> list[Pushed | None]:
         """
         Returns the result of each job, or None for those that were written in bulk.
         """
-        connection, tables = self._connection, self._tables
+        connection = self._connection
+        tables = self._tables
         keys, reserved = choose_keys(connection, tables, {index: job for index, job in enumerate(jobs) if job.options.unique})
         owners: list[tuple[str, int, KeyPolicy]] = []
         results: list[Pushed | None] = []
@@ -143,7 +147,9 @@ class _Writer:
                 results += [None] * len(run)
                 continue
             for index in run:
-                job, key, membership = jobs[index], keys.get(index), memberships[index]
+                job = jobs[index]
+                key = keys.get(index)
+                membership = memberships[index]
                 if key is None or key in reserved:
                     id = insert_job(connection, tables, job, self._wakes, key, membership=membership)
                     results.append(Pushed(id, created=True))

@@ -34,7 +34,8 @@ def copy_to_failed(connection: sa.Connection, tables: Tables, endings: Sequence[
     def storable(text: str | None) -> str | None:
         return text and database_of(connection.dialect).storable(connection, text)
 
-    rows, errors = [], {}
+    rows = []
+    errors = {}
     for ending in endings:
         assert ending.failure is not None
         if ending.delivery is not None:
@@ -71,7 +72,9 @@ def copy_from_failed(connection: sa.Connection, tables: Tables, changes: Sequenc
     Args:
         changes: for each job its id, and the columns that differ from the failed row.
     """
-    jobs, names, missing = tables.jobs.c, tuple(changes[0]), missing_job_columns(connection, tables)
+    jobs = tables.jobs.c
+    names = tuple(changes[0])
+    missing = missing_job_columns(connection, tables)
 
     def copy(statement: sa.Insert, rows: Sequence[Mapping[str, Any]]) -> sa.CursorResult[Any]:
         listed = rows_as_json(connection.dialect, tables.jobs, {name: [row[name] for row in rows] for name in names})
@@ -82,14 +85,16 @@ def copy_from_failed(connection: sa.Connection, tables: Tables, changes: Sequenc
     copy(_from_failed(tables, database, names, missing), [row for row in changes if row["id"] not in taken])
     renumbered = {}
     for row in (row for row in changes if row["id"] in taken):
-        insert, returns = _from_failed(tables, database, names, ("id", *missing)), connection.dialect.insert_returning
+        insert = _from_failed(tables, database, names, ("id", *missing))
+        returns = connection.dialect.insert_returning
         renumbered[row["id"]] = copy(insert.returning(jobs.id), [row]).scalar_one() if returns else copy(insert, [row]).lastrowid
     return renumbered
 
 
 @built_once
 def _to_failed(tables: Tables, without: tuple[str, ...]) -> sa.Insert:
-    jobs, there = tables.jobs.c, tables.failed.alias("there")
+    jobs = tables.jobs.c
+    there = tables.failed.alias("there")
     next_free = sa.select(sa.func.max(there.c.id) + 1).scalar_subquery()
     suffixed = sa.func.coalesce(jobs.reserved_token, "") + sa.bindparam("suffix", type_=sa.String())
     values: dict[str, sa.ColumnElement[Any]] = {col.name: col for col in jobs if col.name in there.c and col.name not in without}
@@ -110,7 +115,8 @@ def _to_failed(tables: Tables, without: tuple[str, ...]) -> sa.Insert:
 
 @built_once
 def _from_failed(tables: Tables, database: Database, changed: tuple[str, ...], without: tuple[str, ...]) -> sa.Insert:
-    jobs, due = tables.jobs.c, sa.bindparam("due", type_=tables.jobs.c.due_at.type)
+    jobs = tables.jobs.c
+    due = sa.bindparam("due", type_=tables.jobs.c.due_at.type)
     joined, listed = database.joined_by_id(tables.failed, {name: jobs[name].type for name in changed})
     values: dict[str, sa.ColumnElement[Any]] = {column.name: column for column in (*tables.failed.c, *listed.c) if column.name in jobs}
     # The time of the push stays, unless it has to tell the next retry how far away the deadline was.

@@ -76,7 +76,8 @@ def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Reg
     database = database_of(connection.dialect)
     is_watched = database.remembers_reads(connection)
     with database.writing(connection), database.avoiding_scans(connection) if is_watched else nullcontext():
-        first, is_single = jobs[0].delivery, len(jobs) == 1
+        first = jobs[0].delivery
+        is_single = len(jobs) == 1
         place = checked_place(connection, tables, first) if is_watched and is_single else None
         if is_single and first.batch is None and not needs_row(registry, first):  # the usual job
             _delete_own_row(connection, tables, first, place)
@@ -151,6 +152,7 @@ def _about_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, 
         lease: id, token and place.
     """
     id, token, place = lease
-    jobs, plan = table_name(connection, tables.jobs), database_of(connection.dialect).plan_comment()
+    jobs = table_name(connection, tables.jobs)
+    plan = database_of(connection.dialect).plan_comment()
     statement = statement.format(jobs=jobs, plan=plan, ours=OURS_AT_PLACE if place else OURS)
     return for_driver(connection, tables, statement, {"job": id, "token": token, "place": place})

@@ -44,7 +44,8 @@ def notice_jobs(connection: sa.Connection, tables: Tables, endings: Sequence[End
     }
     if not untold:
         return []
-    jobs, notices = tables.jobs.c, []
+    jobs = tables.jobs.c
+    notices = []
     query = sa.select(jobs.id, jobs.queue, jobs.payload).where(database_of(connection.dialect).among(jobs.id))
     for row in sorted(connection.execute(query, {"ids": sorted(untold)})):
         job = untold[row.id]

@@ -32,7 +32,8 @@ def failure_jobs(connection: sa.Connection, tables: Tables, registry: Registry, 
     targets = {job.id: target for job in at_fault if (target := registry.handler_options(job.name).on_failure)}
     if not targets:
         return []
-    jobs, bound = tables.jobs.c, []
+    jobs = tables.jobs.c
+    bound = []
     query = sa.select(jobs.id, jobs.payload, jobs.headers).where(database_of(connection.dialect).among(jobs.id))
     for row in sorted(connection.execute(query, {"ids": sorted(targets)})):
         with suppress(ArgumentError):  # it is damaged, and its deadline has passed before a claim could notice

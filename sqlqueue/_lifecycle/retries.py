@@ -74,7 +74,8 @@ def forget_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int])
     """
     Delete up to 500 failed jobs. Returns how many there were.
     """
-    database, failed = database_of(connection.dialect), tables.failed.c
+    database = database_of(connection.dialect)
+    failed = tables.failed.c
     query = sa.select(failed.id, failed.batch_id, has_steps(tables.failed).label("has_steps"))
     rows = connection.execute(database.lock_by_key(query, tables.failed), {"ids": ids}).all()
     if rows:
@@ -94,7 +95,8 @@ def _take_keys(connection: sa.Connection, tables: Tables, rows: Sequence[sa.Row[
     holders: dict[str, int] = {}
     owners = []
     for row in keyed:
-        key, policy = row.unique_key, KeyPolicy(until_started=str(row.token).endswith(HELD_KEY_UNTIL_STARTED))
+        key = row.unique_key
+        policy = KeyPolicy(until_started=str(row.token).endswith(HELD_KEY_UNTIL_STARTED))
         if key not in holders and (key in free or take_back_key(connection, tables, key, row.id, policy)):
             holders[key] = row.id
             owners += [(key, row.id, policy)] if key in free else []

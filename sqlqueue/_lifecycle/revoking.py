@@ -37,7 +37,8 @@ def revoke(connection: sa.Connection, tables: Tables, keys: Iterable[str], *, te
     Args:
         terminate: also ask the workers to cancel such tasks that are running.
     """
-    database, expiry = database_of(connection.dialect), after(microseconds(KEPT_FOR.total_seconds()))
+    database = database_of(connection.dialect)
+    expiry = after(microseconds(KEPT_FOR.total_seconds()))
     for key in sorted(keys):
         if not database.insert_if_absent(connection, tables.keys, {"key": key, "expires_at": expiry}):
             connection.execute(sa.update(tables.keys).where(tables.keys.c.key == key).values(expires_at=expiry))
@@ -50,7 +51,8 @@ def find_revoked(connection: sa.Connection, tables: Tables, deliveries: Collecti
     The ids of those that are revoked tasks.
     """
     keys = {job.id: revocation_keys(job) for job in deliveries}
-    query, groups = _revoked(tables, database_of(connection.dialect)), in_groups(sorted(set[str]().union(*keys.values())))
+    query = _revoked(tables, database_of(connection.dialect))
+    groups = in_groups(sorted(set[str]().union(*keys.values())))
     revoked = {key for group in groups for key in connection.scalars(query, {"ids": group})}
     return {id for id, own in keys.items() if not revoked.isdisjoint(own)} if revoked else set()
 

@@ -64,7 +64,8 @@ def insert_jobs(
         for kind, job in shared.items():
             columns[kind]["fair_key"] = _fair_key(job)
     for begin, end in _chunks(jobs, memberships):
-        chunk, members = jobs[begin:end], memberships[begin:end]
+        chunk = jobs[begin:end]
+        members = memberships[begin:end]
         if len(members[0].chain or "") > MAX_BYTES:  # alone in its portion, and JSON would escape it once more
             insert_job(connection, tables, chunk[0], wakes, membership=members[0])
             continue
@@ -114,7 +115,8 @@ def _chunks(jobs: Sequence[BoundJob], memberships: Sequence[Membership]) -> Iter
         length = len(job.payload) + len(memberships[number].chain or "")
         if number > begin and (number - begin == MAX_ROWS or size + length > MAX_BYTES):
             yield begin, number
-            begin, size = number, 0
+            begin = number
+            size = 0
         size += length
     yield begin, len(jobs)
 

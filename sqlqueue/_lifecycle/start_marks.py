@@ -41,7 +41,8 @@ def mark_each(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery
 
 def _mark(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery], unless_keys: Sequence[str]) -> int:
     # As text for the driver, because a slot waits for it.
-    ids, keys = {f"id{n}": job.id for n, job in enumerate(jobs)}, {f"key{n}": key for n, key in enumerate(unless_keys)}
+    ids = {f"id{n}": job.id for n, job in enumerate(jobs)}
+    keys = {f"key{n}": key for n, key in enumerate(unless_keys)}
     database = database_of(connection.dialect)
     statement = (
         f"UPDATE {database.plan_comment()}{table_name(connection, tables.jobs)} SET max_attempts = attempts "

@@ -37,7 +37,8 @@ def suspension_delays(connection: sa.Connection, tables: Tables, waits: Sequence
     unfinished = unfinished_batches(connection, tables, [wait.batch for _, wait in waits if wait.batch is not None])
     delays = {}
     for job, wait in waits:
-        due, signal = wait.ends, WAITING if wait.key is None else signals.get((wait.key, job.id))
+        due = wait.ends
+        signal = WAITING if wait.key is None else signals.get((wait.key, job.id))
         if signal is None:  # the key is locked, or was when the job wanted to write its id there
             due = job.clock() + LOCKED_SIGNAL_DELAY
         elif signal != WAITING or (wait.batch is not None and wait.batch not in unfinished):

@@ -105,7 +105,8 @@ class Enqueuer:
         """
         Returns the session, and what to call after the push.
         """
-        sessions, block = _run_sessions(), current_block(self)
+        sessions = _run_sessions()
+        block = current_block(self)
         handler = self._handler_session(sessions)
         if block is not None and block.session is not handler:
             handler = None
@@ -152,7 +153,8 @@ class Enqueuer:
                 if issubclass(type(session), scoped_session) or is_async_instance(session, "async_scoped_session"):
                     session = session()
             except Exception as error:
-                session, cause = None, error
+                session = None
+                cause = error
             if session is not None or self._is_faked():
                 return session
             why = f"current_session {'returned None' if cause is None else f'raised {type(cause).__name__}'}"
@@ -178,7 +180,9 @@ class Enqueuer:
         """
         Returns the call that pushes and commits, and the application's engine if it has to use that.
         """
-        sessions, database, run = _run_sessions(), self._database, current_run()
+        sessions = _run_sessions()
+        database = self._database
+        run = current_run()
         if database.shards:
             database, work = self._choose_shard(cast(Workflow, work), None if run is None else run.host.shard)
         if self._is_faked():

@@ -125,7 +125,8 @@ def _after_end(session: Session, transaction: SessionTransaction) -> None:
         pending.unwritten.closed()
     elif transaction.nested and (pending := _known(session)) is not None:
         pending.keep([send for send in pending.sends if send.savepoint != id(transaction)])
-        was_released, pending.has_released_savepoint = pending.has_released_savepoint, False
+        was_released = pending.has_released_savepoint
+        pending.has_released_savepoint = False
         if was_released:  # perhaps by the outermost commit, whose `before_commit` has found the savepoint open
             with suppress(InvalidRequestError):  # in the savepoint's own `with` block: then that commit is still to come
                 pending.write(session)

@@ -359,7 +359,8 @@ class Pusher:
         """
         if (pusher := self.routed(session, "signal")) is not self:
             return pusher.signal(session, key, value, expire_after)
-        key, keep = check_step_name(key, "key"), seconds(expire_after, "expire_after")
+        key = check_step_name(key, "key")
+        keep = seconds(expire_after, "expire_after")
         if len(text := write_value(Serializer("value", Any).encode(value))) > MAX_SIGNAL_BYTES:
             raise ArgumentError(f"value has {len(text):,} bytes as JSON, and may have at most {MAX_SIGNAL_BYTES:,}")
         if (recipient := self.recipient(session)) is not None:

@@ -151,7 +151,8 @@ class HeldJob:
             self.mark_lost(f"its lease had ended, and another job may have taken its {'slot of a limit' if self.has_slot else 'turn'}")
         self.confirmed = asked
         if self.lost and self.outcome is None and not stays_lost and self.lost_because != CANCELLED:
-            self.lost, self.lost_because = False, None
+            self.lost = False
+            self.lost_because = None
             log.warning("job %d (%s) is still ours, and goes on: its lease is renewed", *self.label, job=self.delivery)
 
     def mark_lost(self, why: str) -> None:
@@ -159,7 +160,8 @@ class HeldJob:
         Note that another worker may have the job.
         """
         if self.outcome is None and not self.lost:
-            self.lost, self.lost_because = True, why
+            self.lost = True
+            self.lost_because = why
             log.warning("job %d (%s) may run elsewhere now: %s", *self.label, why, job=self.delivery)
 
     def cancel(self) -> None:
@@ -167,6 +169,7 @@ class HeldJob:
         Tell the handler that the job was cancelled. It is in the failed table already.
         """
         if self.outcome is None and self.lost_because != CANCELLED:
-            self.lost, self.lost_because = True, CANCELLED
+            self.lost = True
+            self.lost_because = CANCELLED
             log.warning("job %d (%s) is cancelled", *self.label, job=self.delivery)
             self.interrupt()

@@ -56,8 +56,11 @@ class RunReport(NamedTuple):
         """
         A copy of the delivery that describes its row as the run has left it.
         """
-        attempt, limits, place = self.attempt or delivery.attempt, self.limits or delivery.limits, self.place or delivery.place
-        unique, has_steps = delivery.unique and not self.freed_key, delivery.has_steps or self.has_steps
+        attempt = self.attempt or delivery.attempt
+        limits = self.limits or delivery.limits
+        place = self.place or delivery.place
+        unique = delivery.unique and not self.freed_key
+        has_steps = delivery.has_steps or self.has_steps
         return replace(delivery, attempt=attempt, unique=unique, limits=limits, place=place, has_steps=has_steps)
 
 

@@ -71,7 +71,8 @@ def _normalize_term(term: str, field: str, first: int, count: int) -> str:
     if not words or not (span := re.fullmatch(r"(\w+)-(\w+)", term.lower())):
         return term
     numbers = {spelling: number for number, word in enumerate(words, first) for spelling in (word[:3], str(number))}
-    start, end = numbers.get(span[1]), numbers.get(span[2])
+    start = numbers.get(span[1])
+    end = numbers.get(span[2])
     if start is None or end is None or start <= end:
         return term
     return ",".join(words[(number - first) % count][:3] for number in range(start, end + count + 1))  # sat-sun, nov-feb

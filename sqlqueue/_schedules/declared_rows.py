@@ -46,7 +46,8 @@ LIVE = timedelta(minutes=2)
 """A schedule that no worker has confirmed for this time is in nobody's code."""
 KEPT_FOR = timedelta(days=30)
 """How long such a schedule is kept, with its pause."""
-NOTES, APPLICATION = "schedule:", "declares:"
+NOTES = "schedule:"
+APPLICATION = "declares:"
 
 
 def read_clock(connection: sa.Connection) -> datetime:
@@ -68,7 +69,9 @@ def list_declared(connection: sa.Connection, tables: Tables) -> list[ScheduleInf
     """
     All declared schedules that a worker has written down.
     """
-    controls, moment, found = tables.controls.c, read_clock(connection), []
+    controls = tables.controls.c
+    moment = read_clock(connection)
+    found = []
     texts = {row.name: row.value for row in connection.execute(sa.select(tables.controls).where(controls.name.like(f"{NOTES}%")))}
     for row in connection.execute(sa.select(tables.schedules)).mappings():
         notes = _decode(texts.get(_key(NOTES, row["name"])))
@@ -87,7 +90,9 @@ def declare(
     Args:
         resumes: this worker has run it before another rule took over.
     """
-    table, name, rule = tables.schedules, schedule.name, schedule.rule
+    table = tables.schedules
+    name = schedule.name
+    rule = schedule.rule
     row = lock_row(connection, table, name, wait=True)
     moment = moment or read_clock(connection)  # after the lock, or a time that has just been pushed could be due again
     values: dict[str, Any] = {"rule": rule.text, "next_at": rule.next_after(moment), "seen_at": moment}
@@ -159,7 +164,9 @@ def delete_old_schedules(connection: sa.Connection, tables: Tables) -> None:
     """
     Delete schedules that have been in nobody's code for a month, and the announcements of applications that have stopped.
     """
-    schedules, controls, moment = tables.schedules.c, tables.controls.c, read_clock(connection)
+    schedules = tables.schedules.c
+    controls = tables.controls.c
+    moment = read_clock(connection)
     for name in connection.scalars(sa.select(schedules.name).where(schedules.seen_at < moment - KEPT_FOR)).all():
         if (row := lock_row(connection, tables.schedules, name)) is not None and row.seen_at < moment - KEPT_FOR:
             forget_declared(connection, tables, name)
@@ -182,7 +189,8 @@ def find_conflicts(connection: sa.Connection, tables: Tables, own: Mapping[str, 
     """
     Describe each schedule that pushes different jobs in `own` and the code of recent workers.
     """
-    controls, jobs = tables.controls.c, defaultdict(set)
+    controls = tables.controls.c
+    jobs = defaultdict(set)
     recent = sa.select(controls.value).where(controls.name.like(f"{APPLICATION}%"), controls.created_at > read_clock(connection) - LIVE)
     for announced in (own, *map(_decode, connection.scalars(recent))):
         for name, job in announced.items():
@@ -237,7 +245,8 @@ def _read_notes(connection: sa.Connection, tables: Tables, name: str) -> tuple[d
 
 
 def _write(connection: sa.Connection, tables: Tables, key: str, content: Mapping[str, object], moment: datetime) -> None:
-    controls, values = tables.controls, {"value": json.dumps(content), "created_at": moment}
+    controls = tables.controls
+    values = {"value": json.dumps(content), "created_at": moment}
     if not database_of(connection.dialect).insert_or_lock(connection, controls, {"name": key, **values}):
         connection.execute(sa.update(controls).where(controls.c.name == key).values(values))
 

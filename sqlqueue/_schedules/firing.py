@@ -26,7 +26,8 @@ from .planning import PAUSED, Plan, Skip
 __all__ = ["RETRY_AFTER", "Firing", "LastRun", "fire", "log_error", "log_skips", "log_wait"]
 
 RETRY_AFTER = timedelta(seconds=30)
-UNFINISHED, KEY_TAKEN = "its last run had not finished", "an earlier job held the unique key"
+UNFINISHED = "its last run had not finished"
+KEY_TAKEN = "an earlier job held the unique key"
 
 
 class LastRun(NamedTuple):
@@ -61,7 +62,8 @@ class Firing:
         return Pushed((self.last.id if self.has_pushed else self.obstacle) or 0, created=self.has_pushed)
 
     def skip(self, due: datetime, reason: str, obstacle: int | None) -> None:
-        self.skips, self.obstacle = (*self.skips, Skip(due, due, reason)), obstacle
+        self.skips = (*self.skips, Skip(due, due, reason))
+        self.obstacle = obstacle
 
 
 def fire(connection: sa.Connection, tables: Tables, pusher: Pusher, firings: Sequence[Firing]) -> None:
@@ -87,13 +89,16 @@ def fire(connection: sa.Connection, tables: Tables, pusher: Pusher, firings: Seq
             elif (id := _push_batch(connection, pusher, work)) is None:
                 firing.skip(time, KEY_TAKEN, None)
             else:
-                firing.last, firing.has_pushed = LastRun(id, is_batch=True), True
+                firing.last = LastRun(id, is_batch=True)
+                firing.has_pushed = True
         if jobs:
             _push_jobs(connection, tables, pusher, jobs)
 
 
 def _unfinished(connection: sa.Connection, tables: Tables, runs: Sequence[LastRun]) -> set[LastRun]:
-    among, jobs, batches = database_of(connection.dialect).among, tables.jobs.c, tables.batches.c
+    among = database_of(connection.dialect).among
+    jobs = tables.jobs.c
+    batches = tables.batches.c
     found: set[LastRun] = set()
     for is_batch in {run.is_batch for run in runs}:
         query = sa.select(batches.id).where(batches.finished_at.is_(None)) if is_batch else sa.select(jobs.id)
@@ -122,7 +127,8 @@ def _push_batch(connection: sa.Connection, pusher: Pusher, work: Workflow) -> in
 
 
 def _push_jobs(connection: sa.Connection, tables: Tables, pusher: Pusher, runs: Sequence[tuple[Firing, datetime, Workflow]]) -> None:
-    works, holder = [work for _, _, work in runs], None
+    works = [work for _, _, work in runs]
+    holder = None
     ids: dict[str, int] = {}
     if len(runs) > 1:
         # A bulk insert returns no ids, so the new jobs are found by their header.
@@ -134,10 +140,12 @@ def _push_jobs(connection: sa.Connection, tables: Tables, pusher: Pusher, runs: 
             with suppress(KeyError, TypeError, ValueError):  # somebody else's job
                 ids[json.loads(headers)["schedule"]] = id
     elif (pushed := pusher.push_workflows(connection, works).pushed) is not None:
-        ids, holder = {runs[0][0].name: pushed.id} if pushed.created else {}, pushed.id
+        ids = {runs[0][0].name: pushed.id} if pushed.created else {}
+        holder = pushed.id
     for firing, time, _ in runs:
         if firing.name in ids:
-            firing.last, firing.has_pushed = LastRun(ids[firing.name], is_batch=False), True
+            firing.last = LastRun(ids[firing.name], is_batch=False)
+            firing.has_pushed = True
         else:
             firing.skip(time, KEY_TAKEN, holder)
 

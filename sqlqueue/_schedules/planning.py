@@ -16,7 +16,9 @@ MAX_LATENESS = timedelta(minutes=5)
 MAX_BACKLOG = timedelta(minutes=1)
 """A running worker that was held up pushes each due time of this period."""
 
-PAUSED, MISSED, REPLACED = "it was paused", "no worker was there in time", "its rule was replaced"
+PAUSED = "it was paused"
+MISSED = "no worker was there in time"
+REPLACED = "its rule was replaced"
 
 
 class Skip(NamedTuple):
@@ -47,7 +49,8 @@ def plan(rule: Rule, due: datetime, moment: datetime, started: datetime, *, paus
         due: the first due time that nobody has dealt with. Not after `moment`.
         started: since when this worker runs the schedule.
     """
-    last, next_at = rule.last_between(due, moment), rule.next_after(moment)
+    last = rule.last_between(due, moment)
+    next_at = rule.next_after(moment)
     if paused:
         return Plan((), (Skip(due, last, PAUSED),), next_at)
     if moment - last > MAX_LATENESS:

@@ -88,7 +88,8 @@ class Scheduler:
             self._run_declared(schedules, moment)
         # After the declared ones, which must go on while a worker lacks the privilege for this newer table.
         clock, first_due = self._database.read(lambda connection: clock_and_first_due(connection, self._tables))
-        self._clock_offset, present = clock.timestamp() - self._clock(), moment or clock
+        self._clock_offset = clock.timestamp() - self._clock()
+        present = moment or clock
         self._started = self._started or present
         if first_due is not None and first_due <= present:
             while self._fire_stored(present) == MAX_IDS_PER_STATEMENT and not (stop and stop.is_set()):
@@ -120,7 +121,9 @@ class Scheduler:
             self._database.write(lambda connection: set_seen(connection, self._tables, stale, present, wait=False))
         jobs = cache(self._declared.jobs)
         for schedule in schedules:
-            name, row, resumes = schedule.name, rows.get(schedule.name), schedule.name in self._in_force_since
+            name = schedule.name
+            row = rows.get(schedule.name)
+            resumes = schedule.name in self._in_force_since
             if row is not None and row.rule == schedule.rule.text:
                 self._in_force_since.setdefault(name, present)
                 if row.next_at <= present:
@@ -136,14 +139,16 @@ class Scheduler:
             self._announce(jobs(), present)
 
     def _fire_declared(self, schedule: Schedule, moment: datetime) -> None:
-        name, tables = schedule.name, self._tables
+        name = schedule.name
+        tables = self._tables
         has_waited = is_waiting(self._locked_at.pop(name, None), moment)
 
         def push(connection: sa.Connection) -> Sequence[Skip]:
             row = lock_row(connection, tables.schedules, name)
             if row is None or row.next_at > moment or row.rule != schedule.rule.text:
                 return ()  # another worker was faster
-            started, catch_up = self._in_force_since[name], schedule.catch_up or has_waited
+            started = self._in_force_since[name]
+            catch_up = schedule.catch_up or has_waited
             plan_by = partial(plan, due=row.next_at, moment=moment, started=started, paused=row.paused, catch_up=catch_up)
             return fire_declared(connection, tables, self._pusher, schedule, row=row, plan_by=plan_by, moment=moment).skips
 
@@ -170,7 +175,8 @@ class Scheduler:
         """
         Returns how many schedules were dealt with. A group that fails is halved until the cause stands alone.
         """
-        database, tables = self._database, self._tables
+        database = self._database
+        tables = self._tables
         try:
             firings, errors = self._push(lambda connection: fire_due(connection, tables, self._pusher, moment, self._started, only=only))
         except Exception as error:
@@ -216,7 +222,8 @@ class Scheduler:
         conflicts = self._database.read(lambda connection: find_conflicts(connection, self._tables, jobs))
         for name in sorted((conflicts.keys() & jobs.keys()) - self._conflicts.keys()):
             log.warning("%s. Unless a deploy is replacing one by the other, give them different names", conflicts[name])
-        self._announced, self._conflicts = moment, conflicts
+        self._announced = moment
+        self._conflicts = conflicts
 
 
 def _is_conflict(error: Exception) -> bool:

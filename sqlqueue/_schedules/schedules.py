@@ -169,7 +169,8 @@ class Schedules:
         def read(connection: sa.Connection) -> builtins.list[ScheduleInfo]:
             declared = sorted(list_declared(connection, self._tables), key=lambda info: info.name)
             declared = [info for info in declared if search.lower() in info.name.lower() and (info.error or not failing)]
-            first, skipped = declared[offset : offset + count], max(offset - len(declared), 0)
+            first = declared[offset : offset + count]
+            skipped = max(offset - len(declared), 0)
             return first + list_stored(
                 connection,
                 self._tables,
@@ -207,11 +208,13 @@ class Schedules:
             OptionError: it is neither stored nor in the code of this process.
         """
         self._registry.import_all()
-        tables, declared = self._tables, self._declared.by_name
+        tables = self._tables
+        declared = self._declared.by_name
 
         def push(connection: sa.Connection) -> Pushed:
             if (schedule := declared.get(name)) is not None:
-                row, moment = lock_row(connection, tables.schedules, name, wait=True), read_clock(connection)
+                row = lock_row(connection, tables.schedules, name, wait=True)
+                moment = read_clock(connection)
                 plan = Plan((moment,), (), moment if row is None else row.next_at)
                 return fire_declared(connection, tables, self._pusher, schedule, row=row, plan_by=lambda rule: plan, moment=moment).result
             if _is_name(name) and has_v2(connection, tables) and (row := lock_row(connection, tables.stored_schedules, name, wait=True)):

@@ -66,16 +66,19 @@ def encode(schedule: Schedule) -> dict[str, Any]:
     unique: list[list[Any] | None] = []  # what `pack` leaves out: the unique options, and whether each push needs a new message id
 
     def visit(job: BoundJob) -> BoundJob:
-        options, key = job.options, job.options.unique
+        options = job.options
+        key = job.options.unique
         if options.available_at is not None or isinstance(options.deadline, datetime):
             raise OptionError("available_at, deadline: a fixed time does not suit a job that repeats; use delay or a deadline in seconds")
-        stored_key, is_message = {"key": key.text} if isinstance(key, Key) else key, isinstance(job, BoundMessage)
+        stored_key = {"key": key.text} if isinstance(key, Key) else key
+        is_message = isinstance(job, BoundMessage)
         unique.append([stored_key, options.unique_until, options.unique_for, is_message] if key or is_message else None)
         headers = {name: value for name, value in (options.headers or {}).items() if name not in TRACE_HEADERS}
         return replace(job, options=replace(options, headers=headers or None))
 
     work = replace_jobs(schedule.work(), visit)
-    payload, unique_options = pack(work), json.dumps(unique) if any(unique) else None
+    payload = pack(work)
+    unique_options = json.dumps(unique) if any(unique) else None
     if (size := len(payload) + len(unique_options or "")) > MAX_BYTES:
         raise ArgumentError(f"schedule {schedule.name} takes {size} bytes, more than {MAX_BYTES}: schedule a job that pushes the work")
     flags = {"catch_up": schedule.catch_up, "overlap": schedule.overlap}
@@ -127,7 +130,8 @@ def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definit
     """
     Create or change a schedule. It keeps its pause, its last run, and a due time that still waits for a worker.
     """
-    table, moment = tables.stored_schedules, read_clock(connection)
+    table = tables.stored_schedules
+    moment = read_clock(connection)
     first = schedule.rule.next_after(moment)
     values = {**definition, "set_at": moment, "error": None, "next_at": first, "available_at": first}
     database = database_of(connection.dialect)
@@ -136,7 +140,8 @@ def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definit
     while not database.insert_or_lock(connection, table, {"name": schedule.name, "paused": False, **values}):
         if (row := connection.execute(current).one_or_none()) is None:
             continue  # deleted between the two statements
-        next_at, shift = row.next_at, shift_of_stored(row.head)
+        next_at = row.next_at
+        shift = shift_of_stored(row.head)
         if row.rule == schedule.rule.text:
             values["payload"] = _with_shift(definition["payload"], shift)
         else:
@@ -153,13 +158,15 @@ def remove(connection: sa.Connection, tables: Tables, name: str) -> bool:
     """
     if not has_v2(connection, tables):
         return False
-    table, database = tables.stored_schedules, database_of(connection.dialect)
+    table = tables.stored_schedules
+    database = database_of(connection.dialect)
     deleting = sa.delete(table).where(table.c.name == name)
     if not database.has_old_snapshots:
         return connection.execute(deleting).rowcount > 0
     # For a missing row InnoDB locks the gap in which others store their schedules, and a plain SELECT may not see the row. So make sure
     # that there is one.
-    texts, flags = dict.fromkeys(("rule", "job", "payload"), ""), dict.fromkeys(("catch_up", "overlap", "paused"), False)
+    texts = dict.fromkeys(("rule", "job", "payload"), "")
+    flags = dict.fromkeys(("catch_up", "overlap", "paused"), False)
     times = dict.fromkeys(("next_at", "available_at", "set_at"), FAR)
     database.insert_or_lock(connection, table, {"name": name, **texts, **flags, **times})
     was_there = connection.scalar(database.lock(sa.select(table.c.set_at != FAR).where(table.c.name == name), wait=True))
@@ -183,7 +190,8 @@ def scheduled_jobs(connection: sa.Connection, tables: Tables) -> dict[str, str]:
     """
     The names of the jobs that stored schedules push, each with one of these schedules.
     """
-    columns, found = tables.stored_schedules.c, dict[str, str]()
+    columns = tables.stored_schedules.c
+    found = dict[str, str]()
     query = sa.select(columns.name, columns.payload).order_by(columns.name).execution_options(yield_per=MAX_IDS_PER_STATEMENT)
     for name, payload in connection.execute(query) if has_v2(connection, tables) else ():
         with suppress(ArgumentError):  # a damaged schedule reports itself when it is due
@@ -232,13 +240,15 @@ def fire_due(
         rule = read_rule(text).shifted(shift)
         return plan(rule, min(due, moment), moment, started or moment, paused=paused, catch_up=catch_up or started is None)
 
-    table, database = tables.stored_schedules, database_of(connection.dialect)
+    table = tables.stored_schedules
+    database = database_of(connection.dialect)
     columns = table.c
     pushing = columns["name", "payload", "unique_options", "overlap", "last_job_id", "last_is_batch"]
     timing = columns["rule", "next_at", "paused", "catch_up", "available_at", "error"]
     query = sa.select(*pushing, *timing).where(columns.available_at <= moment)
     query = database.lock_by_key(query, table) if only else database.lock(query.order_by(columns.available_at).limit(MAX_IDS_PER_STATEMENT))
-    firings, errors = [], {}
+    firings = []
+    errors = {}
     for row in connection.execute(query, {"ids": list(only)} if only else {}).all():
         name, payload, unique, overlap, last_id, is_batch, rule, due, paused, catch_up, *_ = row
         try:
@@ -257,7 +267,8 @@ def run_stored(connection: sa.Connection, tables: Tables, pusher: Pusher, row: s
     """
     Push a locked schedule now. Its next time stays.
     """
-    moment, work = read_clock(connection), _decode(row.payload, row.unique_options, pusher)
+    moment = read_clock(connection)
+    work = _decode(row.payload, row.unique_options, pusher)
     last = LastRun(row.last_job_id, bool(row.last_is_batch))
     firing = Firing(row.name, work, row.overlap, Plan((moment,), (), row.next_at), last, shift_of_stored(row.payload))
     fire(connection, tables, pusher, [firing])
@@ -301,7 +312,8 @@ def _move_on(connection: sa.Connection, tables: Tables, firings: Sequence[Firing
     """
     One UPDATE for all schedules with the same outcome: PyMySQL would send an executemany row by row.
     """
-    table, groups = tables.stored_schedules, defaultdict(list)
+    table = tables.stored_schedules
+    groups = defaultdict(list)
     for firing in firings:
         groups[firing.plan.next_at, firing.has_pushed, firing.last.is_batch, max(firing.skips, default=None)].append(firing)
     statement = sa.update(table).where(database_of(connection.dialect).among(table.c.name))

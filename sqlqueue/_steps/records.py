@@ -35,7 +35,10 @@ __all__ = [
     "without_jobs",
 ]
 
-WAITING, DONE, FAILED, TIMED_OUT = "waiting", "done", "failed", "timed_out"
+WAITING = "waiting"
+DONE = "done"
+FAILED = "failed"
+TIMED_OUT = "timed_out"
 
 ONLY_HEADER = to_json(STEPS.entry(True))
 FINISHING = f"""WITH job AS (
@@ -77,7 +80,8 @@ def find_namesakes(connection: sa.Connection, tables: Tables, job_id: int) -> tu
     """
     Whether a failed job has this id, and whether steps have it. Ids start over when the jobs table is truncated.
     """
-    failed, steps = table_name(connection, tables.failed), table_name(connection, tables.steps)
+    failed = table_name(connection, tables.failed)
+    steps = table_name(connection, tables.steps)
     query = f"SELECT EXISTS (SELECT 1 FROM {failed} WHERE id = :id), EXISTS (SELECT 1 FROM {steps} WHERE job_id = :id)"
     ((is_failed, has_any),) = fetch_all(connection, *for_driver(connection, tables, query, {"id": job_id}))
     return bool(is_failed), bool(has_any)
@@ -103,7 +107,8 @@ def insert_finished_step(connection: sa.Connection, tables: Tables, delivery: De
 
     Returns False and writes nothing if the job is not this delivery's, or if its first step has to be noted among other headers.
     """
-    jobs, steps = table_name(connection, tables.jobs), table_name(connection, tables.steps)
+    jobs = table_name(connection, tables.jobs)
+    steps = table_name(connection, tables.steps)
     statement = FINISHING.format(jobs=jobs, steps=steps, plan=database_of(connection.dialect).plan_comment())
     values = {"id": delivery.id, "token": delivery.token, "attempts": attempt, "has_steps": delivery.has_steps, "header": ONLY_HEADER}
     values |= {"name": stored_name(step.name), "result": step.result, "took": microseconds(took)}
@@ -155,7 +160,8 @@ def _of_jobs(tables: Tables) -> Query:
 
 @built_once
 def _owners(tables: Tables) -> sa.Executable:
-    ids, places = sa.bindparam("ids", expanding=True, type_=sa.BigInteger()), (tables.jobs, tables.failed, tables.finished)
+    ids = sa.bindparam("ids", expanding=True, type_=sa.BigInteger())
+    places = (tables.jobs, tables.failed, tables.finished)
     return sa.union_all(*(sa.select(table.c.id).where(table.c.id.in_(ids), has_steps(table)) for table in places))
 
 

@@ -39,7 +39,11 @@ __all__ = [
 ]
 
 Answer: TypeAlias = Literal["accepted", "duplicate", "late"]
-WAITING, SENT, TAKEN, TIMED_OUT, LATE = "waiting", "sent", "taken", "timed_out", "late"
+WAITING = "waiting"
+SENT = "sent"
+TAKEN = "taken"
+TIMED_OUT = "timed_out"
+LATE = "late"
 KEEP_SECONDS = 30 * 86_400.0
 
 
@@ -82,7 +86,8 @@ def take_signal(connection: sa.Connection, tables: Tables, name: str, job_id: in
         KeyIsLocked: it is not known yet whether the signal is there.
         StepError: the key is not free for this job.
     """
-    row, signals = _lock_at_once(connection, tables, name), tables.signals.c
+    row = _lock_at_once(connection, tables, name)
+    signals = tables.signals.c
     if row.job_id != job_id and _living(connection, tables, [row.job_id]):
         raise StepError(f"job {row.job_id} waits for the signal {name!r} or has done so, and a key serves only one job")
     state = WAITING if row.is_expired and row.job_id != job_id else row.state

@@ -84,7 +84,8 @@ class Bridge:
         self.queue = queue
         self.default_shard = default_shard and check_shard_name(default_shard, "default_shard")
         self._library = library.name
-        self._registry, self._pusher = parts_of(queue).registry, parts_of(queue).pusher
+        self._registry = parts_of(queue).registry
+        self._pusher = parts_of(queue).pusher
         if any(other.name == library.name for other in self._registry.libraries):
             raise RegistrationError(f"this queue runs the tasks of a {library.name} application already, and can have only one")
         self._registry.libraries.append(library)
@@ -112,7 +113,8 @@ class Bridge:
             ArgumentError: the message cannot be stored.
             OptionError: an option is not valid.
         """
-        registry, name = self._registry, job_name(name)
+        registry = self._registry
+        name = job_name(name)
         options = registry.routed(name, PushOptions.of(given)).with_defaults(PushOptions.of(usual))
         task = task._replace(entry={"library": self._library, **task.entry})
         payload = write_task(task, self._parameters(name))

@@ -56,7 +56,8 @@ class TaskRun:
         Whether its job is in the failed table: it was cancelled, or its worker was taken for dead.
         """
         with suppress(*DATABASE_ERRORS):
-            store, ids = self.run.host.store, [self.delivery.id]
+            store = self.run.host.store
+            ids = [self.delivery.id]
             return store is not None and bool(
                 self.run.shielded(store.read)(lambda connection, tables: failed_tokens(connection, tables, ids))
             )

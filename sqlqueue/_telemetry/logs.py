@@ -101,7 +101,9 @@ def warn(message: str) -> None:
     """
     Warn at the line of the application that has called sqlqueue.
     """
-    frame, level = inspect.currentframe(), 1
+    frame = inspect.currentframe()
+    level = 1
     while frame is not None and frame.f_globals.get("__name__", "").startswith("sqlqueue."):
-        frame, level = frame.f_back, level + 1
+        frame = frame.f_back
+        level = level + 1
     warnings.warn(message, stacklevel=level)

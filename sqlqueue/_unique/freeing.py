@@ -29,7 +29,8 @@ __all__ = [
 
 
 LOCKED_KEY_PAUSE = 0.1  # seconds until a job tries again to start, if a push has locked its key
-SWEPT, LOOKED_AT = 100, 1000
+SWEPT = 100
+LOOKED_AT = 1000
 LONGEST_AGO = datetime(1000, 1, 2, tzinfo=UTC)
 
 
@@ -67,7 +68,8 @@ def free_key_waiting(connection: sa.Connection, tables: Tables, key: str, id: in
     """
     Free a key in a handler's transaction, which cannot try again later. Waits for open transactions that have pushed a duplicate.
     """
-    keys, plan = tables.keys.c, database_of(connection.dialect).plan_comment()
+    keys = tables.keys.c
+    plan = database_of(connection.dialect).plan_comment()
     ours = (keys.key == key, keys.job_id == id)
     if not connection.execute(sa.delete(tables.keys).where(*ours, sa.not_(kept(tables))).prefix_with(plan)).rowcount:
         connection.execute(sa.update(tables.keys).where(*ours).values(owner=ENDED).prefix_with(plan))
@@ -193,7 +195,8 @@ def _forget_key(tables: Tables, database: Database) -> sa.Update:
 
 @built_once
 def _expired(tables: Tables) -> Query:
-    keys, jobs = tables.keys.c, tables.jobs.c
+    keys = tables.keys.c
+    jobs = tables.jobs.c
     first = (
         sa.select(keys.key, keys.job_id, keys.expires_at)
         .where(keys.expires_at <= now(), keys.expires_at > sa.bindparam("since", type_=keys.expires_at.type))

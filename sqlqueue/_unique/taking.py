@@ -254,7 +254,8 @@ def _read_locked(connection: sa.Connection, tables: Tables, key: str, replacing:
 
 @built_once
 def _look(tables: Tables) -> Query:
-    keys, jobs = tables.keys.c, tables.jobs.c
+    keys = tables.keys.c
+    jobs = tables.jobs.c
     # NULL if the job is gone. Not a join, for which PostgreSQL reads all jobs if it last counted none.
     has_not_started = jobs.reserved_until.is_(None) & ~has_steps(tables.jobs)
     waiting = sa.select(has_not_started).where(jobs.id == keys.job_id, jobs.unique_key == keys.key).scalar_subquery()
@@ -326,5 +327,6 @@ def _take_again(tables: Tables) -> sa.Update:
 
 
 def is_unheld(tables: Tables) -> sa.ColumnElement[bool]:
-    jobs, keys = tables.jobs.c, tables.keys.c
+    jobs = tables.jobs.c
+    keys = tables.keys.c
     return ~sa.exists().where(jobs.id == keys.job_id, jobs.unique_key == keys.key)

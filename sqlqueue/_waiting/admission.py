@@ -88,7 +88,8 @@ class Admission:
         """
         Lock the keys of these jobs, and all keys that were left since the last call.
         """
-        left, self._left = self._left - self.locked_keys, set()
+        left = self._left - self.locked_keys
+        self._left = set()
         all_keys = left.union(*map(keys_of, claimed))
         for kind in GATES if all_keys else ():
             if keys := {key for other, key in all_keys if other == kind}:

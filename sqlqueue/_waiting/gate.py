@@ -20,7 +20,8 @@ from .snapshots import SnapshotWatch
 
 __all__ = ["LIMIT", "TURN", "Blocker", "Gate", "Key", "gated", "keys_of", "lines_of"]
 
-TURN, LIMIT = "turn", "limit"
+TURN = "turn"
+LIMIT = "limit"
 Key: TypeAlias = tuple[str, Any]
 """The kind of a gate, and one of its keys."""
 

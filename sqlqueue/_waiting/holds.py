@@ -32,7 +32,8 @@ def renew_holds(connection: sa.Connection, tables: Tables, leases: Iterable[tupl
     """
     Returns those that exist and were not locked. To wait for one would delay all other renewals.
     """
-    database, by_name = database_of(connection.dialect), {_name(lease): lease for lease in leases}
+    database = database_of(connection.dialect)
+    by_name = {_name(lease): lease for lease in leases}
     locking, renewing = _renewal(tables, database)
     if names := connection.scalars(locking, {"ids": sorted(by_name)}).all():
         connection.execute(renewing, [{"hold": name, "seconds": str(seconds)} for name in names])

@@ -73,7 +73,8 @@ class Journal:
             self._now = rows[0].now
             for name, *values, _ in rows:
                 if name is not None:
-                    key, number = missing[name[:-DIGITS]], int(name[-DIGITS:])
+                    key = missing[name[:-DIGITS]]
+                    number = int(name[-DIGITS:])
                     self._numbers[key] = number
                     self._entries[key] = Entry(key, *values)._replace(age=(self._microseconds - number) / 1e6)
 
@@ -125,7 +126,8 @@ def lease_runs(tables: Tables, slot: sa.FromClause) -> sa.Label[bool]:
 
 @built_once
 def _newest(tables: Tables) -> Query:
-    keys, listed = tables.keys.c, json_rows({"key": tables.keys.c.key.type})
+    keys = tables.keys.c
+    listed = json_rows({"key": tables.keys.c.key.type})
     entry = sa.select(tables.keys).where(has_prefix(tables, listed.c.key)).order_by(keys.key.desc()).limit(ONE).lateral("entry")
     values = entry.c.job_id, entry.c.owner, entry.c.expires_at, entry.c.expires_at <= now(), lease_runs(tables, entry)
     return sa.select(entry.c.key, *values, now().label("now")).select_from(listed.outerjoin(entry, sa.true()))

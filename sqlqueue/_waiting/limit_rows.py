@@ -23,7 +23,8 @@ from .journal import lease_runs
 
 __all__ = ["HAS_WAITING", "LOCK", "PREFIXES", "SUFFIX_LENGTH", "has_lease", "has_lease_ended", "is_limit", "locking_limits", "read_slots"]
 
-LOCK, HAS_WAITING = "/lock", "has-waiting"
+LOCK = "/lock"
+HAS_WAITING = "has-waiting"
 SUFFIX_LENGTH = 26  # the most characters that follow the key of a limit
 MAX_LISTED_SLOTS = 64
 PREFIXES = ("limit:", "overlap:")

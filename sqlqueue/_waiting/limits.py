@@ -140,7 +140,8 @@ class Limits(Gate):
         The waiters behind all that were offered. None where the slot expires early, or where fair keys take turns at it.
         """
         (limit,) = delivery.limits
-        floor, prefix = self._usage[limit.key].floor, waiter_prefix(limit.key)
+        floor = self._usage[limit.key].floor
+        prefix = waiter_prefix(limit.key)
         if floor is None or limit.expire_after < MAX_DELAY or (limit.is_shared and delivery.fair_key is not None):
             return ()
         after = max((key for key in self._offered.values() if key.startswith(prefix)), default=None)
@@ -155,7 +156,8 @@ class Limits(Gate):
         lease has ended.
         """
         self.lock([wanting := replace(delivery, limits=(limit,))], set(), settled=set(), exist=False)
-        holders, lease = self._usage[limit.key].holders, (delivery.id, delivery.token)
+        holders = self._usage[limit.key].holders
+        lease = (delivery.id, delivery.token)
         # It holds one already if the answer to an earlier try was lost.
         if lease not in holders.values() and len(holders) < limit.size and has_lease(self._connection, self._tables, *lease):
             self.admit(wanting)
@@ -190,7 +192,8 @@ class Limits(Gate):
 
     def _first_waiters(self, key: str, count: int, floor: int) -> list[int]:
         ids: list[int] = []
-        page, after = count, None
+        page = count
+        after = None
         while True:
             rows = read_waiters(self._connection, self._tables, key, page, floor=floor, after=after)
             for row in rows:
@@ -201,12 +204,14 @@ class Limits(Gate):
                     self._offered[row.job_id] = row.key
             if len(ids) == count or len(rows) < page:
                 return ids
-            page, after = min(4 * page, MAX_IDS_PER_STATEMENT), rows[-1].key
+            page = min(4 * page, MAX_IDS_PER_STATEMENT)
+            after = rows[-1].key
 
     def flush(self, woken: Set[int]) -> None:
         table = self._tables.keys
         self._obsolete.update(self._offered[id] for id in woken if id in self._offered)
-        changed, slots = [], []
+        changed = []
+        slots = []
         for key, usage in self._usage.items():
             slots += self._forward(key, usage) if usage.forwards else self._restore(key, usage)
             owner = HAS_WAITING if usage.floor is not None or usage.new_waiters or usage.forwards else None
@@ -275,7 +280,10 @@ class Limits(Gate):
         """
         The limits that have waiters and a free slot, or nobody at all, and forwarded ones that are due to be restored.
         """
-        connection, tables, journal, is_on = self._connection, self._tables, self._journal, self._watch.is_on
+        connection = self._connection
+        tables = self._tables
+        journal = self._journal
+        is_on = self._watch.is_on
         limits = {row.key.removesuffix(LOCK): row for row in connection.execute(self.in_use(tables))}
         forwarded = [key for key, row in limits.items() if row.job_id == FORWARDED]
         journal.read(key + LOCK for key in forwarded if is_on)

@@ -73,8 +73,10 @@ def _followers(tables: Tables) -> Query:
 
 @built_once
 def _line(tables: Tables, has_floor: bool) -> Query:
-    jobs, query = tables.jobs.c, _followers(tables)
-    key, floor = sa.bindparam("key", type_=jobs.ordered_by.type), sa.bindparam("floor", type_=sa.BigInteger())
+    jobs = tables.jobs.c
+    query = _followers(tables)
+    key = sa.bindparam("key", type_=jobs.ordered_by.type)
+    floor = sa.bindparam("floor", type_=sa.BigInteger())
     query = from_floor(query, tables, key, floor) if has_floor else query.where(jobs.ordered_by == key).order_by(jobs.id)
     return by_ordered_index(query.limit(sa.bindparam("count", type_=sa.Integer())), tables)
 

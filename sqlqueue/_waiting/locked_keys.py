@@ -43,7 +43,8 @@ class _Blocked(Exception):
     """
 
     def __init__(self, keys: set[Key], error: DBAPIError) -> None:
-        self.keys, self.error = keys, error
+        self.keys = keys
+        self.error = error
 
 
 class LockedKeys:
@@ -112,7 +113,8 @@ class LockedKeys:
         """
         Bisect, and return what may be locked. A row that another transaction has inserted is invisible, so only a try to lock it can tell.
         """
-        until, locked = self._clock() + MAX_SEARCH_SECONDS, deque[list[Key]]()
+        until = self._clock() + MAX_SEARCH_SECONDS
+        locked = deque[list[Key]]()
         while groups and self._clock() <= until:
             if (group := groups.popleft()) and not self._are_free(group):
                 (locked if len(group) == 1 else groups).extend(filter(None, (group[::2], group[1::2])))

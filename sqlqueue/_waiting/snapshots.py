@@ -26,7 +26,8 @@ __all__ = ["SnapshotWatch"]
 
 MIN_XID_AGE, MAX_SAMPLES = 200, 3  # a snapshot is old after so many transactions, if it is older than all samples
 BUSY_USES = 4  # transactions of this worker that lock a key, between two renewals of the fence
-FENCE_SECONDS, RENEW_EVERY = 900.0, 60.0
+FENCE_SECONDS = 900.0
+RENEW_EVERY = 60.0
 
 
 class SnapshotWatch:
@@ -87,14 +88,17 @@ class SnapshotWatch:
         """
         A push locks the table before it draws an id. So each id below a claimed one is committed, or belongs to one of today's writers.
         """
-        highest, awaited = self._highest, self._awaited
+        highest = self._highest
+        awaited = self._awaited
         writers = write(lambda connection: database_of(connection.dialect).writers(connection, tables.jobs))
         if not writers:
-            self.horizon, self._awaited = highest, None
+            self.horizon = highest
+            self._awaited = None
         elif None in writers:  # a prepared transaction, which may be any of those that were awaited
             return
         elif awaited is None or not awaited[1] & writers:
-            self.horizon, self._awaited = awaited[0] if awaited else self.horizon, (highest, writers)
+            self.horizon = awaited[0] if awaited else self.horizon
+            self._awaited = (highest, writers)
 
 
 def _has_earlier_release(connection: sa.Connection, tables: Tables) -> bool:

@@ -107,7 +107,8 @@ class Turns(Gate):
         """
         own = {job.id: job.ordered_by for job in claimed if job.ordered_by is not None}
         self._present |= own
-        wanted, ended = set(own.values()), {id for id, _ in settled}
+        wanted = set(own.values())
+        ended = {id for id, _ in settled}
         _, new = self.lock_rows(self._tables, (wanted | left) - self._turns.keys())
         rows = lock_or_insert(self._connection, self._tables.turns, _locking(self._tables, self._database, exist), new, exist=exist)
         self._journal.read(row.key for row in rows if row.job_id == FORWARDED)
@@ -120,7 +121,8 @@ class Turns(Gate):
         passed = {row.key for row in rows if exist and row.job_id in ended and (row.first is not None or not row.has_waiting)}
         for key in self._heirs.keys() & left:
             if abs((turn := self._turns[key]).holder) == self._heirs[key].lead:
-                turn.holder, turn.is_taken = self._heirs[key].id, True
+                turn.holder = self._heirs[key].id
+                turn.is_taken = True
         for key in passed:
             if not (turn := self._turns[key]).is_taken:
                 turn.update(turn.stored, is_wanted=False)
@@ -166,7 +168,8 @@ class Turns(Gate):
     def blocks(self, delivery: Delivery) -> bool:
         turn = self._turns[str(delivery.ordered_by)]
         if turn.holder == delivery.id and not turn.has_hold:
-            turn.needs_wakeup, turn.is_taken = False, True
+            turn.needs_wakeup = False
+            turn.is_taken = True
             return False
         turn.has_waiting = turn.has_blocked = True
         self.blocked[None].append(delivery.id)
@@ -234,12 +237,14 @@ class Turns(Gate):
         query = sa.select(turns.key, turns.job_id).where(is_stalled).limit(MAX_IDS_PER_STATEMENT + len(running))
         found: dict[str, int] = {}
         if self._watch.is_on:
-            query, found = query.where(turns.job_id != FORWARDED), self._stalls_in_journal()
+            query = query.where(turns.job_id != FORWARDED)
+            found = self._stalls_in_journal()
         found |= {row.key: row.job_id for row in self._connection.execute(query)}
         return {key: id for key, id in found.items() if abs(id) not in running}
 
     def _stalls_in_journal(self) -> dict[str, int]:
-        turns, journal = self._tables.turns.c, self._journal
+        turns = self._tables.turns.c
+        journal = self._journal
         journal.read(keys := self._connection.scalars(sa.select(turns.key).where(turns.job_id == FORWARDED)).all())
         found = dict.fromkeys([key for key in keys if journal[key].is_idle][:MAX_IDS_PER_STATEMENT], FORWARDED)
         for group in in_groups([(journal[key], 0) for key in keys if journal[key].job_id]):
@@ -249,7 +254,8 @@ class Turns(Gate):
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
         if (key := row["ordered_by"]) is None:
             return None
-        jobs, turns = self._tables.jobs.c, self._tables.turns.c
+        jobs = self._tables.jobs.c
+        turns = self._tables.turns.c
         first = self._connection.scalar(sa.select(turns.job_id).where(turns.key == key))
         if first == FORWARDED:
             self._journal.read([key])
@@ -269,7 +275,8 @@ def note_moved(connection: sa.Connection, tables: Tables, id: int, key: str) -> 
     """
     A push has replaced a job of another order key, whose id may lie below the floor of this one. A push locks no turn, so it leaves a note.
     """
-    database, name = database_of(connection.dialect), name_of(MOVED, key, id)
+    database = database_of(connection.dialect)
+    name = name_of(MOVED, key, id)
     if database.walks_dead_rows:
         values = {"job_id": id, "expires_at": after(sa.literal(MOVE_KEPT, sa.BigInteger()))}
         while not database.insert_if_absent(connection, tables.keys, {"key": name, **values}):
@@ -281,7 +288,8 @@ def _holder_is_parked(tables: Tables, source: sa.FromClause) -> sa.ScalarSelect[
     """
     1 if the holder is parked for its turn and not for a limit, otherwise 0. NULL if it is out of the line.
     """
-    jobs, turns = tables.jobs.c, source.c
+    jobs = tables.jobs.c
+    turns = source.c
     parked = sa.case((is_parked(tables) & jobs.reserved_by.is_(None), 1), else_=0)
     return sa.select(parked).where(jobs.id == turns.job_id, jobs.ordered_by == turns.key, in_line(tables)).scalar_subquery()
 
@@ -319,7 +327,10 @@ def _forwarded() -> sa.FromClause:
 
 @built_once
 def _reading_forwarded(tables: Tables) -> Query:
-    jobs, keys, given, horizon = tables.jobs.c, tables.keys.c, _forwarded(), sa.bindparam("horizon", type_=sa.BigInteger())
+    jobs = tables.jobs.c
+    keys = tables.keys.c
+    given = _forwarded()
+    horizon = sa.bindparam("horizon", type_=sa.BigInteger())
     still_there = sa.select(jobs.id).where(jobs.id == keys.job_id).scalar_subquery()
     moved = sa.select(sa.func.min(still_there)).select_from(tables.keys).where(has_prefix(tables, given.c.moved)).scalar_subquery()
     # The OFFSET keeps PostgreSQL from repeating the subquery wherever the floor is used.

@@ -98,7 +98,8 @@ def waiters_in_turn(connection: sa.Connection, tables: Tables, limit: str, ended
 
 @built_once
 def _waiters(tables: Tables, with_names: bool) -> Query:
-    jobs, keys = tables.jobs.c, tables.keys.c
+    jobs = tables.jobs.c
+    keys = tables.keys.c
     prefix: sa.BindParameter[str] = sa.bindparam("prefix", type_=sa.String())
     waits_for = sa.select(jobs.reserved_by).where(jobs.id == keys.job_id, is_parked(tables)).scalar_subquery()
     priority = sa.select(jobs.priority).where(jobs.id == keys.job_id).scalar_subquery()

@@ -70,7 +70,8 @@ class AsyncJobs:
         """
         Run a job that keeps the calling slot until it has ended.
         """
-        outcomes, ended = list[Outcome](), threading.Event()
+        outcomes = list[Outcome]()
+        ended = threading.Event()
         self._loop.start(partial(self._run, run, outcomes), lambda task: ended.set())
         ended.wait()
         return outcomes[0] if outcomes else RETURNED

@@ -71,7 +71,9 @@ class ChangeListener:
         return self.is_listening
 
     def _open(self, wakeup: SocketWakeup) -> Listener | None:
-        engine, tables, force = self._database.engine, self._database.tables, self._settings.force_listen
+        engine = self._database.engine
+        tables = self._database.tables
+        force = self._settings.force_listen
         if force and shares_sessions(self._database):
             log.warning("polling for new jobs: --force-listen is ignored, as the pooler shares the server's sessions")
             return None
@@ -153,7 +155,9 @@ class ChangeListener:
         self.close()
 
     def close(self) -> None:
-        watch, self._watch, self.is_listening = self._watch, None, False
+        watch = self._watch
+        self._watch = None
+        self.is_listening = False
         if watch is not None:
             with contextlib.suppress(Exception):
                 watch.close()

@@ -31,7 +31,8 @@ BOOTSTRAP = (
     f"from {__name__} import main; main(*arguments)"
 )
 DUMP_SIGNAL = getattr(signal, "SIGRTMAX", None) or getattr(signal, "SIGUSR2", 0)  # applications have their own uses for SIGUSR2
-DUMP_POLLS, DUMP_PAUSE = 35, 0.01
+DUMP_POLLS = 35
+DUMP_PAUSE = 0.01
 LAST_FRAME = b'"<string>", line 1 in <module>\n'  # BOOTSTRAP: the main thread is printed last
 
 

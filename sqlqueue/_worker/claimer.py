@@ -47,7 +47,8 @@ class Claimer:
     _finish: Callable[[str], object]
 
     def __post_init__(self) -> None:
-        settings, self.wakeup = self._settings, self._listener.wakeup
+        settings = self._settings
+        self.wakeup = self._listener.wakeup
         self._policy = ClaimPolicy(settings.concurrency, settings.max_time, settings.max_memory, settings.poll_max)
         self._waits_for_pushes = False
 
@@ -80,7 +81,8 @@ class Claimer:
             self._policy.observe_wakeup()
 
     def _load(self) -> Load:
-        settings, slots = self._settings, self._slots
+        settings = self._settings
+        slots = self._slots
         may_return_jobs = settings.max_jobs is not None and slots.has_unstarted()  # first, as one may be returned meanwhile
         return Load(
             *slots.load(),
@@ -93,7 +95,8 @@ class Claimer:
         )
 
     def _claim(self, began: float, claim: Claim, load: Load) -> None:
-        settings, listener = self._settings, self._listener
+        settings = self._settings
+        listener = self._listener
         listener.free_connections()
         request = self._intake.begin_claim(claim.free, claim.prefetch, best_effort=True, max_jobs=load.jobs_left)
         try:

@@ -35,7 +35,8 @@ class Heartbeat:
     _has_reported: bool = False
 
     def register(self) -> None:
-        settings, tables = self._settings, self._database.tables
+        settings = self._settings
+        tables = self._database.tables
         abandoned_marks.discard((settings.name, self._database.shard))
         self._database.write(lambda connection: register_worker(connection, tables, settings.name, settings.queues))
 
@@ -50,7 +51,8 @@ class Heartbeat:
         If others took the worker for dead, it registers again.
         """
         self._database.shrink_pools()
-        settings, tables = self._settings, self._database.tables
+        settings = self._settings
+        tables = self._database.tables
         started = sorted((held.started, held.label) for held in self._in_flight.running() if held.started is not None)
         running = dict(label for _, label in started[:MAX_LISTED])
 

@@ -56,14 +56,17 @@ class WorkerHost(Host):
         fail: Callable[[BaseException], None] = _raise,
         on_stuck: Callable[[Delivery], None] = lambda delivery: None,
     ) -> None:
-        self.store, self.shard = parts.database.store, parts.database.shard
+        self.store = parts.database.store
+        self.shard = parts.database.shard
         self.worker = self._name = settings.name
         self.pid = os.getpid()
         self._parts = parts
-        self._registry, self._listeners = parts.registry, parts.listeners
+        self._registry = parts.registry
+        self._listeners = parts.listeners
         self._renew = renew
         self._timeouts = Timeouts(on_stuck)
-        self._loop, self._owns_loop = loop or HandlerLoop(task, lifespan=parts.registry.lifespan, on_death=fail), loop is None
+        self._loop = loop or HandlerLoop(task, lifespan=parts.registry.lifespan, on_death=fail)
+        self._owns_loop = loop is None
         self._children = None if find_loader is None else ChildPool(settings, parts, find_loader, fail)
         self._async = AsyncJobs(settings, parts, self._timeouts, self._loop, fail)
 

@@ -22,7 +22,8 @@ def add_current_directory() -> None:
         sys.path[:] = [entry for entry in sys.path if entry != directory]  # an editable install has put it last
         sys.path.insert(_first_installed(), directory)
     if Path("alembic/__init__.py").is_file():  # a project's migrations, not the library
-        path, sys.path[:] = sys.path[:], path_for_libraries()
+        path = sys.path[:]
+        sys.path[:] = path_for_libraries()
         try:
             importlib.import_module("alembic")
         finally:
@@ -33,7 +34,8 @@ def path_for_libraries() -> list[str]:
     """
     `sys.path` with the added directory last, so that none of its files hides sqlqueue or a dependency.
     """
-    path, index = sys.path[:], _first_installed() - 1
+    path = sys.path[:]
+    index = _first_installed() - 1
     with suppress(OSError):  # a deploy has deleted the directory
         if path[index] == os.getcwd():
             path.append(path.pop(index))

@@ -81,7 +81,8 @@ class InFlight:
         """
         The estimate at most doubles, as a single run may only have waited for the GIL.
         """
-        known, key = self._key_seconds, _key_of(held)
+        known = self._key_seconds
+        key = _key_of(held)
         if len(known) >= MAX_TIMED_KEYS:
             known.clear()
         known[key] = max(min(held.took, 2 * known.get(key, held.took)), MIN_KEY_SECONDS)
@@ -112,7 +113,8 @@ class InFlight:
         The runs that have ended since the last call, by queue and name.
         """
         with self._guard:
-            recent, self._recent = self._recent, defaultdict(Tally)
+            recent = self._recent
+            self._recent = defaultdict(Tally)
         return {key: tally for key, tally in recent.items() if any(tally.counts.values())}
 
     def return_recent(self, recent: Mapping[tuple[str, str], Tally]) -> None:

@@ -52,7 +52,8 @@ class LeaseRenewer:
         """
         Renew the lease of one job, in its handler's thread. Returns False if that is not possible.
         """
-        asked, until = self._clock(), time.monotonic() + self._lease / 6
+        asked = self._clock()
+        until = time.monotonic() + self._lease / 6
         while held.outcome is None:
             try:
                 if self._renew([held]):
@@ -81,7 +82,8 @@ class LeaseRenewer:
             noted = {id: held for id, held in group.items() if not held.is_start_written or held.progress is not held.written_progress}
             progress = {id: said for id, held in noted.items() if (said := held.progress) is not None}
             started = {id: held.started for id, held in noted.items() if held.started is not None and held.outcome is None}
-            asked, notes = self._clock(), Notes(progress, started, self._clock)
+            asked = self._clock()
+            notes = Notes(progress, started, self._clock)
             leads = {id: held.delivery.lead for id, held in group.items() if held.delivery.lead is not None}
             with self._outages.asking("renew"):
                 renewed, lost = renew_leases(self._database, [held.lease for held in part], self._lease, notes, leads)

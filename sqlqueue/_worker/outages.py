@@ -96,7 +96,8 @@ class OutageMonitor:
         return f"it cannot {duty}: {reason}" if self._clock() - since > UNHEALTHY_AFTER else None
 
     def _current_failures(self) -> dict[Duty, _Failure]:
-        now, asking = self._clock(), {duty for duty, _ in list(self._asking.values())}
+        now = self._clock()
+        asking = {duty for duty, _ in list(self._asking.values())}
         return {duty: found for duty, found in dict(self._failures).items() if duty in asking or now - found.last <= RETRIED_WITHIN}
 
     def limit_patience(self) -> None:
@@ -116,9 +117,11 @@ class OutageMonitor:
         now = self._clock()
         self.lacks_connections |= is_lack_of_connection(error)
         if isinstance(error, UnusableDatabase):
-            kind, verdict = ErrorKind.UNSUPPORTED, UnusableDatabase(*error.args)
+            kind = ErrorKind.UNSUPPORTED
+            verdict = UnusableDatabase(*error.args)
         else:
-            kind, verdict = kind_of(error), unusable(error)
+            kind = kind_of(error)
+            verdict = unusable(error)
         # Counted from the first failure: a worker that had nothing to ask for an hour has not been without an answer.
         since = self._failing_since = now if self._failing_since is None else self._failing_since
         if self.patience < math.inf:

@@ -29,7 +29,8 @@ class Periodic:
     """
 
     def __init__(self, environment: Environment, tasks: Sequence[Task]) -> None:
-        self._clock, self._random = environment.clock, environment.random
+        self._clock = environment.clock
+        self._random = environment.random
         self._tasks = tasks
         self._due: dict[Task, float] = {}
         self._logged: dict[str, float] = {}

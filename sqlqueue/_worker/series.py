@@ -97,7 +97,10 @@ class OpenSeries:
         """
         The settlement of a job with a key is over. Returns the member that has become the current one.
         """
-        delivery, outcome, series, now = held.delivery, held.outcome, self._led_by(held), self._clock()
+        delivery = held.delivery
+        outcome = held.outcome
+        series = self._led_by(held)
+        now = self._clock()
         if held.started is not None and outcome is not None:
             if is_written and outcome.status in FINISHED and delivery.may_wait and delivery.chunk is None:
                 self.policy.observe(delivery.name, now - (delivery.claimed_at if series is None else series.since))
@@ -108,7 +111,8 @@ class OpenSeries:
         if not series.waiting:
             del self._open[delivery.lead, delivery.token]
             return None
-        series.current, series.since = series.waiting.popleft(), now
+        series.current = series.waiting.popleft()
+        series.since = now
         return series.current
 
     def _led_by(self, held: HeldJob) -> _Series | None:
@@ -116,7 +120,8 @@ class OpenSeries:
         return series if series is not None and series.current is held else None
 
     def _recall(self, series: _Series) -> list[HeldJob]:
-        followers, series.waiting = series.waiting, deque()
+        followers = series.waiting
+        series.waiting = deque()
         for held in followers:
             self.policy.observe_setback(held.delivery.name)
         return [held for held in followers if held.outcome is None and self._in_flight.end(held, RETURNED)]

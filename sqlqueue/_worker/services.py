@@ -69,9 +69,14 @@ class Services:
         patience: float = LONGEST_OUTAGE,
         restart: Callable[[], object] | None = None,
     ) -> None:
-        database, registry, listeners = parts.database, parts.registry, parts.listeners
-        clock, wakeup = environment.clock, environment.new_wakeup()
-        self._settings, self._parts, self._random = settings, parts, environment.random
+        database = parts.database
+        registry = parts.registry
+        listeners = parts.listeners
+        clock = environment.clock
+        wakeup = environment.new_wakeup()
+        self._settings = settings
+        self._parts = parts
+        self._random = environment.random
         self.emit = emit = partial(listeners.emit, worker=settings.name, queues=settings.queues)
         self.reason: str | None = None
         """Why the worker ends."""
@@ -143,7 +148,8 @@ class Services:
         """
         Step the claimer inside this block, while `is_claiming`.
         """
-        settings, pushes = self._settings, self._parts.pusher.local_wakeups
+        settings = self._settings
+        pushes = self._parts.pusher.local_wakeups
         try:
             self._fire_schedules()  # before the first claim, which may be the last with stop_when_empty
             with (

@@ -96,10 +96,12 @@ class Settler:
         """
         self._ended.wake_at(math.inf)
         self.wakeup.clear()
-        following, start_by = 0, math.inf
+        following = 0
+        start_by = math.inf
         if self._series:
             self._return(self._series.expire(now if self._intake.is_open else math.inf))
-            following, start_by = self._series.waiting, self._series.start_by
+            following = self._series.waiting
+            start_by = self._series.start_by
         held = len(self._in_flight) - len(self._again) - following
         match self._policy.decide(now, ended=len(self._ended), held=held, is_closing=self._is_closing):
             case Settle(count):
@@ -155,7 +157,8 @@ class Settler:
             again = self._settle(list(first.values()), is_last_try=is_last_try)
             return again + [held for held in group if first[held.delivery.id] is not held]
         keyed = [held for held in group if held.delivery.ordered_by is not None or held.delivery.limits]
-        results, settlements = Results(), list[Settlement]()
+        results = Results()
+        settlements = list[Settlement]()
         problem = "came too late: its lease had ended and it is not ours any more"
         try:
             if keyed and len(group) == 1 and self._complete_member(keyed[0]):

@@ -61,7 +61,8 @@ class Slots:
         self._busy: deque[None] = deque()
         """A counter that needs no lock."""
         self._wake_at = -1
-        self._runs, self._run_seconds = 0, 0.0
+        self._runs = 0
+        self._run_seconds = 0.0
         self.given = 0
         """How many jobs have been put here and were not returned."""
 

@@ -45,9 +45,11 @@ class StartMarker:
         return self._refused.pop(held)
 
     def _write(self, group: list[HeldJob]) -> None:
-        database, jobs = self._database, [held.delivery for held in group]
+        database = self._database
+        jobs = [held.delivery for held in group]
         write = partial(database.write, maybe_applied=lambda: None)  # to repeat it does no harm
-        refusal, marked = RETURNED, set[int]()
+        refusal = RETURNED
+        marked = set[int]()
         try:
             if write(partial(mark_all, tables=database.tables, jobs=jobs), alone=True):
                 marked = {job.id for job in jobs}

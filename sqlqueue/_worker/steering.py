@@ -46,7 +46,8 @@ class Steering:
         """
         Returns the seconds until the next run, if that has to come sooner than usual.
         """
-        database, tables = self._database, self._database.tables
+        database = self._database
+        tables = self._database.tables
         controls = database.read(lambda connection: list_controls(connection, tables))
         if self._finder.pause(paused := paused_queues(controls)):
             self._wake()
@@ -55,7 +56,8 @@ class Steering:
             self._terminate(terminated)
         if self._has_polled and controls.get(RESTART) != self._asked:
             self._restart()
-        self._asked, self._has_polled = controls.get(RESTART), True
+        self._asked = controls.get(RESTART)
+        self._has_polled = True
         # A job can wait for long even after it has got a slot: for a pooled connection, or for the lifespan.
         jobs = self._in_flight.running()
         batches = {held.delivery.batch for held in jobs if held.delivery.batch is not None}

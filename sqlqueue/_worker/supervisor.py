@@ -60,7 +60,9 @@ class Supervisor:
         self._main = MainThread(self.stop)
         self._uses_host_loop = host is not None
         """Async handlers run on the application's event loop."""
-        self._settings, self._database, self._libraries = settings, parts.database, parts.registry.libraries
+        self._settings = settings
+        self._database = parts.database
+        self._libraries = parts.registry.libraries
         self._is_embedded = is_embedded
         """It runs inside another program, which nobody starts again when the worker ends."""
         self._closing = threading.Event()
@@ -220,7 +222,8 @@ class Supervisor:
         """
         Wait for the end of the worker, and act on signals. Returns False if jobs were cut short.
         """
-        services, is_clean = self.services, False
+        services = self.services
+        is_clean = False
         try:
             while isinstance(action := self._decide(), shutdown.Wait):
                 self._main.sleep(action.seconds)
@@ -254,7 +257,8 @@ class Supervisor:
         """
         Write the outcomes of jobs that have ended, and end the threads. Threads of handlers may go on if their jobs have not ended.
         """
-        services, until = self.services, time.monotonic() + GRACE
+        services = self.services
+        until = time.monotonic() + GRACE
         services.stop(None)
         services.slots.close()
         services.settler.close()

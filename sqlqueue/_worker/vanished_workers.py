@@ -46,7 +46,9 @@ class VanishedWorkers:
         """
         Returns the seconds until the next run, while a worker is under suspicion.
         """
-        database, before, self._seen = self._database, self._seen, {}
+        database = self._database
+        before = self._seen
+        self._seen = {}
         began = self._clock()
         overdue = database.read(partial(overdue_workers, tables=database.tables))
         if any(name == self._name for name, _ in overdue):  # nobody can write a heartbeat while a backup blocks writes
@@ -78,7 +80,8 @@ class VanishedWorkers:
             return True
 
     def _end_sessions(self, worker: str, *, may_end: bool) -> bool:
-        read, tables = self._database.read, self._database.tables
+        read = self._database.read
+        tables = self._database.tables
         # A worker has one name on all shards, and may be well on another shard of this server.
         sessions = read(partial(sessions_of, owner=worker, seconds=self.session_silence, in_this_database=self._database.shard is not None))
         silent = [session for session, is_silent in sessions.items() if is_silent]

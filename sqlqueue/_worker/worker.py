@@ -38,8 +38,10 @@ from .supervisor import Supervisor
 
 __all__ = ["Summary", "Worker", "request_stop"]
 
-DEFAULT_ASYNC, MAX_ASYNC = 100, 10_000
-SHORTEST_POLL, LONGEST_POLL = 0.005, 86_400.0
+DEFAULT_ASYNC = 100
+MAX_ASYNC = 10_000
+SHORTEST_POLL = 0.005
+LONGEST_POLL = 86_400.0
 
 
 class _Run:
@@ -291,7 +293,8 @@ class Worker:
         self.summary = self._error = None
         if self._stopped_early:
             run.supervisor.stop("asked to")
-        self._has_run, self._stopped_early = True, False
+        self._has_run = True
+        self._stopped_early = False
         return run
 
     def _new_supervisor(self, patience: float, host: asyncio.Task[None] | None, once: bool) -> Supervisor | AllShards:
@@ -299,7 +302,8 @@ class Worker:
             find_loader = partial(QueueLoader.of, queue, self._queue_factory)
             return Supervisor(settings_of(self), parts_of(queue), patience, find_loader=find_loader, host=host, **options)
 
-        parts, is_embedded = parts_of(self.queue), math.isinf(patience)
+        parts = parts_of(self.queue)
+        is_embedded = math.isinf(patience)
         if not parts.shards:
             return make(self.queue, is_embedded=is_embedded)
         if not (self.stop_when_empty or once):
@@ -309,7 +313,8 @@ class Worker:
 
     @untraced()
     def _run(self, run: _Run, *, once: bool = False) -> bool:
-        began, supervisor = time.monotonic(), run.supervisor
+        began = time.monotonic()
+        supervisor = run.supervisor
         run.thread = threading.get_ident()
         outer = logged_shard.set(parts_of(self.queue).database.shard)
         try:

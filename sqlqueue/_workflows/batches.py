@@ -97,7 +97,8 @@ def delete_finished(connection: sa.Connection, tables: Tables, ids: Sequence[int
     """
     Delete those of the batches that have finished. Returns how many.
     """
-    database, batches = database_of(connection.dialect), tables.batches.c
+    database = database_of(connection.dialect)
+    batches = tables.batches.c
     query = database.lock_by_key(sa.select(batches.id).where(batches.finished_at.is_not(None), batches.pending == 0), tables.batches)
     if finished := connection.scalars(query, {"ids": ids}).all():
         connection.execute(database.delete_by_key(tables.batches), {"ids": finished})

@@ -41,7 +41,8 @@ def check_stored_size(connection: sa.Connection, workflows: Iterable[Workflow]) 
     Raises:
         ArgumentError: they do not fit.
     """
-    largest, stack = 0, list(workflows)
+    largest = 0
+    stack = list(workflows)
     while stack:
         if isinstance(item := stack.pop(), BoundJob):
             continue

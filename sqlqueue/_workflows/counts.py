@@ -37,7 +37,10 @@ class Change(NamedTuple):
 
 
 # How one member counts.
-PENDING, DONE, FAILED, SKIPPED = Change(pending=1), Change(), Change(failed=1), Change(skipped=1)
+PENDING = Change(pending=1)
+DONE = Change()
+FAILED = Change(failed=1)
+SKIPPED = Change(skipped=1)
 ENDED = {Status.DONE: DONE, Status.DISCARDED: DONE, Status.FAILED: FAILED, Status.SKIPPED: SKIPPED}
 
 
@@ -88,7 +91,8 @@ def fold(connection: sa.Connection, tables: Tables, id: int) -> Folded:
     if batch is None:
         return Folded()  # it was forgotten
     counts = Change(batch.total, batch.pending, batch.failed, batch.skipped).plus(change)
-    is_finished, may_succeed = not counts.pending, not (counts.skipped or batch.cancelled_at or batch.succeeded_at)
+    is_finished = not counts.pending
+    may_succeed = not (counts.skipped or batch.cancelled_at or batch.succeeded_at)
     succeeds = is_finished and may_succeed and not counts.failed
     due = [name for name, is_due in zip(CALLBACKS, (succeeds, counts.failed > 0, is_finished), strict=True) if is_due]
 
@@ -127,7 +131,9 @@ def missing_members(connection: sa.Connection, tables: Tables, ids: Iterable[int
     """
     How many members of each batch count as pending and do not exist, because they were deleted by hand. Reads the whole jobs table.
     """
-    jobs, batches, changes = tables.jobs.c, tables.batches.c, tables.batch_changes.c
+    jobs = tables.jobs.c
+    batches = tables.batches.c
+    changes = tables.batch_changes.c
     missing = Counter[int]()
     for group in in_groups(sorted(ids)):
         is_open_child = batches.batch_id.in_(group), batches.finished_at.is_(None)
@@ -146,7 +152,8 @@ def _take_changes(connection: sa.Connection, tables: Tables, id: int) -> Change:
     """
     Delete the changes of a batch, and return their sum.
     """
-    changes, total = tables.batch_changes, Change()
+    changes = tables.batch_changes
+    total = Change()
     query = sa.select(changes.c.id, *(changes.c[name] for name in Change._fields)).where(changes.c.batch_id == id)
     while rows := connection.execute(query.limit(MAX_IDS_PER_STATEMENT)).all():
         connection.execute(database_of(connection.dialect).delete_by_key(changes), {"ids": [row.id for row in rows]})

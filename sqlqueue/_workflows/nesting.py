@@ -67,7 +67,8 @@ def with_ancestors(connection: sa.Connection, tables: Tables, ids: Iterable[int]
     These batches and all around them, from the outside in.
     """
     found: dict[int, sa.Row[Any]] = {}
-    asked, level = set[int](), set(ids)
+    asked = set[int]()
+    level = set(ids)
     while level:
         query = _reading(tables, database_of(connection.dialect), recursive=bool(found))  # most batches have no parent
         found |= {row.id: row for group in in_groups(sorted(level)) for row in connection.execute(query, {"ids": group})}
@@ -82,7 +83,8 @@ def with_descendants(connection: sa.Connection, tables: Tables, id: int) -> set[
     """
     batches = tables.batches.c
     query = sa.select(batches.id).where(database_of(connection.dialect).among(batches.batch_id), batches.succeeded_at.is_(None))
-    found, level = {id}, {id}
+    found = {id}
+    level = {id}
     while level := {inner for group in in_groups(sorted(level)) for inner in connection.scalars(query, {"ids": group})} - found:
         found |= level
     return found

@@ -81,7 +81,8 @@ def take_over(app: Celery, broker_url: str, *queues: str) -> int:
     """
     if (producer := getattr(app, ATTACHED, None)) is None:
         raise NotConfigured("call attach(app, queue) first")
-    conf, moved = app.conf, 0
+    conf = app.conf
+    moved = 0
     names = queues or [*app.amqp.queues, *producer.routed_queues()]
     options = {"transport": conf.broker_transport, "transport_options": conf.broker_transport_options, "ssl": conf.broker_use_ssl}
     with kombu.Connection(broker_url, **options) as old:

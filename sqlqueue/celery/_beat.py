@@ -47,7 +47,8 @@ class Beat:
         Raises:
             NotConfigured: an entry needs Celery's own scheduler.
         """
-        conf, parts = self._app.conf, parts_of(self._bridge.queue)
+        conf = self._app.conf
+        parts = parts_of(self._bridge.queue)
         if self._scheduler is not None and self._declared >= conf.beat_schedule.keys():
             return
         if not str(conf.beat_scheduler).startswith("celery.beat"):

@@ -105,7 +105,8 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         arguments = {**(arguments or {}), **more}
         if arguments.get("terminate") and signals.signum(arguments.get("signal") or "TERM") not in (signal.SIGTERM, signal.SIGKILL):
             raise NotConfigured("terminate=True kills a task, and sends no other signal: give it a soft_time_limit to let it clean up")
-        ids, stamps = maybe_list(arguments.get("task_id")) or [], arguments.get("headers") or {}
+        ids = maybe_list(arguments.get("task_id")) or []
+        stamps = arguments.get("headers") or {}
         keys = revocation_keys(ids, stamps if isinstance(stamps, Mapping) else dict(pair.split("=", 1) for pair in stamps))
         for database in (parts_of(shard).database for shard in self._bridge.each_shard()):
             if parts_of(self._bridge.queue).pusher.enqueuer.would_wait_for_itself(database):

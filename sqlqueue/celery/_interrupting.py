@@ -45,7 +45,8 @@ class Interruptions:
             call = partial(soft.run, call)
         if run.run.host.is_child:  # a cancellation kills its process
             return call()
-        watch, has_ended = kind(self._timeouts, math.inf, run.delivery, Interrupted), list[bool]()
+        watch = kind(self._timeouts, math.inf, run.delivery, Interrupted)
+        has_ended = list[bool]()
 
         def interrupt() -> None:
             while not has_ended and (watch.is_pending or not watch.fired):

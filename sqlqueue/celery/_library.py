@@ -51,7 +51,8 @@ class CeleryLibrary:
         self._beat = Beat(app, self.bridge) if schedules else None
         self._registered: dict[str, Task] = {}
         self._has_imported = False
-        self._serving, self._claiming = Shared(), Shared()
+        self._serving = Shared()
+        self._claiming = Shared()
 
     def load(self) -> None:
         if not self._has_imported:
@@ -96,13 +97,15 @@ class CeleryLibrary:
 
     @contextmanager
     def serving(self, process: tasks.Process, /) -> Iterator[None]:
-        app, worker = self._app, self._worker
+        app = self._app
+        worker = self._worker
         check_settings(app)
         trace.setup_worker_optimizations(app, worker.hostname)
         with ExitStack() as stack:
             stack.enter_context(self._serving.using(partial(closing, self._interruptions)))
             if process.kind != "test":
-                worker.concurrency, worker.pool_cls = process.concurrency, app.conf.worker_pool
+                worker.concurrency = process.concurrency
+                worker.pool_cls = app.conf.worker_pool
                 # Celery forbids result.get() for a whole process. A worker inside another program must not do that to it.
                 if threading.current_thread() is threading.main_thread() and not self._uses("gevent", "eventlet"):
                     stack.enter_context(denied_join_result())
@@ -111,7 +114,8 @@ class CeleryLibrary:
 
     @contextmanager
     def _as_worker(self) -> Iterator[None]:
-        app, worker = self._app, self._worker
+        app = self._app
+        worker = self._worker
         self._check_worker_settings()
         signals.celeryd_init.send(sender=worker.hostname, instance=worker, conf=app.conf, options={"concurrency": worker.concurrency})
         app.loader.init_worker()

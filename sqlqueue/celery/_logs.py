@@ -23,7 +23,8 @@ _users = Shared()
 
 @contextmanager
 def logging_set_up(app: Celery, *, is_child: bool) -> Iterator[None]:
-    conf, root = app.conf, logging.getLogger()
+    conf = app.conf
+    root = logging.getLogger()
     about: dict[str, Any] = {"sender": None, "loglevel": root.level, "logfile": None, "colorize": False}
     if not signals.setup_logging.send(**about, format=conf.worker_log_format):
         signals.after_setup_logger.send(**about, logger=root, format=conf.worker_log_format)

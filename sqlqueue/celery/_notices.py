@@ -29,11 +29,15 @@ CHORD_UNLOCK = "celery.chord_unlock"
 
 
 def tell(worker: WorkerInfo, stored: StoredTask) -> None:
-    app, ending, name = worker.app, stored.entry["ending"], (stored.message or {})["headers"]["task"]
-    reason, text = ending["reason"], ending.get("error") or ending["reason"]
+    app = worker.app
+    ending = stored.entry["ending"]
+    name = (stored.message or {})["headers"]["task"]
+    reason = ending["reason"]
+    text = ending.get("error") or ending["reason"]
     task = app.tasks.get(name) or app.tasks["celery.accumulate"]  # any task can stand in for an unknown one
     request, rejections = make_request(worker, TaskRun(stored), task, stored)
-    context, backend = Context(request.request_dict), task.backend
+    context = Context(request.request_dict)
+    backend = task.backend
     fail = partial(backend.mark_as_failure, request.id, store_result=request.store_errors)
     wait_for_chord(request)
     if name == CHORD_UNLOCK:

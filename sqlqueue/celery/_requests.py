@@ -41,22 +41,27 @@ def make_request(worker: WorkerInfo, run: TaskRun, task: Task, stored: StoredTas
     """
     Also returns the list in which the request notes each rejection: True if the message is to be requeued.
     """
-    row, message, rejections = run.delivery, stored.message or {}, list[bool]()
+    row = run.delivery
+    message = stored.message or {}
+    rejections = list[bool]()
     worker.app.set_current()
     if row.queue not in (queues := worker.app.amqp.queues):  # a route has chosen it, and a retry names it
         queues.add(queues.new_missing(row.queue))
     if message:
         headers, properties = kombu_json.loads(unparse([message["headers"], message["properties"]]))
     else:
-        headers, properties = {"task": task.name, "id": run.made_up_id(), "root_id": run.made_up_id()}, {}
+        headers = {"task": task.name, "id": run.made_up_id(), "root_id": run.made_up_id()}
+        properties = {}
     # The row knows better: a retry from the failed table starts over.
     headers["expires"] = row.deadline and row.deadline.isoformat()
     if run.has_started_over:
-        headers["retries"], message = 0, {}
+        headers["retries"] = 0
+        message = {}
     # The first attempt after a send or a retry is no redelivery, unless the task has rejected its message.
     first_attempt = message.get("attempt", 0) + 1
     is_redelivered = bool(message.get("redelivered")) or row.attempt > first_attempt
-    route, body = {"exchange": "", "routing_key": row.queue, "redelivered": is_redelivered}, _body(worker.app, run, stored)
+    route = {"exchange": "", "routing_key": row.queue, "redelivered": is_redelivered}
+    body = _body(worker.app, run, stored)
     request = symbol_by_name(task.Request)(
         SimpleNamespace(headers=headers, properties=properties, delivery_info=route, body=body, payload=body),
         app=worker.app,

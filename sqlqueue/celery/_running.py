@@ -31,7 +31,8 @@ __all__ = ["Runner"]
 
 class Runner:
     def __init__(self, worker: WorkerInfo, bridge: Bridge, interruptions: Interruptions) -> None:
-        self._worker, self._app = worker, worker.app
+        self._worker = worker
+        self._app = worker.app
         self._bridge = bridge
         self._interruptions = interruptions
 
@@ -48,7 +49,8 @@ class Runner:
             wait_for_chord(request)
         run.id, run.retries = request.id, request.request_dict.get("retries") or 0
         problem = self._trace(run, task, request)
-        error, row = problem.retval if problem else None, run.delivery
+        error = problem.retval if problem else None
+        row = run.delivery
         if any(rejections):
             again = stored._replace(message=stored.message and stored.message | {"redelivered": True})
             self._bridge.resend(run, task.name, again, {"queue": row.queue, "priority": row.priority, "timeout": row.timeout}, {})

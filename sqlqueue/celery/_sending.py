@@ -84,10 +84,13 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         keys = revocation_keys([headers["id"]], headers.get("stamps") or {})
         entry = {"id": str(headers["id"]), "links": has_links, "awaited": is_awaited, "revoked_by": keys}
         message = form | {"embed": embed} | parse(kombu_json.dumps({"headers": headers, "properties": properties}), "json")
-        stored, run = StoredTask(args, kwargs, message, entry), current_task()
+        stored = StoredTask(args, kwargs, message, entry)
+        run = current_task()
 
         given = {option: properties.get(option) for option in SEND_OPTIONS}
-        now, eta, expires = datetime.now(UTC), self._instant(headers.get("eta")), self._instant(headers.get("expires"))
+        now = datetime.now(UTC)
+        eta = self._instant(headers.get("eta"))
+        expires = self._instant(headers.get("expires"))
         if eta is not None:  # relative, because Celery has used this host's clock
             given["delay"] = max((eta - now).total_seconds(), 0.0)
         if (limit := (headers.get("timelimit") or [None])[0]) and limit != getattr(task, "time_limit", None):

@@ -196,7 +196,8 @@ def find_queue(*, needs_app: bool = False) -> Queue:
     context = click.get_current_context()
     if isinstance(shard := context.meta.get(CURRENT_SHARD), Queue):
         return shard
-    prefix, schema = context.obj.get("prefix", PREFIX), context.obj.get("schema")
+    prefix = context.obj.get("prefix", PREFIX)
+    schema = context.obj.get("schema")
     names_tables = (prefix, schema) != (PREFIX, None)
     if names_tables and context.obj["app"] is not None:
         raise WrongUsage("--prefix and --schema do not go with --app: the Queue of your application knows its tables")
@@ -224,7 +225,8 @@ def setting(name: str) -> tuple[str, str] | None:
     """
     Find a setting on the command line, in the environment or in pyproject.toml. Returns its value and where it was.
     """
-    given, variable = click.get_current_context().obj[name], f"SQLQUEUE_{name.upper()}"
+    given = click.get_current_context().obj[name]
+    variable = f"SQLQUEUE_{name.upper()}"
     if given is not None:
         return given, f"--{name}"
     if os.environ.get(variable):

@@ -17,7 +17,8 @@ from .output import add_to_total, format_time, plural, print_fields, print_json,
 
 __all__ = ["batches"]
 
-BAR_WIDTH, WATCH_PAUSE = 30, 0.5
+BAR_WIDTH = 30
+WATCH_PAUSE = 0.5
 
 
 @click.group()

@@ -68,7 +68,8 @@ def doctor() -> None:
 
 
 def _examine(queue: Queue) -> Iterator[Finding]:
-    engine, tables = parts_of(queue).database.engine, parts_of(queue).database.tables
+    engine = parts_of(queue).database.engine
+    tables = parts_of(queue).database.tables
     schema = schema_of(engine, tables.jobs)
     with engine.connect() as connection:
         version = table_version(connection, tables)
@@ -138,7 +139,8 @@ def _examine_connections(queue: Queue) -> Iterator[Finding]:
     """
     The table of workers does not say how many transactional handlers each may run, so this assumes the default concurrency.
     """
-    workers, registry = [worker for worker in queue.workers() if worker.alive], parts_of(queue).registry
+    workers = [worker for worker in queue.workers() if worker.alive]
+    registry = parts_of(queue).registry
     limits = parts_of(queue).database.read(lambda connection: database_of(connection.dialect).connection_limits(connection))
     if not workers or not limits:
         return
@@ -212,7 +214,8 @@ def _examine_keys(queue: Queue) -> Iterator[Finding]:
     """
     Without --app the keys are unknown, so it goes by what workers have recorded.
     """
-    database, keyring = parts_of(queue).database, parts_of(queue).registry.keyring
+    database = parts_of(queue).database
+    keyring = parts_of(queue).registry.keyring
     remedy = "put it back into encryption_keys, and keep it until «sqlqueue reencrypt» says that it can go"
     if setting("app") is not None:
         for id in sorted(database.read(partial(find_missing_keys, tables=database.tables, known=keyring.ids))):
@@ -252,7 +255,8 @@ def _examine_start(queue: Queue) -> Iterator[Finding]:
 
 
 def _examine_schedules(queue: Queue) -> Iterator[Finding]:
-    database, own = parts_of(queue).database, parts_of(queue).schedules.jobs()
+    database = parts_of(queue).database
+    own = parts_of(queue).schedules.jobs()
     for conflict in database.read(lambda connection: find_conflicts(connection, database.tables, own)).values():
         yield conflict, "unless a deploy is replacing one by the other, give them different names"
     if setting("app") is not None:

@@ -74,7 +74,8 @@ def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:
         _list_groups(limit, as_json, filters)
         return
     failures = open_queue().failed
-    jobs, width = failures.list(**filters, limit=limit), terminal_width()
+    jobs = failures.list(**filters, limit=limit)
+    width = terminal_width()
     if as_json:
         # Neither the payload, which holds argument values, nor the traceback, which `show` prints.
         names = ("id", "queue", "name", "priority", "attempts", "max_attempts", "reason", "error_class", "error_message", "worker")
@@ -177,10 +178,12 @@ def retry(
     failures = open_queue().failed
     if ids:
         skipped = {id for id in ids if skip_cancelled and (job := failures.get(id)) and job.reason == Reason.CANCELLED}
-        cancelled, wanted = len(skipped), [id for id in ids if id not in skipped]
+        cancelled = len(skipped)
+        wanted = [id for id in ids if id not in skipped]
     else:
         may_match = filters["reason"] in (None, Reason.CANCELLED)
-        cancelled, wanted = _count(failures, (), filters | {"reason": Reason.CANCELLED}) if may_match else 0, []
+        cancelled = _count(failures, (), filters | {"reason": Reason.CANCELLED}) if may_match else 0
+        wanted = []
     if dry_run:
         _print_count(_count(failures, ids, filters) - skip_cancelled * cancelled, "would be put back")
     elif wanted or not ids:
@@ -210,7 +213,8 @@ def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: b
         return
     if everything and not yes and (newest := failures.list(limit=1)):
         # Jobs that fail while the question is open were not confirmed.
-        filters, everything = filters | {"before": newest[0].failed_at + timedelta(microseconds=1)}, False
+        filters = filters | {"before": newest[0].failed_at + timedelta(microseconds=1)}
+        everything = False
         count = failures.count(**filters)
         click.confirm(f"Delete {plural(count, 'failed job')} permanently? (--yes does not ask)", abort=True, err=True)
     _change(failures.forget, "deleted", ids, filters, everything)

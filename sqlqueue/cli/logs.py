@@ -64,7 +64,9 @@ def use_json() -> ExitStack:
     """
     Turn into JSON what any logger prints to the console, warnings and uncaught exceptions. Closing the result undoes that.
     """
-    undo, formatter, make_record = ExitStack(), JSONFormatter(), logging.getLogRecordFactory()
+    undo = ExitStack()
+    formatter = JSONFormatter()
+    make_record = logging.getLogRecordFactory()
 
     def format_console(name: str | None, *arguments: Any, **options: Any) -> logging.LogRecord:
         """
@@ -109,8 +111,11 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
 
     The root logger gets no handler, which would turn a later `logging.basicConfig()` into a no-op.
     """
-    root, library, jobs = logging.root, logging.getLogger("sqlqueue"), logging.getLogger("sqlqueue.jobs")
-    formatter, configured = JSONFormatter() if as_json else _Lines(), list(root.handlers)
+    root = logging.root
+    library = logging.getLogger("sqlqueue")
+    jobs = logging.getLogger("sqlqueue.jobs")
+    formatter = JSONFormatter() if as_json else _Lines()
+    configured = list(root.handlers)
     # An application's dictConfig disables every logger that it does not name.
     library.disabled = jobs.disabled = False
     if jobs.level == logging.NOTSET or verbose:
@@ -132,7 +137,8 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
         others += root.handlers if library.propagate else ()
         return format_console() and not any(map(_prints, others))
 
-    fallback, own = logging.StreamHandler(), logging.StreamHandler()
+    fallback = logging.StreamHandler()
+    own = logging.StreamHandler()
     fallback.formatter = own.formatter = formatter
     own.addFilter(is_unprinted)
     with ExitStack() as undo:

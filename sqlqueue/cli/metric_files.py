@@ -107,7 +107,8 @@ class MetricFiles:
         for file in {*self._directory.glob("*.db"), *self._descriptors}:
             if (parts := FILE.fullmatch(file.name)) is None:
                 continue
-            mode, pid = parts["mode"] or "", parts["pid"]
+            mode = parts["mode"] or ""
+            pid = parts["pid"]
             has_ended = pid.isdecimal() and not _is_alive(int(pid))
             with suppress(FileNotFoundError), self._readable(file) as readable:
                 counted, readings = _parse(readable, mode, pid) if not (has_ended and mode.startswith("live")) else ([], [])
@@ -117,7 +118,8 @@ class MetricFiles:
                     os.close(self._descriptors.pop(file))
                     file.unlink()
                 else:
-                    totals, gauges = _sum(totals, counted), gauges + readings
+                    totals = _sum(totals, counted)
+                    gauges = gauges + readings
         return _sum(self._ended_totals, totals), self._ended_gauges + gauges
 
     @contextmanager
@@ -139,7 +141,9 @@ class MetricFiles:
         """
         This process does not record when a gauge was set, so a change is dated to the scrape before it.
         """
-        readings, known, self._own_gauges = [], self._own_gauges, {}
+        readings = []
+        known = self._own_gauges
+        self._own_gauges = {}
         for family in here:
             for sample in family.samples if family.type == "gauge" else ():
                 key = (sample.name, *sorted(sample.labels.items()))

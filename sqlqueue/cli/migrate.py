@@ -86,7 +86,8 @@ def run_migration(*, sql: bool, dialect: str | None) -> None:
         click.echo(render_sql(find_queue(), dialect), nl=False)
         return
     queue = open_queue(may_create=True)
-    engine, tables = parts_of(queue).database.engine, parts_of(queue).database.tables
+    engine = parts_of(queue).database.engine
+    tables = parts_of(queue).database.tables
     if sql:
         with engine.connect() as connection:
             found = table_version(connection, tables)

@@ -40,7 +40,8 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
             command(**options)
             return
         except HasShards as error:
-            shards, one_is_enough = error.shards, error.one_is_enough
+            shards = error.shards
+            one_is_enough = error.one_is_enough
         if any(options.get(name) for name in ID_OPTIONS):
             raise WrongUsage(f"each shard has its own ids, so name one with --shard: {', '.join(shards)}")
         as_json = options.get("as_json", False)
@@ -66,7 +67,9 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
 def _run_on_each(
     shards: Mapping[str, Queue], command: Callable[[], None], *, has_headings: bool
 ) -> tuple[dict[str, Collected], dict[str, Failure]]:
-    meta, results, errors = click.get_current_context().meta, dict[str, Collected](), dict[str, Failure]()
+    meta = click.get_current_context().meta
+    results = dict[str, Collected]()
+    errors = dict[str, Failure]()
     for name, answer in ask_shards(shards, lambda name: _ping(shards[name])).items():
         meta[CURRENT_SHARD], meta[COLLECTED] = shards[name], (result := Collected())
         if has_headings:

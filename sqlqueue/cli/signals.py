@@ -29,7 +29,8 @@ def signal(key: str, value: str | None, expire_after: float) -> None:
 
     VALUE is read as JSON, or else taken as a string. The exit code is 1 if the signal is late or a duplicate.
     """
-    queue, parsed = open_queue(shards="one"), _json_or_text(value)
+    queue = open_queue(shards="one")
+    parsed = _json_or_text(value)
     answer = parts_of(queue).database.write(lambda connection: queue.signal(connection, key, parsed, expire_after=expire_after))
     if answer != "accepted":
         raise Failure(f"{answer}: {REFUSALS[answer]}")

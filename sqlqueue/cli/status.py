@@ -22,7 +22,8 @@ from .app import Failure, open_queue, takes_database
 from .job_options import takes_json
 from .output import add_to_total, cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
 
-MAX_SHOWN_BATCHES, MAX_SHOWN_JOBS = 10, 20
+MAX_SHOWN_BATCHES = 10
+MAX_SHOWN_JOBS = 20
 WATCH_PAUSE = 2.0
 
 
@@ -37,7 +38,8 @@ def status(watch: bool, as_json: bool) -> None:
     """
     queue = open_queue(shards="one" if watch else "all")
     if as_json:
-        stats, workers = queue.stats(), queue.workers()
+        stats = queue.stats()
+        workers = queue.workers()
         queues = [asdict(row) | {"oldest_due_seconds": age} for row, age in zip(stats, _ages(queue, stats), strict=True)]
         batches = queue.batches.list(unfinished=True, limit=MAX_SHOWN_BATCHES)
         unfinished = [{"id": batch.id, "name": batch.name, "progress": batch.progress} for batch in batches]
@@ -52,7 +54,8 @@ def status(watch: bool, as_json: bool) -> None:
 
 
 def _status(queue: Queue) -> list[str]:
-    stats, failures = queue.stats(), queue.failed.count()
+    stats = queue.stats()
+    failures = queue.failed.count()
     counts = [(*by_state(row).values(), row.total) for row in stats]
     ages = ["-" if age is None else format_age(age) for age in _ages(queue, stats)]
     rows = [(row.queue, *numbers, age) for row, numbers, age in zip(stats, counts, ages, strict=True)]
@@ -87,7 +90,8 @@ def _watch(queue: Queue, height: int) -> None:
     """
     Redraw the status until Ctrl-C.
     """
-    seen, rates = {worker.name: worker for worker in queue.workers()}, dict[str, float]()
+    seen = {worker.name: worker for worker in queue.workers()}
+    rates = dict[str, float]()
     took = 0.0
     with suppress(KeyboardInterrupt):
         while True:
@@ -117,7 +121,8 @@ def workers(as_json: bool) -> None:
     Show the running workers and their jobs.
     """
     queue = open_queue()
-    found, moment = queue.workers(), parts_of(queue).database.now()
+    found = queue.workers()
+    moment = parts_of(queue).database.now()
     if as_json:
         print_json([asdict(worker) for worker in found])
         return

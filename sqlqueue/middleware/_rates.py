@@ -66,12 +66,16 @@ def take_permits(
     The row's `count` says how many jobs were refused and are waiting. Each further one should ask again an interval later than the one
     before, so they come one after another. That reserves nothing, as a released job may be claimed again at any later time.
     """
-    row, journal = lock_key(connection, tables, key), Journal(connection, tables, "rate")
-    entry, stored, line = None, row.expires_at, row.number or 0
+    row = lock_key(connection, tables, key)
+    journal = Journal(connection, tables, "rate")
+    entry = None
+    stored = row.expires_at
+    line = row.number or 0
     if row.owner == OWNER:
         journal.read([key])
         entry = journal[key]
-        stored, line = entry.expires_at or row.expires_at - MARGIN, int(entry.owner or 0)
+        stored = entry.expires_at or row.expires_at - MARGIN
+        line = int(entry.owner or 0)
     planned = max(stored, row.moment)
     line = max(line - (planned - stored) // rate.interval, 0)
     permits: list[Permit] = []
@@ -79,7 +83,8 @@ def take_permits(
         at = max(row.moment, planned - (rate.burst - 1) * rate.interval)
         if at - row.moment <= rate.ahead:
             permits.append(Permit(True, (at - row.moment).total_seconds(), at))
-            planned, line = planned + rate.interval, max(line - 1, 0)
+            planned = planned + rate.interval
+            line = max(line - 1, 0)
         else:
             behind = min(line, LONGEST_WAIT // rate.interval) * rate.interval
             permits.append(Permit(False, (at + behind - rate.ahead / 2 - row.moment).total_seconds()))

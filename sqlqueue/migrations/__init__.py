@@ -42,7 +42,9 @@ def upgrade(
     if not op.get_context().as_sql:
         _citus.fire_triggers(op.get_bind(), prefix, schema)
         found = find_version(op.get_bind(), prefix, schema)
-        after, unversioned, is_new = found or 0, found == 0, not sa.inspect(op.get_bind()).has_table(f"{prefix}jobs", schema)
+        after = found or 0
+        unversioned = found == 0
+        is_new = not sa.inspect(op.get_bind()).has_table(f"{prefix}jobs", schema)
     assumed = [f"{prefix}{name}" for name in (*v0.TABLES, *v0.INDEXES)] if unversioned else []
     resumable = operations_for(op, prefix, schema, assumed, start=after, end=version, is_unused=unversioned or is_new)
     for number, step in enumerate(_steps(after, version), after + 1):
@@ -114,7 +116,8 @@ def find_version(connection: sa.Connection, prefix: str, schema: str | None) -> 
     """
     The recorded version, or 0 for the tables of release 0.1, which recorded none.
     """
-    version, inspector = recorded_version(connection, prefix, schema), sa.inspect(connection)
+    version = recorded_version(connection, prefix, schema)
+    inspector = sa.inspect(connection)
     if version is not None or not inspector.has_table(f"{prefix}jobs", schema):
         return version
     return 0 if {"fair_by", "reserved_token"} <= {column["name"] for column in inspector.get_columns(f"{prefix}jobs", schema)} else None

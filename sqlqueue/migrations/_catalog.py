@@ -41,7 +41,8 @@ def read_catalog(connection: sa.Connection, tables: Sequence[sa.Table]) -> dict[
     """
     In one statement, as each worker does it at its start. By the table's name in lower case, to which MySQL may have changed it.
     """
-    names, dialect = [table.name for table in tables], connection.dialect.name
+    names = [table.name for table in tables]
+    dialect = connection.dialect.name
     if dialect == "postgresql":
         query = sa.text(POSTGRESQL).bindparams(tables=names)
     elif dialect == "sqlite":

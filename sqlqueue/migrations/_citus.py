@@ -103,7 +103,8 @@ def render_triggers(connection: sa.Connection, prefix: str, schema: str | None) 
     if not has_citus(connection):
         return ""
     schema = _schema_of_jobs(connection, prefix, schema) or schema or connection.scalar(sa.text("SELECT current_schema()"))
-    layout, tables = _read_layout(connection, prefix, schema), [f"{prefix}{name}" for name in WRITTEN_BY_CALLERS]
+    layout = _read_layout(connection, prefix, schema)
+    tables = [f"{prefix}{name}" for name in WRITTEN_BY_CALLERS]
     if not (layout.is_coordinator and layout.knows_coordinator) or (layout.is_complete and len(layout.tables) == len(tables)):
         return ""
     steps = f"SET lock_timeout = '{POSTGRESQL_WAIT}'", _installation(connection, prefix, schema, tables), "SET lock_timeout = DEFAULT"
@@ -111,7 +112,8 @@ def render_triggers(connection: sa.Connection, prefix: str, schema: str | None) 
 
 
 def _installation(connection: sa.Connection, prefix: str, schema: str | None, tables: list[str]) -> str:
-    name, trigger = _quoted(connection, schema, f"{prefix}{NAME}"), _quoted(connection, None, f"{prefix}{NAME}")
+    name = _quoted(connection, schema, f"{prefix}{NAME}")
+    trigger = _quoted(connection, None, f"{prefix}{NAME}")
     # Only row triggers can be deferred. The setting limits them to one call in a transaction, and a savepoint's rollback undoes both.
     triggers = "".join(
         f"""

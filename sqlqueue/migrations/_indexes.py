@@ -27,7 +27,8 @@ def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexe
     """
     Commits the migration's transaction, since CONCURRENTLY cannot run in one. That is not needed for a table that nobody else can use.
     """
-    context, blocking = op.get_context(), Indexes(op, table, schema, "")
+    context = op.get_context()
+    blocking = Indexes(op, table, schema, "")
     if op.is_unused:
         yield blocking
     elif context.as_sql:

@@ -46,7 +46,9 @@ def alter_in_use(op: Any, tables: Sequence[str], schema: str | None, alter: Call
 
 
 def _repeat(attempt: Callable[[], None], tables: Sequence[str]) -> None:
-    until, problem, has_logged = time.monotonic() + PATIENCE, f"an open transaction uses {' or '.join(tables)}", False
+    until = time.monotonic() + PATIENCE
+    problem = f"an open transaction uses {' or '.join(tables)}"
+    has_logged = False
     while True:
         try:
             return attempt()

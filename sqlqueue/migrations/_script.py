@@ -36,7 +36,8 @@ class Script(Resumable):
     def __init__(self, op: Any, prefix: str, schema: str | None, start: int, end: int) -> None:
         super().__init__(op, schema)
         self.quote = op.get_context().dialect.identifier_preparer.quote
-        self._controls, self._end = self.qualified(f"{prefix}controls"), end
+        self._controls = self.qualified(f"{prefix}controls")
+        self._end = end
         self._begin_at(start)
 
     def _begin_at(self, version: int) -> None:
@@ -101,7 +102,8 @@ class ScriptedIndexes:
         script.expect_index(name, condition)
 
     def replace(self, name: str, columns: str, where: str | None = None) -> None:
-        new, condition = f"{name}_new", f"indisvalid AND indpred IS {'NOT ' if where else ''}NULL"
+        new = f"{name}_new"
+        condition = f"indisvalid AND indpred IS {'NOT ' if where else ''}NULL"
         self.create(new, f"{columns} WHERE {where}" if where else columns, condition)
         self._retire(name, self._rename(new, name))
         del self._script.expected[f"a valid index {new}"]

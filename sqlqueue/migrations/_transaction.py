@@ -29,7 +29,8 @@ def is_under_lock(op: Any) -> bool:
     """
     Whether replicas seem to take turns under a lock. A commit may end it, and a concurrent build deadlocks with those who wait for it.
     """
-    context, connection = op.get_context(), op.get_bind()
+    context = op.get_context()
+    connection = op.get_bind()
     versions = context.dialect.identifier_preparer.format_table(sa.table(context.version_table, schema=context.version_table_schema))
     return not connection.get_execution_options().get(HAS_OWN_LOCK) and bool(connection.scalar(sa.text(IS_LOCKED), {"versions": versions}))
 

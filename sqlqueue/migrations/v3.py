@@ -17,7 +17,8 @@ from .v1 import ascii_text
 
 TABLES = ("jobs", "failed_jobs", "finished_jobs")
 FAIR_KEY = ascii_text(276).with_variant(sa.String(276, collation="C"), "postgresql")
-FAIR, HAS_KEY = ("fair_key", "available_at", "id"), "fair_key IS NOT NULL"
+FAIR = ("fair_key", "available_at", "id")
+HAS_KEY = "fair_key IS NOT NULL"
 READY = "(queue, priority, available_at, id)"
 # Release 0.3 searches for lanes without a WHERE, so it needs a full index. The expressions hide the other columns from the planner. They
 # give the tree the height of `jobs_ready`: claims would prefer a shallower one, and sort a whole lane.
@@ -28,7 +29,8 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
     Add the column and its index, and replace the index of ready jobs.
     """
-    jobs, tables = f"{prefix}jobs", [f"{prefix}{name}" for name in TABLES]
+    jobs = f"{prefix}jobs"
+    tables = [f"{prefix}{name}" for name in TABLES]
 
     def add_columns() -> None:
         for table in tables:
@@ -54,7 +56,8 @@ def downgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
     Restore the index of ready jobs, and drop the keys.
     """
-    jobs, tables = f"{prefix}jobs", [f"{prefix}{name}" for name in TABLES]
+    jobs = f"{prefix}jobs"
+    tables = [f"{prefix}{name}" for name in TABLES]
 
     def drop_columns() -> None:
         if op.get_context().dialect.name != "postgresql":  # there the index goes with its column

@@ -17,7 +17,8 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
     Add the tables.
     """
-    steps, signals = f"{prefix}steps", f"{prefix}signals"
+    steps = f"{prefix}steps"
+    signals = f"{prefix}signals"
     op.create_table(
         steps,
         sa.Column("id", BIG_ID, primary_key=True, autoincrement=True),

@@ -11,10 +11,18 @@ from ._destination import Message
 __all__ = ["MAX_NAME_BYTES", "TooLarge", "publish_frames"]
 
 MAX_NAME_BYTES = 255
-METHOD, HEADER, BODY = 1, 2, 3
+METHOD = 1
+HEADER = 2
+BODY = 3
 FRAME_OVERHEAD = 8
-BASIC, PUBLISH, PERSISTENT = 60, 40, b"\2"
-CONTENT_TYPE, HEADERS, DELIVERY_MODE, MESSAGE_ID, TIMESTAMP = 1 << 15, 1 << 13, 1 << 12, 1 << 7, 1 << 6
+BASIC = 60
+PUBLISH = 40
+PERSISTENT = b"\2"
+CONTENT_TYPE = 1 << 15
+HEADERS = 1 << 13
+DELIVERY_MODE = 1 << 12
+MESSAGE_ID = 1 << 7
+TIMESTAMP = 1 << 6
 
 
 class TooLarge(Exception):
@@ -28,13 +36,15 @@ def publish_frames(message: Message, *, exchange: str, mandatory: bool, channel:
     if len(header) > frame_max:  # unlike a body, it cannot be split. RabbitMQ does not count the overhead here
         raise TooLarge(f"the headers take {len(header)} bytes, and RabbitMQ's frame_max allows {frame_max}")
     method = pack(">HHH", BASIC, PUBLISH, 0) + _short(exchange) + _short(message.topic) + bytes([mandatory])
-    frames, step = [(METHOD, method), (HEADER, header)], frame_max - FRAME_OVERHEAD
+    frames = [(METHOD, method), (HEADER, header)]
+    step = frame_max - FRAME_OVERHEAD
     frames += [(BODY, message.body[start : start + step]) for start in range(0, len(message.body), step)]
     return b"".join([pack(">BHI", kind, channel, len(payload)) + payload + b"\xce" for kind, payload in frames])
 
 
 def _properties(message: Message) -> bytes:
-    flags, values = CONTENT_TYPE | DELIVERY_MODE | MESSAGE_ID, _short(message.content_type)
+    flags = CONTENT_TYPE | DELIVERY_MODE | MESSAGE_ID
+    values = _short(message.content_type)
     if headers := message.headers if message.key is None else {**message.headers, "key": message.key}:
         flags |= HEADERS
         values += _long(b"".join([_short(name) + b"S" + _long(value.encode(errors="surrogatepass")) for name, value in headers.items()]))

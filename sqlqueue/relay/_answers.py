@@ -25,7 +25,9 @@ def sort_out(messages: Sequence[Message], receipts: Receipts) -> tuple[dict[Mess
 
     Everything behind an unanswered message of a key is sent again, even if it was confirmed, so that the newest also arrives last.
     """
-    failures, waiting, waiting_keys = {}, [], set[str | None]()
+    failures = {}
+    waiting = []
+    waiting_keys = set[str | None]()
     too_late = overtaken(messages, receipts) & receipts.postponed.keys() if receipts.postponed else set()
     for message in messages:
         if message in receipts.refused:

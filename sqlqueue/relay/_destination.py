@@ -117,7 +117,8 @@ def overtaken(messages: Sequence[Message], receipts: Receipts) -> set[Message]:
     """
     The unconfirmed messages that stand before a confirmed one of their key.
     """
-    found, keys = set(), set()
+    found = set()
+    keys = set()
     for message in reversed(messages):
         if message in receipts.confirmed:
             keys.add(message.key)

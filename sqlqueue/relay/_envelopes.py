@@ -135,4 +135,5 @@ def _scalar_codec(kind: type) -> Codec | None:
 
 
 _BODY = dataclasses.replace(ANY_CODEC, encode=_encode)
-_DICT, _LIST = dict_codec("dict", STR_CODEC, _BODY), list_codec("list", _BODY)
+_DICT = dict_codec("dict", STR_CODEC, _BODY)
+_LIST = list_codec("list", _BODY)

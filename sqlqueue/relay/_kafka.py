@@ -204,10 +204,12 @@ class _Publisher:
         return None
 
     def _flush(self) -> None:
-        fewest, heard_at = len(self._producer), time.monotonic()
+        fewest = len(self._producer)
+        heard_at = time.monotonic()
         while left := self._producer.flush(0.1):
             if left < fewest:
-                fewest, heard_at = left, time.monotonic()
+                fewest = left
+                heard_at = time.monotonic()
             elif time.monotonic() - heard_at > self._timeout:
                 raise TimeoutError(f"Kafka confirmed nothing for {self._timeout:g} s{self._last_error}")
 
@@ -218,11 +220,13 @@ def _in_flight_together(messages: Sequence[Message], batch_bytes: int, proven: s
 
     A key goes on to another topic only from a proven one. Otherwise the other topic could get a copy at every retry.
     """
-    found, held = [], set[str | None]()
+    found = []
+    held = set[str | None]()
     sizes: defaultdict[str, int] = defaultdict(int)
     last_topics: dict[str | None, str] = {}
     for message in messages:
-        topic, key = message.topic, message.key
+        topic = message.topic
+        key = message.key
         if key in held:
             continue
         size = sizes[topic] + RECORD_OVERHEAD + len(message.body) + 4 * (len(key or "") + len(message.content_type))
@@ -233,7 +237,8 @@ def _in_flight_together(messages: Sequence[Message], batch_bytes: int, proven: s
             held.add(key)
         else:
             found.append(message)
-            sizes[topic], last_topics[key] = size, topic
+            sizes[topic] = size
+            last_topics[key] = topic
     return found
 
 

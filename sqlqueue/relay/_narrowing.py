@@ -32,7 +32,9 @@ def send_narrowing(messages: Sequence[Message], receipts: Receipts, attempt: Att
     Args:
         max_size: the most messages in a send after a refusal. 1 for a broker that may have stored a part of what it refused.
     """
-    pending, waiting, size = deque(messages), set[str | None](), len(messages)
+    pending = deque(messages)
+    waiting = set[str | None]()
+    size = len(messages)
     while part := _take_sendable(pending, size, waiting, receipts):
         suspects = attempt(part)
         if not suspects and not any(message in receipts for message in part):

@@ -59,7 +59,8 @@ class RabbitMQ:
         ssl: Mapping[str, Any] | None = None,
     ) -> None:
         parts = split_url(url, "amqp", "amqps")
-        uses_tls, host = parts.scheme == "amqps", parts.hostname or "localhost"
+        uses_tls = parts.scheme == "amqps"
+        host = parts.hostname or "localhost"
         if parts.query:
             raise OptionError("url must have no query: use the arguments timeout and ssl")
         if ssl is not None and not (uses_tls and isinstance(ssl, Mapping)):
@@ -112,7 +113,9 @@ class _Route:
 class _Publisher:
     def __init__(self, options: Mapping[str, Any], route: _Route, timeout: float) -> None:
         self._amqp = import_client("amqp", "rabbitmq")
-        self._options, self._route, self._timeout = options, route, timeout
+        self._options = options
+        self._route = route
+        self._timeout = timeout
         self._open()
 
     def _open(self) -> None:
@@ -182,7 +185,8 @@ class _Publisher:
                 receipts.refuse(message, reason)
 
     def _prepare(self) -> None:
-        idle, self._active_at = time.monotonic() - self._active_at, time.monotonic()
+        idle = time.monotonic() - self._active_at
+        self._active_at = time.monotonic()
         if self._is_blocked:
             with suppress(self._amqp.ChannelError):
                 while self._is_blocked:
@@ -198,7 +202,9 @@ class _Publisher:
         Args:
             crashes: collects the messages that closed the connection alone. That is their own fault if their topic works afterwards.
         """
-        amqp, topics, part = self._amqp, self._route.topics, self._in_safe_order(messages)
+        amqp = self._amqp
+        topics = self._route.topics
+        part = self._in_safe_order(messages)
         try:
             part = self._write(part, receipts)
             self._await_confirms(part, receipts)
@@ -229,7 +235,8 @@ class _Publisher:
         doubtful = {message.topic for message in messages}
         if time.monotonic() - route.nacked_at > CAUTIOUS_SECONDS:
             doubtful = set(filter(route.topics.is_doubtful, doubtful)) if route.mandatory else set()
-        part, ended = [], set[str | None]()
+        part = []
+        ended = set[str | None]()
         for message in messages:
             if message.key not in ended:
                 part.append(message)
@@ -241,8 +248,11 @@ class _Publisher:
         """
         Returns those that were written. They go through a buffer, because every system call is followed by a wait for the GIL.
         """
-        route, channel, frame_max = self._route, self._channel.channel_id, self._connection.frame_max
-        buffer, written = io.BytesIO(), []
+        route = self._route
+        channel = self._channel.channel_id
+        frame_max = self._connection.frame_max
+        buffer = io.BytesIO()
+        written = []
         for message in messages:
             try:
                 frames = publish_frames(message, exchange=route.exchange, mandatory=route.mandatory, channel=channel, frame_max=frame_max)

@@ -46,9 +46,11 @@ class RedisStreams:
         self, url: str, *, maxlen: int | None = None, topic_wait: float | timedelta = TOPIC_WAIT, timeout: float | timedelta = 10
     ) -> None:
         parts = split_url(url, "redis", "rediss", "unix")
-        self._url, self._address = url.strip(), parts.netloc.rpartition("@")[2] + parts.path
+        self._url = url.strip()
+        self._address = parts.netloc.rpartition("@")[2] + parts.path
         self._maxlen = None if maxlen is None else check_integer(maxlen, "maxlen")
-        self._topics, self._timeout = Topics(topic_wait), check_timeout(timeout)
+        self._topics = Topics(topic_wait)
+        self._timeout = check_timeout(timeout)
 
     def __repr__(self) -> str:
         return f"<RedisStreams {self._address}>"
@@ -61,8 +63,11 @@ class RedisStreams:
 class _Publisher:
     def __init__(self, url: str, maxlen: int | None, topics: Topics, timeout: float) -> None:
         self._redis = redis = import_client("redis", "redis")
-        self._url, self._topics, self._trim = url, topics, () if maxlen is None else ("MAXLEN", "~", maxlen)
-        no_retries, parts = redis.retry.Retry(redis.backoff.NoBackoff(), 0), urlsplit(url)
+        self._url = url
+        self._topics = topics
+        self._trim = () if maxlen is None else ("MAXLEN", "~", maxlen)
+        no_retries = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
+        parts = urlsplit(url)
         self._options = {"socket_timeout": timeout, "socket_connect_timeout": timeout, "retry": no_retries}
         if parts.scheme != "unix":
             self._options["socket_keepalive"] = True
@@ -160,7 +165,8 @@ def _first_stream(messages: Sequence[Message]) -> list[Message]:
     """
     A cluster allows one stream in a transaction. Leaves out the messages that stand behind one of their key for another stream.
     """
-    part, ended = [], set[str | None]()
+    part = []
+    ended = set[str | None]()
     for message in messages:
         if message.topic == messages[0].topic and message.key not in ended:
             part.append(message)

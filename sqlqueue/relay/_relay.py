@@ -59,7 +59,8 @@ class Relay(ChunkedJob):
         """
         A message for `Queue.push_many`, a schedule or a workflow. It takes the arguments of `push`, and gets a new id at each push.
         """
-        payload, options = payload_of(topic, body, key), self._push_options()
+        payload = payload_of(topic, body, key)
+        options = self._push_options()
         if body is TOMBSTONE and not self._sender.supports_tombstones:
             raise ArgumentError(f"body: the destination of {self.name} has no tombstones")
         if options.ordered_by is not None:
@@ -141,7 +142,8 @@ class Relay(ChunkedJob):
             assert [message.topic for message in sent] == ["orders.paid"]
             ```
         """
-        outer, self._sender.captured = self._sender.captured, []
+        outer = self._sender.captured
+        self._sender.captured = []
         try:
             yield self._sender.captured
         finally:

@@ -54,7 +54,9 @@ class Sender:
             captured.extend(messages)
             return ItemOutcomes()
         with self._throttle.turn():
-            began, receipts, was_down = time.monotonic(), Receipts(), self._throttle.is_down
+            began = time.monotonic()
+            receipts = Receipts()
+            was_down = self._throttle.is_down
             error = self._publish(messages, receipts)
             outcomes, waiting = sort_out(messages, receipts)
             if receipts.fail_after:
@@ -106,7 +108,8 @@ def _released(left: Mapping[Message, HeldJob], delay: float, *, has_raised: bool
     An exception counts as an outage, but one message may cause it every time. So the first goes to the back and another one is the next
     probe. If a probe has got through and the rest has not, the next sends are smaller.
     """
-    first, outcomes = next(iter(left)), {}
+    first = next(iter(left))
+    outcomes = {}
     for message, job in left.items():
         goes_back = has_raised and (message.key or message) == (first.key or first)
         outcomes[message] = wait_for_broker(job.delivery, delay + STEP_BACK * goes_back)

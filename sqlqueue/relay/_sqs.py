@@ -72,8 +72,11 @@ class SQS:
         urls = {} if queue_urls is None else queue_urls
         if not (isinstance(urls, Mapping) and all(isinstance(topic, str) and QUEUE_URL.fullmatch(str(urls[topic])) for topic in urls)):
             raise OptionError("queue_urls must be a dict from topics to URLs like https://sqs.eu-west-1.amazonaws.com/123456789012/orders")
-        self._urls, self._topics = {topic: str(url) for topic, url in urls.items()}, Topics(topic_wait)
-        self._account, self._timeout, self._options = account, check_timeout(timeout), client_options
+        self._urls = {topic: str(url) for topic, url in urls.items()}
+        self._topics = Topics(topic_wait)
+        self._account = account
+        self._timeout = check_timeout(timeout)
+        self._options = client_options
 
     def __repr__(self) -> str:
         return "<SQS>"
@@ -100,7 +103,8 @@ def _without_credentials() -> Iterator[None]:
     except Exception as error:
         if isinstance(error, _Unavailable):
             raise ConnectionError(f"SQS answered: {error}") from None
-        name, cause = type(error).__name__, error
+        name = type(error).__name__
+        cause = error
         while isinstance(cause.__context__, Exception):
             cause = cause.__context__
         detail = f" ({cause.strerror})" if isinstance(cause, OSError) and cause.strerror else HINTS.get(name, "")
@@ -116,7 +120,9 @@ class _Unavailable(Exception):
 class _Publisher:
     def __init__(self, client: Any, account: str | None, urls: Mapping[str, str], topics: Topics) -> None:
         owner = {"QueueOwnerAWSAccountId": account} if account else {}
-        self._client, self._urls, self._topics = client, urls, topics
+        self._client = client
+        self._urls = urls
+        self._topics = topics
         self._url_of = lru_cache(maxsize=1024)(lambda name: client.get_queue_url(QueueName=name, **owner)["QueueUrl"])
 
     def close(self) -> None:
@@ -168,7 +174,8 @@ class _Publisher:
         for sent in answer.get("Successful", ()):
             receipts.confirm(batch[int(sent["Id"])])
         for failed in answer.get("Failed", ()):
-            message, code = batch[int(failed["Id"])], _code(failed)
+            message = batch[int(failed["Id"])]
+            code = _code(failed)
             if code in BAD_MESSAGE:
                 receipts.refuse(message, _refusal(message, code))
             else:
@@ -196,7 +203,8 @@ def _batches(entries: Mapping[Message, Entry]) -> Iterator[list[Message]]:
         size = len(entry["MessageBody"].encode()) + len(json.dumps(entry["MessageAttributes"]))  # a little more than SQS counts
         if batch and (len(batch) == MAX_ENTRIES or total + size > MAX_BATCH_BYTES):
             yield batch
-            batch, total = [], 0
+            batch = []
+            total = 0
         batch.append(message)
         total += size
     yield batch
@@ -208,8 +216,10 @@ def _entry(message: Message, *, is_fifo: bool) -> Entry:
         attributes["key"] = message.key
     body = message.body.decode(errors="surrogateescape")
     if FORBIDDEN_CHARACTER.search(body):
-        body, attributes["content-transfer-encoding"] = base64.b64encode(message.body).decode(), "base64"
-    headers, others = dict(message.headers), {}
+        body = base64.b64encode(message.body).decode()
+        attributes["content-transfer-encoding"] = "base64"
+    headers = dict(message.headers)
+    others = {}
     if message.pushed_at is not None:  # last, so that it takes no header's attribute
         headers.setdefault("pushed-at", message.pushed_at.isoformat(timespec="microseconds"))
     for name, value in headers.items():

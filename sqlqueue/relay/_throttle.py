@@ -25,7 +25,9 @@ class Throttle:
 
     def __init__(self, name: str, connections: int, backoff: Callable[[int], float]) -> None:
         self.is_down = False
-        self._name, self._connections, self._backoff = name, connections, backoff
+        self._name = name
+        self._connections = connections
+        self._backoff = backoff
         self._changed = threading.Condition()
         self._sending = self._failures = 0
         self._is_congested = self._has_warned = False
@@ -77,7 +79,9 @@ class Throttle:
         with self._changed:
             if self._has_warned and self.is_down:
                 log.warning("relay %s: the broker is back", self._name)
-            self._failures, self.is_down, self._has_warned = 0, False, False
+            self._failures = 0
+            self.is_down = False
+            self._has_warned = False
 
     def failed(self, reason: str, *, began: float, is_down: bool, made_progress: bool, share: float) -> float:
         """
@@ -93,7 +97,9 @@ class Throttle:
             elif began > self._failed_at:  # chunks that fail together count once
                 self._failures += 1
             delay = self._backoff(self._failures)
-            self.is_down, self._failed_at, self._down_at = is_down, now, now if is_down else self._down_at
+            self.is_down = is_down
+            self._failed_at = now
+            self._down_at = now if is_down else self._down_at
             self._resume_at = max(self._resume_at, now + delay * (1 if is_down else share))
             self.warn(reason, is_down=is_down)
             return delay
@@ -101,5 +107,6 @@ class Throttle:
     def warn(self, reason: str, *, is_down: bool) -> None:
         with self._changed:
             if (now := time.monotonic()) - self._warned_at[is_down] >= LOG_AGAIN_AFTER:
-                self._warned_at[is_down], self._has_warned = now, True
+                self._warned_at[is_down] = now
+                self._has_warned = True
                 log.warning("relay %s: messages wait in the database: %s", self._name, reason)

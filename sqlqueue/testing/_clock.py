@@ -97,7 +97,8 @@ def _move_back(connection: sa.Connection, tables: Tables, seconds: float) -> Non
     """
     Make every timestamp in the tables so many seconds earlier: to the rows it is as if the clock had gone on by that.
     """
-    length, existing = microseconds(seconds), existing_columns(connection, tables)
+    length = microseconds(seconds)
+    existing = existing_columns(connection, tables)
     for table in existing:
         if timestamps := [column for column in table.c if isinstance(column.type, Instant)]:
             connection.execute(sa.update(table).values({column: before(column, length) for column in timestamps}))

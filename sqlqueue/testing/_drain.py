@@ -71,7 +71,9 @@ def drain(
     if limit is not None:
         check_integer(limit, "limit")
     parts_of(queue).registry.load()
-    shards, runs, idle = shards_on(queue, on, "drain"), list[JobRun](), 0
+    shards = shards_on(queue, on, "drain")
+    runs = list[JobRun]()
+    idle = 0
     for shard in cycle(shards):  # until all are idle, as a job may push on another shard
         left = None if limit is None else limit - sum(run.reason is None for run in runs)
         with database_on(shard, on, "drain") as database, closing(SteppedWorker(shard, database, queues, lease)) as worker:

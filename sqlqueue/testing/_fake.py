@@ -204,7 +204,8 @@ class Pushes(Recorded[PushedJob]):
         It fails for a push whose session was closed without a commit. A session that is still open may commit later.
         """
         __tracebackhide__ = True
-        found, name = self.of(job, predicate), _name_of(job)
+        found = self.of(job, predicate)
+        name = _name_of(job)
         count = len(found)
         if isinstance(job, Chain | Batch):
             count = [workflow for workflow, _ in self._workflows].count(_without_options(job))

@@ -57,7 +57,8 @@ class KitHost(WorkerHost):
         def caught(error: BaseException) -> None:
             self.errors.update(dict.fromkeys(run.members or [run.held], error))
 
-        app, self.is_stopping = parts_of(self._queue), self.stops_at_checkpoints
+        app = parts_of(self._queue)
+        self.is_stopping = self.stops_at_checkpoints
         options: dict[str, Any] = {"caught": caught, "timeouts": self._timeouts, "in_session": self._run_in_session}
         if run.delivery.name in self._registry.async_names:
             outcome = self._wait_for(partial(run_delivery_async, app, run, **options))

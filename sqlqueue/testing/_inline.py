@@ -102,7 +102,8 @@ class _Inline:
 
     def __init__(self, queue: Queue, runs: list[JobRun], errors: list[BaseException]) -> None:
         self._queue = queue
-        self._pusher, self._database = parts_of(queue).pusher, parts_of(queue).database
+        self._pusher = parts_of(queue).pusher
+        self._database = parts_of(queue).database
         self._tables = self._database.tables
         self._runs = runs
         self._errors = errors
@@ -215,7 +216,8 @@ def inline(queue: Queue, *, raise_errors: bool = True) -> Iterator[InlineRuns]:
     """
     See `Queue.inline`.
     """
-    records, errors = list[JobRun](), list[BaseException]()
+    records = list[JobRun]()
+    errors = list[BaseException]()
     runs = InlineRuns(records, errors)
     try:
         with ExitStack() as stack:

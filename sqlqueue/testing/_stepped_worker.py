@@ -46,7 +46,8 @@ class SteppedWorker:
     def __init__(self, queue: Queue, database: TargetDatabase, queues: Queues = None, lease: float | timedelta | None = None) -> None:
         parts = parts_of(queue)
         parts = replace(parts, database=database, schedules=DeclaredSchedules(parts.pusher, UTC))
-        self._queue, self._registry = queue, parts.registry
+        self._queue = queue
+        self._registry = parts.registry
         # With max_jobs a settlement leases no successors, which could overtake other jobs.
         settings = settings_of(Worker(queue, queues, lease=lease, concurrency=1, async_concurrency=1, max_jobs=1))
         self.services = Services(settings, parts, Environment(), make_host=partial(KitHost, queue), restart=lambda: None)
@@ -58,7 +59,8 @@ class SteppedWorker:
         self.host.close()
 
     def drain(self, limit: int | None = None) -> list[JobRun]:
-        runs, started = list[JobRun](), 0
+        runs = list[JobRun]()
+        started = 0
         for claim in itertools.count(1):
             deliveries, failed = self._claim(sys.maxsize if limit is None else limit - started)
             runs += failed + (self.work(deliveries) if deliveries else [])
@@ -73,7 +75,8 @@ class SteppedWorker:
         """
         Claim the first due job or chunk. Returns it, and the jobs that must not run and have failed instead.
         """
-        consumer, failed = self.services.consumer, list[JobRun]()
+        consumer = self.services.consumer
+        failed = list[JobRun]()
 
         def note(rejected: Sequence[tuple[str, ClaimedRow, Failure]]) -> None:
             self.services.in_flight.count_failed(rejected)
@@ -119,11 +122,15 @@ class SteppedWorker:
                 raise LockTimeout(f"job {id} cannot be settled: another transaction holds its row or its unique key")
 
     def _record(self, job: HeldJob, death: str | None = None) -> JobRun:
-        delivery, outcome, error = job.delivery, job.outcome, self.host.errors.pop(job, None)
+        delivery = job.delivery
+        outcome = job.outcome
+        error = self.host.errors.pop(job, None)
         if death is not None or outcome is None:
-            status, note = DIED, death or ""
+            status = DIED
+            note = death or ""
         else:
             status, note = (Status.LOST, f"its lease had ended: {outcome.status}") if job.is_unwritten else (outcome.status, outcome.note)
         error = error if outcome is not None and outcome.status in (Status.FAILED, Status.RETRYING) else None
-        arguments, result = arguments_of(self._registry, delivery.name, delivery.payload), result_of(self._registry, job, status)
+        arguments = arguments_of(self._registry, delivery.name, delivery.payload)
+        result = result_of(self._registry, job, status)
         return JobRun(delivery.id, delivery.name, delivery.queue, delivery.attempt, arguments, str(status), note, error, result=result)

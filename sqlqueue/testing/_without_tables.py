@@ -105,14 +105,16 @@ class _RowlessWorker(SteppedWorker):
 
     def __init__(self, queue: Queue) -> None:
         super().__init__(queue, TargetDatabase(parts_of(queue).database, None))
-        self.host.store, self.host.ignores_limits = None, True
+        self.host.store = None
+        self.host.ignores_limits = True
 
     def _settle(self, jobs: Sequence[HeldJob]) -> None:
         self.services.reporter.finish([job for job in jobs if job.lease in self.services.in_flight], Results(settled={jobs[0].delivery.id}))
 
 
 def _delivery(id: int, job: BoundJob) -> Delivery:
-    options, now = job.options, datetime.now(UTC)
+    options = job.options
+    now = datetime.now(UTC)
     delivery = Delivery(
         id=id,
         name=job.name,

@@ -45,7 +45,8 @@ __all__ = ["Authorize", "dashboard"]
 Authorize = Callable[[Request], Any]
 Form = dict[str, list[str]]
 HERE = Path(__file__).parent
-TOKEN, NOTE = "sqlqueue_token", "sqlqueue_note"
+TOKEN = "sqlqueue_token"
+NOTE = "sqlqueue_note"
 LONGEST_PATH = 2000
 LARGEST_FORM = 200_000
 HEADERS = {
@@ -116,14 +117,18 @@ class _Site:
                 if page not in ALL_SHARDS_PAGES:
                     raise NotFound("Choose one of the shards. Each has its own jobs and ids.")
                 page = ALL_SHARDS_PAGES[page]
-            rendering, status = page(view), 200
+            rendering = page(view)
+            status = 200
         except NotFound as error:
-            rendering, status = ("problem.html", {"title": "Not found", "problem": str(error)}), 404
+            rendering = ("problem.html", {"title": "Not found", "problem": str(error)})
+            status = 404
         except (OptionError, ValueError, OverflowError) as error:  # of what somebody has typed
             what = str(error) if isinstance(error, OptionError) else "this address has a value that nothing can have"
-            rendering, status = ("problem.html", {"title": "Not possible", "problem": what}), 400
+            rendering = ("problem.html", {"title": "Not possible", "problem": what})
+            status = 400
         except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
-            rendering, status = ("problem.html", {"title": "Problem", "problem": describe_error(error), "live": True}), 503
+            rendering = ("problem.html", {"title": "Problem", "problem": describe_error(error), "live": True})
+            status = 503
         return self._render(request, view, rendering, status)
 
     def _render(self, request: Request, view: View, rendering: Rendering, status: int) -> Response:
@@ -217,7 +222,8 @@ def _refusal(request: Request, token: str) -> str | None:
     """
     Why a form does not seem to come from a page of the dashboard. Only such a page knows the token of the cookie.
     """
-    known, headers = request.cookies.get(TOKEN, ""), request.headers
+    known = request.cookies.get(TOKEN, "")
+    headers = request.headers
     if not known or not compare_digest(known.encode(), token.encode()):
         return "this form does not come from the dashboard, or is too old: load the page again"
     # The browser sets this header itself, and knows the public address, whatever a proxy does to Host. It omits it on plain HTTP.

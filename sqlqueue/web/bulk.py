@@ -29,7 +29,8 @@ from .view import FILTER_FIELDS, Rendering, View
 __all__ = ["ACTIONS", "change_many"]
 
 STEP_SECONDS = 1.0
-MIN_RATE, MAX_RATE = 0.1, 1_000_000
+MIN_RATE = 0.1
+MAX_RATE = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)

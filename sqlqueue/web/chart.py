@@ -73,7 +73,8 @@ def build_chart(periods: Iterable[Period], moment: datetime, span: Range) -> Cha
                 counts[index][series] += getattr(period, series)
     highest = max(MAX_INTERVALS, *(sum(interval.values()) for interval in counts))
     step = next(size for power in itertools.count() for digit in (1, 2, 5) if (size := digit * 10**power) * MAX_INTERVALS >= highest)
-    top, width = -(-highest // step) * step, 100 / len(counts)
+    top = -(-highest // step) * step
+    width = 100 / len(counts)
     starts = [start + index * length for index in range(len(counts))]
     return Chart(
         bars=[_bar((index + 0.1) * width, starts[index], interval, top) for index, interval in enumerate(counts) if any(interval.values())],
@@ -89,7 +90,8 @@ def build_chart(periods: Iterable[Period], moment: datetime, span: Range) -> Cha
 
 
 def _bar(x: float, at: datetime, counts: dict[str, int], top: int) -> Bar:
-    segments, y = [], 100.0
+    segments = []
+    y = 100.0
     for series, count in counts.items():
         if count:
             height = max(100 * count / top, MIN_HEIGHT)

@@ -23,7 +23,8 @@ from .view import FILTER_FIELDS, PAGE_SIZE, NotFound, Rendering, View
 __all__ = ["failed_page", "job_counts", "job_page", "jobs_page", "list_jobs"]
 
 TABS = ("all", *QUEUED, "failed", "finished")
-FEW_GROUPS, MAX_GROUPS = 8, 1000
+FEW_GROUPS = 8
+MAX_GROUPS = 1000
 
 
 def jobs_page(view: View) -> Rendering:
@@ -75,9 +76,11 @@ def failed_page(view: View) -> Rendering:
     Failed jobs by cause, and in the order of their failures.
     """
     view.parameters.pop("q", None)  # arguments are searched on the page of all jobs: SQL alone could not group by them
-    wanted, tables = view.filter(state="failed"), view.parts.database.tables
+    wanted = view.filter(state="failed")
+    tables = view.parts.database.tables
     wanted.check_tables(view.parts.database.read, tables)
-    where, failed = wanted.conditions(tables, tables.failed), tables.failed.c
+    where = wanted.conditions(tables, tables.failed)
+    failed = tables.failed.c
     position = []
     if (before_id := view.integer("before_id")) is not None:
         at = parse_timestamp(view.parameters.get("before_time", ""), "before_time")

@@ -34,12 +34,15 @@ SORT_KEYS = ("run_p95", "run_median", "wait_p95", "wait_median", "runs", "failur
 
 
 def _overview(view: View) -> Rendering:
-    queue, moment, span = view.queue, view.parts.database.now(), _range(view)
+    queue = view.queue
+    moment = view.parts.database.now()
+    span = _range(view)
     workers = queue.workers()
     alive = [worker for worker in workers if worker.alive]
     queues = queue_rows(view, moment, alive)  # first: it takes `cache_age` for the age of its own counts
     recently = [view.parts.database.tables.failed.c.failed_at >= moment - timedelta(hours=1)]
-    counting, grouping = partial(count_failed, where=recently, limit=None), partial(group_failed, where=recently, limit=TOP_N)
+    counting = partial(count_failed, where=recently, limit=None)
+    grouping = partial(group_failed, where=recently, limit=TOP_N)
     periods = view.attempt("the chart", lambda: view.read(partial(read_history, since=moment - span.length)), cached=True)
     return "overview.html", {
         "title": "Overview",
@@ -72,7 +75,9 @@ def queue_rows(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[
     since = moment.replace(second=0, microsecond=0) - timedelta(minutes=4)
     done = database.read(partial(done_by_queue, tables=database.tables, since=since))
     failed = view.attempt("the failed jobs of each queue", lambda: view.read(_failed_by_queue), cached=True)
-    stats, paused, rows = {str(row.queue): row for row in found}, set(view.queue.paused()), []
+    stats = {str(row.queue): row for row in found}
+    paused = set(view.queue.paused())
+    rows = []
     for name in sorted({*stats, *paused, *done, *(failed or ())}):
         row = stats.get(name) or QueueStats(name, 0, 0, 0, 0, None)
         rows.append(
@@ -99,7 +104,8 @@ def _range(view: View) -> Range:
 
 
 def _performance(view: View) -> Rendering:
-    span, key = _range(view), view.choice("sort", SORT_KEYS, SORT_KEYS[0])
+    span = _range(view)
+    key = view.choice("sort", SORT_KEYS, SORT_KEYS[0])
     since = period_of(view.parts.database.now() - span.length)
     found = view.attempt("the statistics", lambda: view.read(partial(read_job_stats, since=since)), cached=True) or []
     rows = sorted(found, key=lambda stats: stats.name if key == "name" else -(getattr(stats, key) or 0))

@@ -17,7 +17,9 @@ def schedules_page(view: View) -> Rendering:
     """
     One page of the schedules that match the search.
     """
-    offset, search, failing = view.integer("offset") or 0, view.parameters.get("q", ""), "failing" in view.parameters
+    offset = view.integer("offset") or 0
+    search = view.parameters.get("q", "")
+    failing = "failing" in view.parameters
     found = view.queue.schedules.list(search=search, failing=failing, limit=PAGE_SIZE + 1, offset=offset)
     return "schedules.html", {
         "title": "Schedules",

@@ -27,7 +27,8 @@ Rendering: TypeAlias = tuple[str, dict[str, Any]]
 Page: TypeAlias = Callable[["View"], Rendering]
 
 PAGE_SIZE = 50
-TIME_LIMIT, PATIENT_TIME_LIMIT = 5.0, 120.0
+TIME_LIMIT = 5.0
+PATIENT_TIME_LIMIT = 120.0
 FILTER_FIELDS = (
     *("state", "q", "queue", "name", "name_part", "key", "fair_by", "batch"),
     *("since", "before", "reason", "error", "error_class", "exact"),

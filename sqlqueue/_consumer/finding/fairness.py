@@ -84,8 +84,11 @@ class FairLane:
             is_eager: also after each search for lanes, if that is cheap.
             leased: rows that the caller may put back. Their keys come first.
         """
-        began, before, is_eager = self._clock(), self._searched, is_eager and lane is not self._searched
-        search, full_scan = ("keys", self._keyless), ("keyless", self._keyless)
+        began = self._clock()
+        before = self._searched
+        is_eager = is_eager and lane is not self._searched
+        search = ("keys", self._keyless)
+        full_scan = ("keyless", self._keyless)
         if len(self._keys) > MAX_KEYS or not self._may_run(search, REGULAR, began, is_eager):
             return
         low, high = key_range(self._queue, self._priority)
@@ -165,7 +168,8 @@ class FairLane:
         """
         Lock the first jobs of these keys. Returns their keys by id.
         """
-        database, locked = database_of(connection.dialect), dict[int, str]()
+        database = database_of(connection.dialect)
+        locked = dict[int, str]()
         if shares := [(key, self._keys.get(key, START)[0], count) for key, count in wanted.items() if key != self._keyless]:
             locked.update(database.lock_fair_shares(connection, self._tables, (self._queue, self._priority), shares, skip))
         if count := wanted[self._keyless]:
@@ -215,7 +219,8 @@ def _contenders(keys: Sequence[str], load: KeyLoad) -> list[Contender]:
 
 @built_once
 def _keyless(tables: Tables, locks: bool) -> Query:
-    jobs, after = tables.jobs.c, sa.bindparam("after", type_=tables.jobs.c.available_at.type)
+    jobs = tables.jobs.c
+    after = sa.bindparam("after", type_=tables.jobs.c.available_at.type)
     query = sa.select(jobs.id, jobs.available_at).where(
         jobs.queue == sa.bindparam("queue"),
         jobs.priority == sa.bindparam("priority"),

@@ -73,7 +73,8 @@ class Finder:
         """
         Returns None if there is no reason to open a transaction.
         """
-        lookahead, self.lookahead = self.lookahead, 0
+        lookahead = self.lookahead
+        self.lookahead = 0
         known, lanes = self._known.get(queues := tuple(request.queues)), list[Lane]()
         pause = 0.0 if known is None else self._budget.pause(("lanes", queues))
         may_search = not (pause and request.best_effort)
@@ -85,7 +86,8 @@ class Finder:
         if not lanes and may_search and not database_of(self._database.engine.dialect).locks_rows:
             # On SQLite a transaction that writes locks out everybody else, so open one only if a job is due.
             known = self._database.read(partial(self._search_lanes, queues=queues))
-            lanes, may_search = known.due(), False
+            lanes = known.due()
+            may_search = False
         lanes = self.open(lanes)
         return Plan(request, known, lanes, may_search, lookahead) if lanes or may_search else None
 
@@ -128,7 +130,8 @@ class Finder:
         """
         known = self._known.get(tuple(request.queues))
         found = known and known.find(lane.queue, lane.priority)
-        mark, never_rerun = known.mark(found, True) if known and found else None, {*request.never_rerun, *request.chunk_sizes}
+        mark = known.mark(found, True) if known and found else None
+        never_rerun = {*request.never_rerun, *request.chunk_sizes}
         options: dict[str, Any] = {"prefetch": True, "plain": True, "asks_for_keys": False, "never_rerun": never_rerun}
         return found or lane, ClaimFilter(lane.queue, lane.priority, request.limit, mark, **options)
 
@@ -159,7 +162,8 @@ class Finder:
         """
         Close these queues in place of the earlier ones. Returns whether any was resumed.
         """
-        before, self.paused = self.paused, queues
+        before = self.paused
+        self.paused = queues
         return not before <= queues
 
     def invalidate(self) -> None:
@@ -181,7 +185,9 @@ class Finder:
         """
         Find and remember the lanes of these queues. A probe may miss rows that have been due for long.
         """
-        began, before, tables = self._clock(), self._known.get(queues), self._database.tables
+        began = self._clock()
+        before = self._known.get(queues)
+        tables = self._database.tables
         probed = None
         if may_probe and before and self._prefers_probe(queues, before):
             starts = before.probe_starts(began)

@@ -43,7 +43,8 @@ def probe_lanes(connection: sa.Connection, tables: Tables, queues: Sequence[str]
 
 @built_once
 def _probing(tables: Tables, queues: tuple[str, ...], lanes: tuple[tuple[str, int], ...]) -> Query:
-    jobs, horizon = tables.jobs.c, after(sa.literal(microseconds(MIN_LEASE), sa.BigInteger()))
+    jobs = tables.jobs.c
+    horizon = after(sa.literal(microseconds(MIN_LEASE), sa.BigInteger()))
 
     def first(column: sa.Column[Any], *conditions: sa.ColumnElement[bool]) -> sa.ScalarSelect[Any]:
         query = sa.select(column).where(*conditions).order_by(jobs.queue, jobs.priority, jobs.available_at)

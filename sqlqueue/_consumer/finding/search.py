@@ -110,7 +110,9 @@ class Search:
         """
         Share the claim out among the queues, and again whatever one of them leaves.
         """
-        candidates, limit, queues = self._candidates, self._request.limit, {lane.queue for lane in lanes}
+        candidates = self._candidates
+        limit = self._request.limit
+        queues = {lane.queue for lane in lanes}
         contenders = self._fairness.queues.contenders(self._request.weights)
         while queues and (start := len(candidates)) < self._wanted:
             taken = Counter(job.delivery.queue for job in candidates)
@@ -132,9 +134,11 @@ class Search:
         Args:
             ahead: how many more rows to lease, in place of those that are expected to fail or to be skipped.
         """
-        request, taken = self._request, len(self._candidates)
+        request = self._request
+        taken = len(self._candidates)
         is_extra = taken >= request.limit
-        prefetch, looks_ahead = is_extra and not self.lookahead, is_extra and self.lookahead > 0
+        prefetch = is_extra and not self.lookahead
+        looks_ahead = is_extra and self.lookahead > 0
         # Where few jobs may wait in memory, a prefetch reads the whole lane.
         if prefetch and self._budget.pause(("prefetch", lane.queue, lane.priority), free=CHEAP_CLAIM):
             return False
@@ -172,7 +176,8 @@ class Search:
             if not step.is_refused:
                 return step
             fair = self._fairness.of(lane)
-        start, self._took_turns = len(self._candidates), True
+        start = len(self._candidates)
+        self._took_turns = True
         in_turn = yield from fair.take(self._connection, lane, wanted, self._key_load, self._screening)
         position = {id: number for number, id in enumerate(in_turn)}
         self._candidates[start:] = [job for _, job in sorted((position[job.id], job) for job in self._candidates[start:])]

@@ -45,7 +45,8 @@ def connect_through(engine: Engine, database: Database, source: Engine) -> None:
     """
     Set up an engine whose pool is a copy of the application's, and so connects through the application's dialect.
     """
-    check_out, hook = engine.raw_connection, partial(_open, database)
+    check_out = engine.raw_connection
+    hook = partial(_open, database)
 
     def raw_connection() -> sa.PoolProxiedConnection:
         with _intercepting(source.dialect, hook):

@@ -139,7 +139,8 @@ def _keep_errors(engine: Engine) -> None:
     The application's `handle_error` listeners for all engines still see the errors of this one, but cannot replace them with others.
     """
     listeners: Any = engine.dialect.dispatch.handle_error.for_modify(engine.dialect.dispatch)
-    theirs, listeners.parent_listeners = listeners.parent_listeners, ()
+    theirs = listeners.parent_listeners
+    listeners.parent_listeners = ()
 
     @event.listens_for(engine, "handle_error")
     def show(context: sa.engine.ExceptionContext) -> None:

@@ -87,7 +87,8 @@ class OwnEngine:
         if isinstance(pool := self.file_pool, QueuePool) and (pool.checkedout() > 0 or pool.checkedin()):
             OwnEngine._left_open = True
         self._guard = threading.Lock()  # a thread that is not here may have held it
-        engine, self._engine = self._engine, None
+        engine = self._engine
+        self._engine = None
         if engine is not None:
             engine.dispose(close=False)
 

@@ -42,7 +42,8 @@ def _second_connection(engine: sa.Engine) -> Iterator[sa.Connection]:
     """
     From a copy of the pool if that is exhausted: its holders could all be waiting here.
     """
-    pool, capacity = engine.pool, pool_capacity(engine)
+    pool = engine.pool
+    capacity = pool_capacity(engine)
     with ExitStack() as cleanup:
         if not isinstance(pool, sa.QueuePool) or (capacity is not None and pool.checkedout() >= capacity):
             cleanup.callback((pool := pool.recreate()).dispose)

@@ -136,14 +136,18 @@ class _Handle:
     )
 
     def __init__(self, connection: Any, pool: KeepingPool, terms: object) -> None:
-        self._connection, self._keeper, self._terms, self._may_keep = connection, pool, terms, True
+        self._connection = connection
+        self._keeper = pool
+        self._terms = terms
+        self._may_keep = True
 
     def __getattr__(self, name: str) -> Any:
         self._may_keep = False  # anything else may leave work for the checkin, such as an isolation level to restore
         return getattr(self._connection, name)
 
     def close(self) -> None:
-        connection, driver = self._connection, self._connection.dbapi_connection
+        connection = self._connection
+        driver = self._connection.dbapi_connection
         if self._may_keep and driver is not None and driver.pgconn.transaction_status == IDLE and not self._keeper.is_observed():
             self._connection = CLOSED
             self._keeper.keep(connection, self._terms)

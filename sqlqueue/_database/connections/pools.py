@@ -43,7 +43,8 @@ FULL_SERVER_WAIT = 2.0
 """Seconds that callers wait for an open connection after the server has rejected a new one."""
 YIELD_SECONDS = RESOURCE_BACKOFF(4)
 """How long a pool stays at one connection after it has freed the others. It outlasts the first delays of the job that needs one."""
-MAX_SHARE_WAIT, MAX_WAITS_PER_SECOND = 0.1, 5
+MAX_SHARE_WAIT = 0.1
+MAX_WAITS_PER_SECOND = 5
 PING_AFTER_IDLE = 0.05  # seconds in which no server is restarted
 RETURNED, KEPT_AT = "sqlqueue_returned", "sqlqueue_kept_at"
 """Keys in the `info` of a connection: when it was last used, and that time if its checkin comes later."""
@@ -191,7 +192,8 @@ class AsyncShrinkingPool(AsyncAdaptedQueuePool):
         return asyncio.get_running_loop().call_later(MAX_IDLE / 2, start, context=contextvars.Context())  # it must not keep a job alive
 
     def _shrink(self) -> None:
-        now, idle = time.monotonic(), [self._pool.get(False) for _ in range(self.checkedin())]
+        now = time.monotonic()
+        idle = [self._pool.get(False) for _ in range(self.checkedin())]
         self._used_at = {record: at for record in reversed(idle) if now - (at := self._used_at.get(record, -math.inf)) < MAX_IDLE}
         for record in self._used_at:
             self._pool.put(record, False)

@@ -153,7 +153,8 @@ def pinned(made: Any, shard: str, engine: Any) -> Iterator[None]:
         changes.append((session, "shard_chooser", choose_own))
     elif session.bind is None and engine is not None:
         changes = [(made, "bind", engine), (session, "bind", getattr(engine, "sync_engine", engine))]
-    before, outer = [(target, name, getattr(target, name, None)) for target, name, _ in changes], session.info.get(SHARD)
+    before = [(target, name, getattr(target, name, None)) for target, name, _ in changes]
+    outer = session.info.get(SHARD)
     session.info[SHARD] = shard
     for change in changes:
         setattr(*change)

@@ -100,7 +100,8 @@ class Wait:
                     self.loop.call_soon_threadsafe(setattr, self, "has_loop_run", True)
 
     def has_moved(self) -> bool:
-        before, self.moved = self.moved, bytes_moved(self.dbapi_connection)
+        before = self.moved
+        self.moved = bytes_moved(self.dbapi_connection)
         return self.moved != before
 
 
@@ -183,7 +184,8 @@ class SilenceWatch:
 
     def _watch(self, stop: threading.Event) -> None:
         while not stop.wait(self.tick):
-            was_used, self._is_used = self._is_used, False
+            was_used = self._is_used
+            self._is_used = False
             try:
                 self._check_waits()
             except Exception as error:  # such as a limit on threads. If this thread ended, no wait would have a deadline
@@ -247,7 +249,8 @@ class SilenceWatch:
             wait.ticks = 0
 
     def _break(self, wait: Wait, why: str) -> None:
-        session, wait.ticks = wait.session, 0
+        session = wait.session
+        wait.ticks = 0
         if wait in self.waits and shut_down(wait.dbapi_connection):
             log.warning("a connection to the database has fallen silent, and is closed: %s", why)
             if session is not None:

@@ -89,7 +89,9 @@ class Transactions:
             alone: the function changes rows with at most one statement, which may commit by itself.
         """
         for left in reversed(range(tries)):
-            committing, connection, began = False, None, time.monotonic()
+            committing = False
+            connection = None
+            began = time.monotonic()
             try:
                 with self.deadline(), self._sending_alone() if alone else self._own.get().connect() as connection:
                     if reads:

@@ -33,7 +33,8 @@ from .silence import DEADLINE, REPORT_DEADLINE, SESSION, SilenceWatch, Wait, own
 
 __all__ = ["abandoned_marks", "watch_jobs", "watch_own"]
 
-EXECUTING, ENDING = ("do_execute", "do_executemany", "do_execute_no_params"), ("do_commit", "do_rollback")
+EXECUTING = ("do_execute", "do_executemany", "do_execute_no_params")
+ENDING = ("do_commit", "do_rollback")
 QUICK = ("do_ping", "set_isolation_level")
 
 abandoned_marks: set[tuple[str, str | None]] = set()
@@ -50,7 +51,8 @@ def watch_own(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
     if not has_server(engine.url):
         return engine
-    marker, owner = _Marker(engine.dialect), secrets.token_hex(16)
+    marker = _Marker(engine.dialect)
+    owner = secrets.token_hex(16)
 
     def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
         if SESSION not in record.info:
@@ -116,7 +118,8 @@ def _watch_checkouts() -> None:
 
 
 def _install(engine: sa.Engine, watch: SilenceWatch) -> None:
-    dialect, marker = engine.dialect, _Marker(engine.dialect)
+    dialect = engine.dialect
+    marker = _Marker(engine.dialect)
 
     def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
         if abandoned_marks and (record.info.get("sqlqueue_worker"), record.info.get("sqlqueue_shard")) in abandoned_marks:
@@ -167,7 +170,8 @@ def _watched(method: Callable[..., Any], name: str, watch: SilenceWatch, *, is_a
             context = options.get("context", args[-1])
             wait.connection = getattr(getattr(context, "root_connection", None), "connection", None)
         elif name in QUICK:
-            wait.connection, wait.deadline = SimpleNamespace(dbapi_connection=args[0], info={}), DEADLINE
+            wait.connection = SimpleNamespace(dbapi_connection=args[0], info={})
+            wait.deadline = DEADLINE
         try:
             watch.add(wait)
             return method(*args, **options)
@@ -187,7 +191,8 @@ class _Marker:
         self.is_pooled = False
 
     def mark(self, record: ConnectionPoolEntry, owner: str) -> None:
-        connection, before = record.dbapi_connection, record.info.get(SESSION)
+        connection = record.dbapi_connection
+        before = record.info.get(SESSION)
         record.info[SESSION] = None
         if self.is_pooled or connection is None:
             return

@@ -43,7 +43,8 @@ def _is_admitted(connection: sa.Connection, table: str, command: str) -> bool:
         FROM pg_policy, COALESCE(CASE WHEN :command = 'a' THEN polwithcheck END, polqual) AS condition
         WHERE polrelid = to_regclass(:table) AND CAST(polcmd AS text) IN (:command, '*')
             AND EXISTS (SELECT FROM unnest(polroles) AS role WHERE CASE WHEN role = 0 THEN true ELSE pg_has_role(role, 'USAGE') END)"""
-    permissive, restrictive = list[bool](), list[bool]()
+    permissive = list[bool]()
+    restrictive = list[bool]()
     for is_permissive, condition in connection.execute(sa.text(query), {"table": table, "command": command}).all():
         holds = condition is None or connection.scalar(sa.select(sa.literal_column(condition)))
         (permissive if is_permissive else restrictive).append(bool(holds))

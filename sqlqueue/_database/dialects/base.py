@@ -102,7 +102,8 @@ def table_name(connection: sa.Connection, table: sa.Table) -> str:
     """
     The quoted name of a table, for statements that are written as text.
     """
-    preparer, schema = connection.dialect.identifier_preparer, schema_of(connection.engine, table)
+    preparer = connection.dialect.identifier_preparer
+    schema = schema_of(connection.engine, table)
     return f"{preparer.quote_schema(schema)}.{preparer.quote(table.name)}" if schema else preparer.quote(table.name)
 
 
@@ -480,7 +481,8 @@ class Database(ABC):
         """
         `complete` in one statement, for the parameters `id` and `token`. Deletes nothing if one of these scalar queries finds a row.
         """
-        jobs, conditions = table_name(connection, tables.jobs), "".join(f" AND ({query}) IS NULL" for query in unless)
+        jobs = table_name(connection, tables.jobs)
+        conditions = "".join(f" AND ({query}) IS NULL" for query in unless)
         ours = f"SELECT id FROM {jobs} WHERE {IS_OURS}{conditions}{' FOR UPDATE SKIP LOCKED' if self.locks_rows else ''}"
         return count_changed(connection, *for_driver(connection, tables, f"DELETE FROM {jobs} WHERE id = ({ours})", values)) == 1
 

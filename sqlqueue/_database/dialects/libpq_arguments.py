@@ -165,7 +165,8 @@ def _trusted(context: ssl.SSLContext, arguments: Mapping[str, Any]) -> list[byte
         return listed
     hosts = str(arguments.get("host") or os.environ.get("PGHOST", "localhost")).split(",")
     ports = str(arguments.get("port") or os.environ.get("PGPORT", "")).split(",")
-    accepted, failure = [], None
+    accepted = []
+    failure = None
     for host, port in zip(hosts, cycle(ports)):
         if not host.startswith("/"):  # no TLS on a Unix socket
             try:

@@ -46,7 +46,8 @@ LOCK_TIMEOUT = 1205
 IN_TRANSACTION = 1  # a flag of the server's status
 HOPS = 50
 ROUNDS_BY_ID = 2
-GUARDED, NOWAIT = "sqlqueue_guarded", "sqlqueue_nowait"
+GUARDED = "sqlqueue_guarded"
+NOWAIT = "sqlqueue_nowait"
 
 
 class MySQL(Database):
@@ -229,10 +230,8 @@ class MySQL(Database):
         """
         A DELETE cannot pass over locked rows, but a derived table can. Within a DELETE every subquery locks what it reads.
         """
-        jobs, conditions = (
-            table_name(connection, tables.jobs),
-            "".join(f" AND ({query} FOR UPDATE SKIP LOCKED) IS NULL" for query in unless),
-        )
+        jobs = table_name(connection, tables.jobs)
+        conditions = "".join(f" AND ({query} FOR UPDATE SKIP LOCKED) IS NULL" for query in unless)
         ours = f"SELECT id FROM {jobs} FORCE INDEX (PRIMARY) WHERE {IS_OURS}{conditions} LIMIT 1 FOR UPDATE SKIP LOCKED"
         statement = f"DELETE job FROM ({ours}) AS ours STRAIGHT_JOIN {jobs} AS job FORCE INDEX (PRIMARY) ON job.id = ours.id"
         return count_changed(connection, *for_driver(connection, tables, statement, values)) == 1
@@ -477,12 +476,14 @@ def _is_undone(connection: sa.Connection, error: DBAPIError) -> bool:
 
 
 def _leave_if_undone(context: ExceptionContext) -> None:
-    connection, error = context.connection, context.sqlalchemy_exception
+    connection = context.connection
+    error = context.sqlalchemy_exception
     if connection is None or connection.invalidated or not isinstance(error, DBAPIError):
         return
     guarded = connection.info.get(GUARDED)
     if guarded is not None and guarded() is connection and _is_undone(connection, error):
-        context.is_disconnect, context.invalidate_pool_on_disconnect = True, False
+        context.is_disconnect = True
+        context.invalidate_pool_on_disconnect = False
 
 
 class _json_table(FunctionElement[Any]):

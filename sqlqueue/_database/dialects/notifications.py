@@ -121,7 +121,8 @@ class NotificationListener:
             if not ready or self._wakeup in ready:
                 break
             self._read()
-        heard, self._heard = self._heard, False
+        heard = self._heard
+        self._heard = False
         return heard
 
     def _read(self) -> None:
@@ -144,7 +145,8 @@ class NotificationListener:
             self._lanes.add((queue, int(priority)))
 
     def announced(self) -> list[tuple[str, int]]:
-        lanes, self._lanes = self._lanes, set()
+        lanes = self._lanes
+        self._lanes = set()
         return list(lanes)
 
     def close(self) -> None:

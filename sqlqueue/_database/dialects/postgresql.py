@@ -71,7 +71,8 @@ OLD_SNAPSHOT = 10_000  # transactions since
 # The subquery hides the number of ids. If the planner sees that there are few, it plans each execution anew, which doubles its time.
 AMONG_IDS = "id = ANY(CAST((SELECT CAST(CAST(:ids AS text) AS bigint[])) AS bigint[]))"
 # Finds a row without an index. Each UPDATE moves it, and another row may get its place.
-PLACE, AT_PLACE = "CAST(ctid AS text)", "ctid = CAST(CAST(:place AS text) AS tid)"
+PLACE = "CAST(ctid AS text)"
+AT_PLACE = "ctid = CAST(CAST(:place AS text) AS tid)"
 
 
 class PostgreSQL(Database):

@@ -60,7 +60,8 @@ class SQLite(Database):
     """
 
     title = "SQLite"
-    driver, package = "pysqlite", "sqlite3"
+    driver = "pysqlite"
+    package = "sqlite3"
     insert = staticmethod(sqlite.insert)
     poll_max = 0.2
     lease_grace = 1 / 3  # renewals wait for the one lock that there is
@@ -112,7 +113,8 @@ class SQLite(Database):
         if milliseconds is None:
             yield
             return
-        driver, deadline = driver_connection(connection), time.monotonic() + milliseconds / 1000
+        driver = driver_connection(connection)
+        deadline = time.monotonic() + milliseconds / 1000
         driver.set_progress_handler(lambda: time.monotonic() >= deadline, STEPS_PER_CHECK)
         try:
             yield

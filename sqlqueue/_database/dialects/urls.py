@@ -46,7 +46,8 @@ def database_label(connection: sa.Connection) -> str:
     """
     The server with its version, and the database, for people.
     """
-    dialect, url = connection.dialect, connection.engine.url
+    dialect = connection.dialect
+    url = connection.engine.url
     title = "MariaDB" if getattr(dialect, "is_mariadb", False) else database_of(dialect).title
     version = ".".join(str(part) for part in dialect.server_version_info or () if isinstance(part, int))
     place = f"{url.database} on {url.host}" if url.host else url.database

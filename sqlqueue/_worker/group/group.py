@@ -23,7 +23,8 @@ __all__ = ["Group"]
 
 POLL_SECONDS = 0.1
 SUSPENDED_AFTER = 5 * POLL_SECONDS  # after a longer poll this process was suspended itself, probably along with its workers
-FIRST_BACKOFF, MAX_BACKOFF = 0.5, 30.0
+FIRST_BACKOFF = 0.5
+MAX_BACKOFF = 30.0
 STABLE_SECONDS = 2 * MAX_BACKOFF  # a worker that has lived this long crashes less often than the backoff allows, and resets it
 WRONG_USAGE = 2
 
@@ -48,7 +49,9 @@ class Group:
         *,
         reloads: bool,
     ) -> None:
-        self._settings, self._processes, self._reloads = settings, processes, reloads
+        self._settings = settings
+        self._processes = processes
+        self._reloads = reloads
         self._work = work
         self._on_event = on_event
         self._members: list[Member] = []
@@ -67,7 +70,8 @@ class Group:
         """
         Supervise until all workers have exited and none is to be replaced. Returns the exit code.
         """
-        settings, last = self._settings, time.monotonic()
+        settings = self._settings
+        last = time.monotonic()
         stop_at = math.inf if settings.max_time is None else last + settings.max_time
         with self._main.owning_process():
             noun = "process" if len(self._vacancies) == 1 else "processes"
@@ -139,7 +143,8 @@ class Group:
                 self._exit_code = self._exit_code or 1
         elif member.found_shards:
             if not self._knows_shards:
-                count, each = len(member.found_shards), self._processes
+                count = len(member.found_shards)
+                each = self._processes
                 log.info("the queue has shards: supervising %d worker processes in all, %d for each shard", count * each, each)
             self._knows_shards = True
             self._vacancies += [(0.0, 0, name) for name in member.found_shards]

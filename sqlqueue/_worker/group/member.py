@@ -85,11 +85,13 @@ class Member:
             while (message := self.process.channel.receive(0)) is not None:
                 match message:
                     case Heartbeat(has_started, events):
-                        self.has_started, self._silence = has_started, 0.0
+                        self.has_started = has_started
+                        self._silence = 0.0
                         for event in events:
                             self._on_event(event)
                     case Ended(reason):
-                        self.reason, self._silence = reason, None
+                        self.reason = reason
+                        self._silence = None
                         self._expect_exit(0)
                     case Shards(names):
                         self.found_shards = names

@@ -46,7 +46,8 @@ def serve(worker: str, loader: QueueLoader, log_levels: Mapping[str, int], max_m
         return
     app = parts_of(queue)
     link = WorkerLink(channel, app.database.store)
-    link.shard, link.worker = app.database.shard, worker
+    link.shard = app.database.shard
+    link.worker = worker
     app.database.start_watching()
     timeouts = ReportedTimeouts(link)
     forward_unhandled(log_levels, link.send)

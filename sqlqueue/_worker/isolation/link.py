@@ -56,9 +56,12 @@ class WorkerLink(Host):
         while (run := self._channel.receive(IDLE_SECONDS)) is None:
             while_idle()
         held = HeldJob(Delivery(*run.delivery), run.confirmed)
-        self.is_stopping, self._progress_interval = False, 0.0 if run.wants_all_progress else SYNC_SECONDS
-        self.timeout_at, self._next_progress = math.inf, 0.0
-        self._reported, self._held = RunState.of(held, math.inf), held
+        self.is_stopping = False
+        self._progress_interval = 0.0 if run.wants_all_progress else SYNC_SECONDS
+        self.timeout_at = math.inf
+        self._next_progress = 0.0
+        self._reported = RunState.of(held, math.inf)
+        self._held = held
         if not self._is_busy.is_set():
             self._is_busy.set()
         return HandlerRun(held, self)
@@ -111,7 +114,8 @@ class WorkerLink(Host):
                 return False
             while (state := self._channel.receive(SYNC_SECONDS)) is None:
                 if held.lease_left < 0 and not held.has_lock():  # the worker may be frozen
-                    held.lost_because, held.lost = "its lease could not be confirmed in time", True
+                    held.lost_because = "its lease could not be confirmed in time"
+                    held.lost = True
             state.apply(held)
             self.is_stopping = state.is_stopping
             return bool(state.renewed)

@@ -46,9 +46,11 @@ class QueueLoader:
         Raises:
             RegistrationError: another process could not find the queue.
         """
-        shard, queue = parts_of(queue).database.shard, parts_of(queue).root
+        shard = parts_of(queue).database.shard
+        queue = parts_of(queue).root
         if factory is None:
-            database, modules = parts_of(queue).database, parts_of(queue).registry.modules()
+            database = parts_of(queue).database
+            modules = parts_of(queue).registry.modules()
             module, name = _find_global(queue, modules)
             url = database.source if isinstance(database.source, URL) else None
             factory = partial(_import_queue, module, name, modules, str(database), url, keyring=parts_of(queue).registry.keyring)

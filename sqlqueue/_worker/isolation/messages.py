@@ -63,7 +63,8 @@ class RunState(NamedTuple):
     def apply(self, held: HeldJob) -> None:
         held.note(**self.report._asdict())
         held.has_lock = lambda: self.has_lock
-        held.has_slot, held.is_committing = self.has_slot, self.is_committing
+        held.has_slot = self.has_slot
+        held.is_committing = self.is_committing
 
 
 class AskLease(NamedTuple):
@@ -88,7 +89,9 @@ class LeaseState(NamedTuple):
 
     def apply(self, held: HeldJob) -> None:
         held.confirmed = self.confirmed
-        held.lost_because, held.lost, held.is_withdrawn = self.lost_because, self.lost, self.is_withdrawn
+        held.lost_because = self.lost_because
+        held.lost = self.lost
+        held.is_withdrawn = self.is_withdrawn
 
 
 class Finished(NamedTuple):

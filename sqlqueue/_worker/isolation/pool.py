@@ -107,7 +107,8 @@ class ChildPool:
     def close(self) -> None:
         with self._guard:
             self._is_closed = True
-            idle, self._idle = self._idle, []
+            idle = self._idle
+            self._idle = []
             busy = list(self._busy)
             for child in self._busy.values():
                 child.kill()

@@ -47,7 +47,8 @@ class IsolatedRun:
         self.is_too_large = False
 
     def run(self, *, wants_all_progress: bool) -> Outcome:
-        held, child = self._held, self._child
+        held = self._held
+        child = self._child
         child.channel.send(Run.of(held, wants_all_progress=wants_all_progress))
         if (finished := self._serve()) is None:
             return self._judge_death()
@@ -95,7 +96,8 @@ class IsolatedRun:
                     message.emit()
 
     def _judge_death(self) -> Outcome:
-        held, registry = self._held, self._app.registry
+        held = self._held
+        registry = self._app.registry
         timed_out = time.monotonic() >= self._timeout_at
         stacks = handler_stacks(self._child.stacks())
         code = self._child.close()
@@ -107,11 +109,13 @@ class IsolatedRun:
         error: Exception
         if timed_out:
             error = JobTimeout("the handler ran longer than its timeout, and its process was killed")
-            reason, is_final = Reason.TIMED_OUT, bool(options.fail_on_timeout)
+            reason = Reason.TIMED_OUT
+            is_final = bool(options.fail_on_timeout)
         else:
             hint = ", perhaps for lack of memory" if code == -signal.SIGKILL else ""
             error = ChildProcessError(f"the handler's process {describe_exit(code)}{hint}")
-            reason, is_final = Reason.WORKER_LOST, options.on_worker_lost == "fail"
+            reason = Reason.WORKER_LOST
+            is_final = options.on_worker_lost == "fail"
             if options.on_worker_lost is None and registry.is_task(name := held.delivery.name):
                 is_final = not cast(Task, registry.find(name)).is_repeated_after_crash
         failure = Failure.from_exception(error.with_traceback(traceback_of(stacks[0] if stacks else ())), reason)

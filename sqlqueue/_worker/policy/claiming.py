@@ -176,7 +176,8 @@ class ClaimPolicy:
         self._poll_max = poll_max
         self._average: float | None = None
         """Of the seconds that a job takes."""
-        self._window, self._sampled = concurrency + MIN_SAMPLES, Load()
+        self._window = concurrency + MIN_SAMPLES
+        self._sampled = Load()
         self._began: float | None = None
         self._last_found = 0.0
         self._next_poll = self._not_before = -math.inf
@@ -185,7 +186,8 @@ class ClaimPolicy:
         self._could_wait = 0
         """How many jobs have come since the last one that may not wait."""
         self._busy_since = self._listening_since = self._search_by = math.inf  # infinite while they do not apply
-        self._searched_at, self._lost_races = -math.inf, 0
+        self._searched_at = -math.inf
+        self._lost_races = 0
         self._was_woken = False
         self._is_gated = False
         """Most jobs of the last claim have an order key or a limit."""
@@ -248,11 +250,13 @@ class ClaimPolicy:
         if found.was_announced:  # such claims pass over other lanes and over jobs with keys, so they do not put off the next poll
             self._search_by = min(self._search_by, now + MIN_POLL)
         else:
-            self._search_by, self._searched_at = math.inf, now
+            self._search_by = math.inf
+            self._searched_at = now
             self._lost_races = 0 if found.jobs else self._lost_races + found.missed_announced
         self._window = max(self._concurrency, found.jobs) + MIN_SAMPLES  # in a large claim, a few jobs wait long for the GIL
         if found.jobs:
-            self._last_found, self._is_gated = now, 2 * found.gated > found.jobs
+            self._last_found = now
+            self._is_gated = 2 * found.gated > found.jobs
         if claim.free:  # as long as plain claims bring jobs that may not wait, nothing overtakes those
             self._could_wait = self._could_wait + found.jobs if found.all_may_wait else 0
             self._prefetch_until = now + PLAIN_CLAIM_EVERY if found.all_may_wait and self._could_wait >= found.round else -math.inf
@@ -263,11 +267,13 @@ class ClaimPolicy:
         elif found.jobs:
             self.mode, delay, interval = Mode.POLLING, 0.0, self._interval(0.0, found)
         else:
-            self.mode, silence = Mode.IDLE, now - self._last_found
+            self.mode = Mode.IDLE
+            silence = now - self._last_found
             delay = min(silence * WAKEUP_DELAY_GROWTH, MAX_WAKEUP_DELAY) if self._was_woken else 0.0
             # Once every push notifies, frequent polls find nothing, and a notification would have to wait for them.
             interval = self._interval(max(silence, min(now - self._listening_since, NOTIFIED_BACKOFF)), found)
-        self._not_before, self._was_woken = now + delay, False
+        self._not_before = now + delay
+        self._was_woken = False
         self._next_poll = now if found.may_have_more else min(now + interval, self._search_by)
 
     def observe_error(self, now: float) -> None:
@@ -278,12 +284,15 @@ class ClaimPolicy:
         """
         A push, a settlement or a free slot may have made another claim worthwhile.
         """
-        self._next_poll, self._was_woken = min(self._next_poll, self._not_before), True
+        self._next_poll = min(self._next_poll, self._not_before)
+        self._was_woken = True
 
     def _update_average(self, load: Load) -> None:
-        before, self._sampled = self._sampled, load
+        before = self._sampled
+        self._sampled = load
         if runs := load.runs - before.runs:
-            mean, weight = (load.run_seconds - before.run_seconds) / runs, 1 - (1 - 1 / self._window) ** runs
+            mean = (load.run_seconds - before.run_seconds) / runs
+            weight = 1 - (1 - 1 / self._window) ** runs
             self._average = mean if self._average is None else self._average + (mean - self._average) * weight
 
     def _interval(self, silence: float, found: Found) -> float:

@@ -68,15 +68,19 @@ class SettlePolicy:
         if now >= self._fold_at or (is_closing and not ended and self._fold_at < math.inf):
             self._fold_at = self._fold_by = math.inf
             return Fold()
-        until, wake_at = min(self._retry_at, self._fold_at), 1
+        until = min(self._retry_at, self._fold_at)
+        wake_at = 1
         if now < self._not_before and not is_closing:  # asleep, or each job that ends would cost a switch of threads
-            until, wake_at = min(until, self._not_before), MAX_GROUP_SIZE
+            until = min(until, self._not_before)
+            wake_at = MAX_GROUP_SIZE
         elif ended and self._is_urgent and not is_closing:
             self._gather_until = min(self._gather_until, now + GATHER_SECONDS)
-            until, wake_at = min(until, self._gather_until), min(held, MAX_GROUP_SIZE)
+            until = min(until, self._gather_until)
+            wake_at = min(held, MAX_GROUP_SIZE)
         if ended < wake_at and now < until:
             return Wait(until, wake_at)
-        self._began, self._gather_until = now, math.inf
+        self._began = now
+        self._gather_until = math.inf
         return Settle(min(ended, MAX_GROUP_SIZE))
 
     def observe(self, now: float, settled: Settled) -> None:
