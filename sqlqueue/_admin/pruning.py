@@ -19,7 +19,7 @@ from .._finished.expiry import delete_expired
 from .._finished.statistics import KEPT_SECONDS
 from .._lifecycle.retries import forget_failed
 from .._steps.records import delete_steps
-from .._unique.freeing import LONGEST_AGO, SWEPT, expired_keys
+from .._unique.freeing import LONGEST_AGO, MAX_DELETED, expired_keys
 from .._unique.freeing import delete_expired as delete_expired_keys
 
 __all__ = ["prune_failed", "prune_finished", "prune_keys", "prune_statistics"]
@@ -33,7 +33,7 @@ def prune_keys(database: QueueDatabase, since: datetime = LONGEST_AGO) -> tuple[
     """
     keys, next_since = database.read(lambda connection: expired_keys(connection, database.tables, since))
     deleted = database.write(lambda connection: delete_expired_keys(connection, database.tables, keys)) if keys else 0
-    return deleted >= SWEPT, next_since
+    return deleted >= MAX_DELETED, next_since
 
 
 def prune_finished(database: QueueDatabase) -> bool:

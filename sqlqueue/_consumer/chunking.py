@@ -12,7 +12,7 @@ from operator import attrgetter
 
 from .._arguments.serialization import from_json
 from .._database import ClaimFilter
-from .._database.dialects.claim_filter import SMALL
+from .._database.dialects.claim_filter import MAX_PREFETCH_BYTES
 from .._jobs.chunked import significant_headers
 from .._lifecycle.transition import Transition
 from .._waiting.gate import keys_of
@@ -41,8 +41,8 @@ def fill_filters(
     for name, count in Counter(row.name for row in leading).items():
         # The filter admits more jobs like these. Otherwise each claim would search the whole backlog in vain.
         largest = max(len(str(row.payload).encode()) for row in leading if row.name == name)
-        max_bytes = max(SMALL, 1 << largest.bit_length())
-        size = sizes[name] if max_bytes == SMALL else min(sizes[name], max(MAX_CHUNK_BYTES // max_bytes, 1))
+        max_bytes = max(MAX_PREFETCH_BYTES, 1 << largest.bit_length())
+        size = sizes[name] if max_bytes == MAX_PREFETCH_BYTES else min(sizes[name], max(MAX_CHUNK_BYTES // max_bytes, 1))
         room = min(MAX_JOBS_PER_CLAIM, request.max_jobs) - len(candidates) + count
         if (more := (min(count, room // size) * size or room) - count) > 0:
             yield replace(wanted, limit=more, name=name, max_bytes=max_bytes)

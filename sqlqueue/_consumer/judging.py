@@ -12,7 +12,7 @@ from functools import lru_cache
 from typing import Any
 
 from .._arguments.serialization import from_json
-from .._database.dialects.claim_filter import ABANDONED, SMALL
+from .._database.dialects.claim_filter import ABANDONED, MAX_PREFETCH_BYTES
 from .._database.schema import in_utc
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
@@ -77,12 +77,12 @@ def judge(
     delivery.priority = lane.priority
     delivery.due = row.due
     delivery.created = row.created or row.due
-    delivery.place = row.place
+    delivery.ctid = row.ctid
     delivery.fair_key = row.fair_key
     delivery.claimed_at = lease.began
     delivery.lease_seconds = lease.seconds
     delivery.clock = lease.clock
-    delivery.may_wait = not (is_last or is_abandoned or name in never_rerun or len(text) > SMALL)
+    delivery.may_wait = not (is_last or is_abandoned or name in never_rerun or len(text) > MAX_PREFETCH_BYTES)
     if not is_ordinary:
         take_own_headers(delivery)
         _add_details(delivery, row, now)

@@ -65,7 +65,7 @@ class ClaimedRow(NamedTuple):
     """When it was claimed."""
     created: Any = None
     """When it was pushed, unless that equals `due`."""
-    place: str | None = None
+    ctid: str | None = None
     fair_key: str | None = None
     """Empty for a job without one in a lane that has keys."""
 

@@ -92,7 +92,7 @@ class OutcomeWriter:
         tables = self._database.tables
         note = partial(self._maybe_applied.setdefault, lease)
         try:
-            is_done = self._database.write(lambda connection: complete_member(connection, tables, member), maybe_applied=note, alone=True)
+            is_done = self._database.write(lambda connection: complete_member(connection, tables, member), maybe_applied=note, autocommit=True)
         except DBAPIError as error:
             if kind_of(error) not in (ErrorKind.UNSUPPORTED, ErrorKind.OTHER):
                 raise
@@ -106,7 +106,7 @@ class OutcomeWriter:
         Whether another job may have a better right to the slot of a series.
         """
         ask = partial(has_rivals, tables=self._database.tables, member=member)
-        return self._database.read(ask, alone=True)
+        return self._database.read(ask, autocommit=True)
 
     def _settle(self, group: Sequence[Settlement], worker: str, *, is_last_try: bool, handover: ClaimRequest | None) -> Results:
         maybe_applied = self._maybe_applied

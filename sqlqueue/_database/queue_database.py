@@ -262,11 +262,11 @@ class QueueDatabase:
             raise
         return None
 
-    def read(self, operation: Callable[[sa.Connection], T], /, *, alone: bool = False) -> T:
+    def read(self, operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:
         """
         Run a function in a read-only transaction on the queue's own connections.
         """
-        return self._configured().read(operation, alone=alone)
+        return self._configured().read(operation, autocommit=autocommit)
 
     def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:
         """
@@ -461,8 +461,8 @@ class KeyStore:
         self._read = read
         self._write = write
 
-    def read(self, operation: Callable[[sa.Connection, Tables], T], /, *, alone: bool = False) -> T:
-        return self._read(lambda connection: operation(connection, self._tables), alone=alone)
+    def read(self, operation: Callable[[sa.Connection, Tables], T], /, *, autocommit: bool = False) -> T:
+        return self._read(lambda connection: operation(connection, self._tables), autocommit=autocommit)
 
-    def write(self, operation: Callable[[sa.Connection, Tables], T], /, *, alone: bool = False) -> T:
-        return self._write(lambda connection: operation(connection, self._tables), alone=alone)
+    def write(self, operation: Callable[[sa.Connection, Tables], T], /, *, autocommit: bool = False) -> T:
+        return self._write(lambda connection: operation(connection, self._tables), autocommit=autocommit)

@@ -20,7 +20,7 @@ from .._database.schema import Tables, built_once
 from .._jobs.failure import chain
 from .._jobs.faults import RETRY_DELAY
 from .._jobs.outcomes import Release
-from .._lifecycle.in_handler import OURS, OURS_AT_PLACE, checked_place
+from .._lifecycle.in_handler import OURS, OURS_BY_CTID, checked_ctid
 from .._runs.handler_run import HandlerRun
 from ..errors import StaleDelivery
 
@@ -62,7 +62,7 @@ def raise_if_halted(run: HandlerRun, error: BaseException) -> None:
         raise run.halted_by from run.halted_by.__cause__
 
 
-def write_when_connected(run: HandlerRun, operation: Callable[[sa.Connection, Tables], T], *, alone: bool = False) -> T:
+def write_when_connected(run: HandlerRun, operation: Callable[[sa.Connection, Tables], T], *, autocommit: bool = False) -> T:
     """
     A child process may have no connection, while its worker has one and renews the lease. To wait saves the work since the last write.
     """
@@ -70,7 +70,7 @@ def write_when_connected(run: HandlerRun, operation: Callable[[sa.Connection, Ta
     until = time.monotonic() + run.delivery.lease_seconds
     while True:
         try:
-            return run.host.store.write(operation, alone=alone)
+            return run.host.store.write(operation, autocommit=autocommit)
         except DBAPIError as error:
             may_wait = run.host.is_child and not (run.held.lost or run.host.is_stopping) and time.monotonic() < until
             if not (may_wait and is_lack_of_connection(error)):
@@ -89,9 +89,9 @@ def update_own_row(
     """
     delivery = run.delivery
     database = database_of(connection.dialect)
-    place = checked_place(connection, tables, delivery)
-    lease = {"job": delivery.id, "token": delivery.token} | ({"place": place} if place else {})
-    ours = OURS_AT_PLACE if place else OURS
+    ctid = checked_ctid(connection, tables, delivery)
+    lease = {"job": delivery.id, "token": delivery.token} | ({"ctid": ctid} if ctid else {})
+    ours = OURS_BY_CTID if ctid else OURS
     values: dict[str, Any] = {**lease, **columns}
     if renews := run.held.has_lock():
         values["lease"] = microseconds(delivery.lease_seconds)
@@ -103,7 +103,7 @@ def update_own_row(
     if not (found := result.scalar() if follows else result.rowcount):
         raise StaleDelivery("checkpoint", delivery.id)
     if follows:
-        run.held.note(place=found)
+        run.held.note(ctid=found)
 
 
 @built_once
@@ -113,7 +113,7 @@ def _saving(tables: Tables, ours: str, *, renews: bool, follows: bool) -> sa.Upd
 
     Args:
         renews: renewals skip a row that its handler has locked, so the job could be claimed between two pages.
-        follows: return the row's new place.
+        follows: return the row's new ctid.
     """
     jobs = tables.jobs.c
     until = after(sa.bindparam("lease", type_=sa.BigInteger()))

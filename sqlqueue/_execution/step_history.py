@@ -104,10 +104,10 @@ class StepHistory:
                 self.fail(name, f"is one too many: a job can have {MAX_STEPS:,} steps")
         return step
 
-    def read(self, operation: Operation[T], *, alone: bool = False) -> T:
+    def read(self, operation: Operation[T], *, autocommit: bool = False) -> T:
         assert self._run.host.store is not None
         with self._halting():
-            result: T = self._run.shielded(self._run.host.store.read)(operation, alone=alone)
+            result: T = self._run.shielded(self._run.host.store.read)(operation, autocommit=autocommit)
             return result
 
     def write(self, operation: Operation[T], *, finishes_step: bool = False) -> T | None:
@@ -134,7 +134,7 @@ class StepHistory:
 
         def at_once() -> bool:
             try:
-                is_stored = write_when_connected(self._run, partial(self._insert_at_once, step=step, took=took), alone=True)
+                is_stored = write_when_connected(self._run, partial(self._insert_at_once, step=step, took=took), autocommit=True)
             except DBAPIError as error:
                 if not error.connection_invalidated:
                     raise
@@ -228,7 +228,7 @@ class StepHistory:
 
         if self._run.host.store is None:
             return []
-        steps, has_failed_twin, has_leftovers = self.read(load, alone=True)
+        steps, has_failed_twin, has_leftovers = self.read(load, autocommit=True)
         self.read_at = delivery.clock()
         if has_failed_twin:  # in the failed table this job gets a new id
             halt(self._run, StepFailed("a failed job has the same id, so their steps would be mixed up: retry this job"))

@@ -225,7 +225,7 @@ class _Transaction:
             database_of(connection.dialect).guard(connection)
             if self._is_marked:
                 mark(connection, self._held.lease)
-            if self._is_locked and not lock_delivery(connection, self._tables, *self._held.lease, self._held.delivery.place):
+            if self._is_locked and not lock_delivery(connection, self._tables, *self._held.lease, self._held.delivery.ctid):
                 raise StaleDelivery("continue", self._held.delivery.id)
         except Exception as error:
             if is_temporary(error):
@@ -318,7 +318,7 @@ def _begin(
             mark(connection, (delivery.id, delivery.token))
         # Without a store the job has no row.
         is_locked = host.store is not None and (run.held.findings.needs_lock or needs_lock(connection))
-        if is_locked and not lock_delivery(connection, tables, delivery.id, delivery.token, delivery.place):
+        if is_locked and not lock_delivery(connection, tables, delivery.id, delivery.token, delivery.ctid):
             raise NotTransactional(
                 f"the transaction of a transactional handler does not see job {delivery.id} as this worker's: "
                 "it is in another database than the queue, or its lease has ended"

@@ -46,7 +46,7 @@ def encode_result(signature: Signature, value: object) -> tuple[str | None, str 
 
 
 def record_finished(
-    connection: sa.Connection, tables: Tables, registry: Registry, endings: Sequence[Ending], place: str | None = None
+    connection: sa.Connection, tables: Tables, registry: Registry, endings: Sequence[Ending], ctid: str | None = None
 ) -> None:
     """
     Copy the rows of those jobs that have not failed and whose option `keep` asks for it.
@@ -65,8 +65,8 @@ def record_finished(
         for rows in _portions(group, payloads):
             values = {"rows": json.dumps(rows), "state": status.value, "keep": microseconds(seconds)}
             database = database_of(connection.dialect)
-            where: dict[str, Any] = {"place": place} if place else {"ids": [row[0] for row in rows]}
-            connection.execute(_recording(tables, database, database.plan_comment(), bool(place), missing), values | where)
+            where: dict[str, Any] = {"ctid": ctid} if ctid else {"ids": [row[0] for row in rows]}
+            connection.execute(_recording(tables, database, database.plan_comment(), bool(ctid), missing), values | where)
 
 
 def redacted(payload: Mapping[str, JSON], may_show: Callable[[str], bool]) -> dict[str, JSON]:
@@ -120,12 +120,12 @@ def _warn_once(tables: Tables) -> None:
 
 
 @built_once
-def _recording(tables: Tables, database: Database, plan_comment: str, at_place: bool, missing: tuple[str, ...]) -> sa.Insert:
+def _recording(tables: Tables, database: Database, plan_comment: str, by_ctid: bool, missing: tuple[str, ...]) -> sa.Insert:
     jobs = tables.jobs.c
     finished = tables.finished.c
     texts = dict.fromkeys(("payload", "result", "result_error", "progress"), finished.payload.type)
     types = {"id": sa.BigInteger(), "started": sa.BigInteger(), "ended": sa.BigInteger(), "attempts": sa.Integer(), **texts}
-    joined, listed = database.joined_by_id(tables.jobs, types, at_place=at_place)
+    joined, listed = database.joined_by_id(tables.jobs, types, by_ctid=by_ctid)
     has_run = listed.c.started.is_not(None)
     values: dict[str, sa.ColumnElement[Any]] = {col.name: col for col in jobs if col.name in finished and col.name not in missing}
     values |= {name: sa.func.coalesce(listed.c[name], jobs[name]) for name in ("attempts", "payload", "progress")}

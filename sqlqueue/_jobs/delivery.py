@@ -111,7 +111,7 @@ class Delivery:
     stored_findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
     created: datetime | str | None = field(default=None, repr=False, compare=False)
     """When it was pushed, as the driver reads a timestamp."""
-    place: str | None = field(default=None, repr=False, compare=False)
+    ctid: str | None = field(default=None, repr=False, compare=False)
     """Its row's ctid, on PostgreSQL."""
     fair_key: str | None = field(default=None, repr=False, compare=False)
     """As the claim has read it."""

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, table_name
 from .._database.cursors import count_changed, for_driver
-from .._database.dialects.postgresql import AT_PLACE
+from .._database.dialects.postgresql import BY_CTID
 from .._database.schema import Query, Tables, built_once
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
@@ -23,10 +23,10 @@ from .._unique.freeing import FreedKeys, free_key_waiting
 from ..errors import ArgumentError, StaleDelivery
 from .transition import Transition, needs_row
 
-__all__ = ["OURS", "OURS_AT_PLACE", "checked_place", "complete_in_handler", "lock_deliveries", "lock_delivery", "needs_lock"]
+__all__ = ["OURS", "OURS_BY_CTID", "checked_ctid", "complete_in_handler", "lock_deliveries", "lock_delivery", "needs_lock"]
 
 OURS = "id = :job AND reserved_token = :token AND reserved_until IS NOT NULL"
-OURS_AT_PLACE = f"{AT_PLACE} AND 0 + {OURS}"  # the sum keeps the planner from the index
+OURS_BY_CTID = f"{BY_CTID} AND 0 + {OURS}"  # the sum keeps the planner from the index
 
 
 def needs_lock(connection: sa.Connection) -> bool:
@@ -38,7 +38,7 @@ def needs_lock(connection: sa.Connection) -> bool:
     return not database.locks_rows or database.has_strict_snapshots(connection)
 
 
-def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str, place: str | None = None) -> bool:
+def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str, ctid: str | None = None) -> bool:
     """
     Lock the row until the transaction ends. Returns False if it is not this delivery's any more.
 
@@ -48,22 +48,22 @@ def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str
     if (database := database_of(connection.dialect)).locks_rows:
         locking = "SELECT {plan} id FROM {jobs} WHERE {ours} FOR UPDATE"
         with database.avoiding_scans(connection):
-            places = (place, None) if place and database.remembers_reads(connection) else (None,)
-            return any(_on_own_row(connection, tables, (id, token, ctid), locking).first() is not None for ctid in places)
+            ctids = (ctid, None) if ctid and database.remembers_reads(connection) else (None,)
+            return any(_on_own_row(connection, tables, (id, token, ctid), locking).first() is not None for ctid in ctids)
     return _on_own_row(connection, tables, (id, token, None), "UPDATE {jobs} SET reserved_token = :token WHERE {ours}").rowcount == 1
 
 
-def checked_place(connection: sa.Connection, tables: Tables, delivery: Delivery) -> str | None:
+def checked_ctid(connection: sa.Connection, tables: Tables, delivery: Delivery) -> str | None:
     """
-    The place of a delivery's row, if this transaction should find it there and not by its id.
+    The ctid of a delivery's row, if this transaction should find it there and not by its id.
 
     At SERIALIZABLE, PostgreSQL takes a search in an index for a read of the whole page. Every push and checkpoint of another handler
     writes to that page, so they would all conflict.
     """
-    if delivery.place is None or not database_of(connection.dialect).remembers_reads(connection):
+    if delivery.ctid is None or not database_of(connection.dialect).remembers_reads(connection):
         return None
-    row = _on_own_row(connection, tables, (delivery.id, delivery.token, delivery.place), "SELECT {plan} id FROM {jobs} WHERE {ours}")
-    return None if row.first() is None else delivery.place
+    row = _on_own_row(connection, tables, (delivery.id, delivery.token, delivery.ctid), "SELECT {plan} id FROM {jobs} WHERE {ours}")
+    return None if row.first() is None else delivery.ctid
 
 
 def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Registry, jobs: Sequence[HeldJob]) -> None:
@@ -78,11 +78,11 @@ def complete_in_handler(connection: sa.Connection, tables: Tables, registry: Reg
     with database.writing(connection), database.avoiding_scans(connection) if is_watched else nullcontext():
         first = jobs[0].delivery
         is_single = len(jobs) == 1
-        place = checked_place(connection, tables, first) if is_watched and is_single else None
+        ctid = checked_ctid(connection, tables, first) if is_watched and is_single else None
         if is_single and first.batch is None and not needs_row(registry, first):  # the usual job
-            _delete_own_row(connection, tables, first, place)
+            _delete_own_row(connection, tables, first, ctid)
         else:
-            _InHandler(connection, tables, registry, place).remove([Ending.of(job.delivery, DONE, report=job.report) for job in jobs])
+            _InHandler(connection, tables, registry, ctid).remove([Ending.of(job.delivery, DONE, report=job.report) for job in jobs])
 
 
 def lock_deliveries(connection: sa.Connection, tables: Tables, deliveries: Sequence[Delivery]) -> None:
@@ -106,7 +106,7 @@ class _InHandler(Transition):
 
     def _free_keys(self, endings: Sequence[Ending]) -> FreedKeys:
         reading = "SELECT {plan} unique_key FROM {jobs} WHERE {ours}"
-        leases = [(job.id, job.token, self.place) for job in _deliveries(endings)]
+        leases = [(job.id, job.token, self.ctid) for job in _deliveries(endings)]
         keys = {lease[0]: _on_own_row(self.connection, self.tables, lease, reading).scalar() for lease in leases}
         for key, id in sorted((key, id) for id, key in keys.items() if key is not None):
             free_key_waiting(self.connection, self.tables, key, id)
@@ -118,13 +118,13 @@ class _InHandler(Transition):
             lock_deliveries(self.connection, self.tables, [first, *others])
             super()._delete(endings)
         else:
-            _delete_own_row(self.connection, self.tables, first, self.place)
+            _delete_own_row(self.connection, self.tables, first, self.ctid)
         if any(ending.status is Status.FAILED for ending in endings):
             raise ArgumentError("the rest of the chain is damaged")
 
 
-def _delete_own_row(connection: sa.Connection, tables: Tables, delivery: Delivery, place: str | None) -> None:
-    fence = _about_own_row(connection, tables, (delivery.id, delivery.token, place), "DELETE {plan} FROM {jobs} WHERE {ours}")
+def _delete_own_row(connection: sa.Connection, tables: Tables, delivery: Delivery, ctid: str | None) -> None:
+    fence = _about_own_row(connection, tables, (delivery.id, delivery.token, ctid), "DELETE {plan} FROM {jobs} WHERE {ours}")
     if count_changed(connection, *fence) != 1:
         raise StaleDelivery("complete", delivery.id)
 
@@ -149,10 +149,10 @@ def _about_own_row(connection: sa.Connection, tables: Tables, lease: tuple[int, 
     A statement about the row of a delivery, and its parameters. As text for the driver, which takes SQLAlchemy a third of the time.
 
     Args:
-        lease: id, token and place.
+        lease: id, token and ctid.
     """
-    id, token, place = lease
+    id, token, ctid = lease
     jobs = table_name(connection, tables.jobs)
     plan = database_of(connection.dialect).plan_comment()
-    statement = statement.format(jobs=jobs, plan=plan, ours=OURS_AT_PLACE if place else OURS)
-    return for_driver(connection, tables, statement, {"job": id, "token": token, "place": place})
+    statement = statement.format(jobs=jobs, plan=plan, ours=OURS_BY_CTID if ctid else OURS)
+    return for_driver(connection, tables, statement, {"job": id, "token": token, "ctid": ctid})

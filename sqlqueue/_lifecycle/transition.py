@@ -69,7 +69,7 @@ class Transition:
     What one transaction does to jobs, with all that follows from it. Call `finish` last.
 
     Args:
-        place: where to read the row, if it is about a single job. See `checked_place`.
+        ctid: where to read the row, if it is about a single job. See `checked_ctid`.
         locked: like `watch`, see `Admission`.
     """
 
@@ -78,7 +78,7 @@ class Transition:
         connection: sa.Connection,
         tables: Tables,
         registry: Registry,
-        place: str | None = None,
+        ctid: str | None = None,
         *,
         locked: LockedKeys | None = None,
         watch: SnapshotWatch | None = None,
@@ -87,7 +87,7 @@ class Transition:
         self.tables = tables
         self.admission = Admission(connection, tables, locked, watch)
         self.registry = registry
-        self.place = place
+        self.ctid = ctid
         self._batches: set[int] = set()
         self._has_pushed = False
 
@@ -114,7 +114,7 @@ class Transition:
                 enqueue(self.connection, self.tables, [(job, None) for job in following])
                 self._has_pushed = True
             if self.registry.keeps_jobs:
-                record_finished(self.connection, self.tables, self.registry, leaving, self.place)
+                record_finished(self.connection, self.tables, self.registry, leaving, self.ctid)
             self._record_children([ending for ending in leaving if ending.lineage is not None and isinstance(ending.batch, int)])
             self._delete(leaving)
             delete_steps(self.connection, self.tables, [job.id for job in leaving if job.has_steps and job.status is not Status.FAILED])
@@ -155,7 +155,7 @@ class Transition:
         continuing = {ending.id for ending in endings if ending.is_chained and ending.status in (Status.DONE, Status.DISCARDED)}
         if not continuing:
             return endings, {}
-        links = read_chains(self.connection, self.tables, continuing, self.place)
+        links = read_chains(self.connection, self.tables, continuing, self.ctid)
         damaged = continuing - links.keys()
         checked = [ending._replace(status=Status.FAILED, failure=DAMAGED_CHAIN) if ending.id in damaged else ending for ending in endings]
         return checked, links

@@ -27,14 +27,14 @@ class Store(Protocol):
     Short transactions beside the handler's.
     """
 
-    def read(self, operation: Callable[[Any, Any], T], /, *, alone: bool = False) -> T:
+    def read(self, operation: Callable[[Any, Any], T], /, *, autocommit: bool = False) -> T:
         """
-        Run `operation(connection, tables)` in a transaction that reads. With `alone` its statements need none.
+        Run `operation(connection, tables)` in a transaction that reads. With `autocommit` its statements need none.
         """
 
-    def write(self, operation: Callable[[Any, Any], T], /, *, alone: bool = False) -> T:
+    def write(self, operation: Callable[[Any, Any], T], /, *, autocommit: bool = False) -> T:
         """
-        Run `operation(connection, tables)` in a transaction, again after a conflict. With `alone` its one statement may commit by itself.
+        Run `operation(connection, tables)` in a transaction, again after a conflict. With `autocommit` its one statement may commit by itself.
         """
 
 

@@ -122,7 +122,7 @@ class HeldJob:
         Set fields of the report.
         """
         self.report = report = self.report._replace(**changes)
-        if report.attempt or report.freed_key or report.limits or report.place:
+        if report.attempt or report.freed_key or report.limits or report.ctid:
             self.delivery = report.applied_to(self.delivery)
 
     def learn(self, **findings: Any) -> None:

@@ -25,7 +25,7 @@ class RunReport(NamedTuple):
     """The unique key was freed when the handler started."""
     limits: tuple[Limit, ...] = ()
     """All limits of which the job holds a slot, if it took one at its start."""
-    place: str | None = None
+    ctid: str | None = None
     """The row's ctid after a checkpoint."""
     has_steps: bool = False
     """It has stored a step. `attempt` is set then too."""
@@ -58,10 +58,10 @@ class RunReport(NamedTuple):
         """
         attempt = self.attempt or delivery.attempt
         limits = self.limits or delivery.limits
-        place = self.place or delivery.place
+        ctid = self.ctid or delivery.ctid
         unique = delivery.unique and not self.freed_key
         has_steps = delivery.has_steps or self.has_steps
-        return replace(delivery, attempt=attempt, unique=unique, limits=limits, place=place, has_steps=has_steps)
+        return replace(delivery, attempt=attempt, unique=unique, limits=limits, ctid=ctid, has_steps=has_steps)
 
 
 NO_REPORT = RunReport()

@@ -17,7 +17,7 @@ from .taking import ENDED, UNTIL_STARTED, is_unheld, kept
 __all__ = [
     "LOCKED_KEY_PAUSE",
     "LONGEST_AGO",
-    "SWEPT",
+    "MAX_DELETED",
     "FreedKeys",
     "delete_expired",
     "expired_keys",
@@ -29,8 +29,8 @@ __all__ = [
 
 
 LOCKED_KEY_PAUSE = 0.1  # seconds until a job tries again to start, if a push has locked its key
-SWEPT = 100
-LOOKED_AT = 1000
+MAX_DELETED = 100
+MAX_SCANNED = 1000
 LONGEST_AGO = datetime(1000, 1, 2, tzinfo=UTC)
 
 
@@ -128,9 +128,9 @@ def expired_keys(connection: sa.Connection, tables: Tables, since: datetime) -> 
     """
     rows = sorted(connection.execute(_expired(tables), {"since": since}), key=lambda row: row.expires_at)
     free = [row.key for row in rows if not row.held]
-    if len(free) > SWEPT:
-        return free[:SWEPT], since
-    return free, rows[-1].expires_at if len(rows) == LOOKED_AT else LONGEST_AGO
+    if len(free) > MAX_DELETED:
+        return free[:MAX_DELETED], since
+    return free, rows[-1].expires_at if len(rows) == MAX_SCANNED else LONGEST_AGO
 
 
 def delete_expired(connection: sa.Connection, tables: Tables, keys: Sequence[str]) -> int:
@@ -201,7 +201,7 @@ def _expired(tables: Tables) -> Query:
         sa.select(keys.key, keys.job_id, keys.expires_at)
         .where(keys.expires_at <= now(), keys.expires_at > sa.bindparam("since", type_=keys.expires_at.type))
         .order_by(keys.expires_at)
-        .limit(LOOKED_AT)
+        .limit(MAX_SCANNED)
         .subquery("expired")
     )
     # Not a join, for which PostgreSQL reads all jobs if it last counted none.

@@ -51,7 +51,7 @@ class StartMarker:
         refusal = RETURNED
         marked = set[int]()
         try:
-            if write(partial(mark_all, tables=database.tables, jobs=jobs), alone=True):
+            if write(partial(mark_all, tables=database.tables, jobs=jobs), autocommit=True):
                 marked = {job.id for job in jobs}
             else:
                 marked = write(partial(mark_each, tables=database.tables, jobs=jobs))

@@ -10,7 +10,7 @@ from contextlib import suppress
 import sqlalchemy as sa
 
 from .._database import Database, database_of
-from .._database.dialects.postgresql import AT_PLACE
+from .._database.dialects.postgresql import BY_CTID
 from .._database.schema import Query, Tables, built_once
 from .._jobs.job import BoundJob
 from .._jobs.workflows import CALLBACKS, Batch, Workflow, jobs_in, pack, split, unpack
@@ -22,13 +22,13 @@ ALWAYS_FITS = 1024 * 1024
 OVERHEAD_PER_JOB = 100  # a callback's jobs get a header when they are pushed
 
 
-def read_chains(connection: sa.Connection, tables: Tables, ids: Iterable[int], place: str | None = None) -> dict[int, Workflow]:
+def read_chains(connection: sa.Connection, tables: Tables, ids: Iterable[int], ctid: str | None = None) -> dict[int, Workflow]:
     """
     The links that follow each of these jobs. Without jobs whose links cannot be read.
     """
     found: dict[int, Workflow] = {}
-    query = _chains(tables, database_of(connection.dialect), bool(place))
-    for row in connection.execute(query, {"place": place} if place else {"ids": sorted(ids)}):
+    query = _chains(tables, database_of(connection.dialect), bool(ctid))
+    for row in connection.execute(query, {"ctid": ctid} if ctid else {"ids": sorted(ids)}):
         with suppress(ArgumentError):
             found[row.id] = unpack(row.chain)
     return found
@@ -69,6 +69,6 @@ def _escaped_length(text: str) -> int:
 
 
 @built_once
-def _chains(tables: Tables, database: Database, at_place: bool) -> Query:
+def _chains(tables: Tables, database: Database, by_ctid: bool) -> Query:
     jobs = tables.jobs.c
-    return sa.select(jobs.id, jobs.chain).where(sa.text(AT_PLACE) if at_place else database.among(jobs.id), jobs.chain.is_not(None))
+    return sa.select(jobs.id, jobs.chain).where(sa.text(BY_CTID) if by_ctid else database.among(jobs.id), jobs.chain.is_not(None))

@@ -49,9 +49,9 @@ class TargetDatabase(QueueDatabase):
     def engine(self) -> Engine:
         return self._own.engine if self._on is None else self._on.engine
 
-    def read(self, operation: Callable[[sa.Connection], T], /, *, alone: bool = False) -> T:
+    def read(self, operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:
         if self._on is None:
-            return _off_the_loop(partial(self._own.read, operation, alone=alone))
+            return _off_the_loop(partial(self._own.read, operation, autocommit=autocommit))
         return self.write(operation) if self.joined is None else operation(self._checked(self.joined))
 
     def write(self, operation: Callable[[sa.Connection], T], /, **options: Any) -> T:

@@ -275,7 +275,7 @@ def alone(queue, statement="SELECT 1"):
         connection.exec_driver_sql(statement)
         return connection.connection.dbapi_connection
 
-    return own_database(queue).write(send, alone=True)
+    return own_database(queue).write(send, autocommit=True)
 
 
 @on_postgresql
@@ -327,7 +327,7 @@ def test_kept_connections_are_given_up_for_a_handler_that_was_refused_one(own):
     def outer(connection):
         return connection.connection.dbapi_connection, alone(own)
 
-    drivers = own_database(own).write(outer, alone=True)
+    drivers = own_database(own).write(outer, autocommit=True)
     own_database(own).engine.pool.free_connections()
     assert sorted(driver.closed for driver in drivers) == [False, True]
 
@@ -338,6 +338,6 @@ def test_no_connection_is_kept_once_the_queue_is_closed(own):
         own.close()
         return connection, connection.connection.dbapi_connection
 
-    connection, driver = own_database(own).write(close, alone=True)
+    connection, driver = own_database(own).write(close, autocommit=True)
     with driver:  # SQLAlchemy leaves it to the garbage collector, like any that was in use
         assert connection.closed

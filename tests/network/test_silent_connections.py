@@ -184,7 +184,7 @@ def test_an_answer_that_waits_for_a_blocked_event_loop_is_no_silence(queue, netw
 def test_a_statement_on_a_kept_connection_has_a_deadline(network, monkeypatch, caplog):
     monkeypatch.setattr(keeping, "PING_AFTER_IDLE", 3600)
     with queue_through(network, "url") as far:
-        send = partial(own_database(far).write, lambda connection: connection.exec_driver_sql("SELECT 4711").scalar(), alone=True)
+        send = partial(own_database(far).write, lambda connection: connection.exec_driver_sql("SELECT 4711").scalar(), autocommit=True)
         send()
         network.cut("swallow", new_connections=False)
         assert send(maybe_applied=lambda: None) == 4711

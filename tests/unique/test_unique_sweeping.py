@@ -59,7 +59,7 @@ def test_a_key_that_a_job_holds_stays(observer: Engine, queue: Queue) -> None:
 
 
 def test_many_keys_that_jobs_hold_hide_the_others_only_for_a_while(observer: Engine, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(driver, "LOOKED_AT", 10)
+    monkeypatch.setattr(driver, "MAX_SCANNED", 10)
     for number, id in enumerate(put(observer, queue, 25)):
         with observer.connect() as connection:
             connection.execute(

@@ -727,7 +727,7 @@ def test_the_statement_is_read_committed_whatever_the_default_is(fresh_database)
     url = sa.make_url(fresh_database.url).update_query_dict({"options": "-c default_transaction_isolation=serializable"})
     with Queue(url) as queue:
         ask = partial(own_database(queue).write, lambda connection: connection.exec_driver_sql("SHOW transaction_isolation").scalar())
-        assert [ask(alone=True), ask(), ask(alone=True)] == ["read committed"] * 3
+        assert [ask(autocommit=True), ask(), ask(autocommit=True)] == ["read committed"] * 3
 
 
 # --- the journal

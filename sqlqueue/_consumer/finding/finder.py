@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from ..._database import ClaimFilter, database_of
-from ..._database.dialects.claim_filter import SMALL
+from ..._database.dialects.claim_filter import MAX_PREFETCH_BYTES
 from ..._database.queue_database import QueueDatabase
 from ..._unique.freeing import LOCKED_KEY_PAUSE
 from ..admitting import Admitted
@@ -218,4 +218,4 @@ def _next_lookahead(admitted: Admitted) -> int:
         return 0
     if admitted.parked_unread > len(admitted.parked):
         return 1  # parking them unread is cheaper
-    return min(2 * sum(len(job.row.payload) <= SMALL for job in admitted.parked), MAX_ROWS_PER_STATEMENT)
+    return min(2 * sum(len(job.row.payload) <= MAX_PREFETCH_BYTES for job in admitted.parked), MAX_ROWS_PER_STATEMENT)

@@ -15,7 +15,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from ..._database import ClaimFilter
-from ..._database.dialects.claim_filter import SMALL
+from ..._database.dialects.claim_filter import MAX_PREFETCH_BYTES
 from ..budget import CHEAP_CLAIM, Budget
 from ..chunking import fill_filters
 from ..lanes import Lane
@@ -145,7 +145,7 @@ class Search:
         count = min((total if is_extra else min(total, request.limit)) - taken + ahead, MAX_ROWS_PER_STATEMENT)
         self.has_surplus |= ahead > 0
         mark = known.mark(lane, prefetch)
-        wanted = ClaimFilter(lane.queue, lane.priority, count, mark, prefetch=prefetch, max_bytes=SMALL if looks_ahead else None)
+        wanted = ClaimFilter(lane.queue, lane.priority, count, mark, prefetch=prefetch, max_bytes=MAX_PREFETCH_BYTES if looks_ahead else None)
         plain = yield from self._fairly(lane, wanted)
         is_full = len(plain.rows) == plain.wanted.limit
         if prefetch:

@@ -48,7 +48,7 @@ def reporting(read: Run, seconds: float | None = None) -> Run:
                 raise OutOfTime from None
             raise
 
-    def run(operation: Callable[[sa.Connection], T], /, *, alone: bool = False) -> T:
-        return read(lambda connection: limited(connection, operation))  # never alone: the limit belongs to a transaction
+    def run(operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T:
+        return read(lambda connection: limited(connection, operation))  # never in autocommit: the limit belongs to a transaction
 
     return run

@@ -64,11 +64,11 @@ class Transactions:
         if isinstance(pool := self.engine.pool, ShrinkingPool):
             pool.free_connections()
 
-    def read(self, operation: Callable[[sa.Connection], T], *, alone: bool = False) -> T:
+    def read(self, operation: Callable[[sa.Connection], T], *, autocommit: bool = False) -> T:
         """
         Run a function in a transaction that only reads.
         """
-        return self.write(operation, reads=True, alone=alone)
+        return self.write(operation, reads=True, autocommit=autocommit)
 
     def write(
         self,
@@ -77,7 +77,7 @@ class Transactions:
         reads: bool = False,
         maybe_applied: Callable[[], None] | None = None,
         tries: int = TRIES,
-        alone: bool = False,
+        autocommit: bool = False,
     ) -> T:
         """
         Run a function in a transaction. After a conflict, or if the connection is lost before the COMMIT, nothing has happened, and the
@@ -86,14 +86,14 @@ class Transactions:
         Args:
             maybe_applied: called when the connection is lost during the COMMIT, which may have been applied. The function runs again then.
                 Without it the error is raised.
-            alone: the function changes rows with at most one statement, which may commit by itself.
+            autocommit: the function changes rows with at most one statement, which may commit by itself.
         """
         for left in reversed(range(tries)):
             committing = False
             connection = None
             began = time.monotonic()
             try:
-                with self.deadline(), self._sending_alone() if alone else self._own.get().connect() as connection:
+                with self.deadline(), self._in_autocommit() if autocommit else self._own.get().connect() as connection:
                     if reads:
                         connection.execution_options(**{READS: True})
                     with connection.begin():  # a conflict may first show at the COMMIT
@@ -119,14 +119,14 @@ class Transactions:
         raise AssertionError("unreachable")
 
     @contextmanager
-    def _sending_alone(self) -> Iterator[sa.Connection]:
+    def _in_autocommit(self) -> Iterator[sa.Connection]:
         """
         Such statements come one for each job, and a checkout costs as much as one of them. So the pool keeps their connection if it can.
         """
         engine = self._own.get()
         if not isinstance(pool := engine.pool, KeepingPool) or pool.is_observed():
             with engine.connect() as connection:
-                database_of(engine.dialect).send_alone(connection)
+                database_of(engine.dialect).use_autocommit(connection)
                 yield connection
             return
         kept = pool.take_kept(generation := pool.generation)
@@ -134,7 +134,7 @@ class Transactions:
         try:
             with self.deadline(connection):
                 if kept is None:
-                    database_of(engine.dialect).send_alone(connection)
+                    database_of(engine.dialect).use_autocommit(connection)
                 yield connection
         except BaseException:
             connection.close()
@@ -147,4 +147,4 @@ class Run(Protocol):
     Runs a function in a transaction.
     """
 
-    def __call__(self, operation: Callable[[sa.Connection], T], /, *, alone: bool = False) -> T: ...
+    def __call__(self, operation: Callable[[sa.Connection], T], /, *, autocommit: bool = False) -> T: ...

@@ -24,7 +24,7 @@ from .claim_filter import ClaimFilter
 from .failover import follow_failovers
 
 __all__ = [
-    "ALONE",
+    "AUTOCOMMIT",
     "CONNECT_TIMEOUT",
     "IS_OURS",
     "LOCK_WAIT",
@@ -54,8 +54,8 @@ FairShare: TypeAlias = tuple[str, datetime, int]
 
 T = TypeVar("T")
 
-ALONE = "sqlqueue_alone"
-"""The execution option of `send_alone`."""
+AUTOCOMMIT = "sqlqueue_autocommit"
+"""The execution option of `use_autocommit`."""
 IS_OURS = "id = :id AND reserved_token = :token AND reserved_until IS NOT NULL"
 MAX_IDS_PER_STATEMENT = 500
 CONNECT_TIMEOUT = 10
@@ -227,11 +227,11 @@ class Database(ABC):
         Let the transaction that SQLAlchemy has begun exist for the database, too, so that a savepoint is a part of it.
         """
 
-    def send_alone(self, connection: sa.Connection) -> None:
+    def use_autocommit(self, connection: sa.Connection) -> None:
         """
         Let each statement on this connection of the queue's own commit by itself, which saves the round trips of a transaction.
         """
-        connection.execution_options(**{ALONE: True})
+        connection.execution_options(**{AUTOCOMMIT: True})
 
     def listen(self, engine: Engine, tables: Tables, queues: Iterable[str], wakeup: socket.socket, force: bool = False) -> Listener | None:
         """
@@ -291,7 +291,7 @@ class Database(ABC):
 
     def remembers_reads(self, connection: sa.Connection) -> bool:
         """
-        Whether this transaction conflicts with those that write to a table or an index page that it has read. Then find rows `AT_PLACE`.
+        Whether this transaction conflicts with those that write to a table or an index page that it has read. Then find rows `BY_CTID`.
         """
         return False
 
@@ -400,13 +400,13 @@ class Database(ABC):
         # Numbers are written into the statement: a parameter each takes longer than all that the server does with it.
         return column.in_(sa.bindparam("ids", expanding=True, literal_execute=isinstance(column.type, sa.BigInteger)))
 
-    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, at_place: bool = False) -> tuple[Query, sa.FromClause]:
+    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False) -> tuple[Query, sa.FromClause]:
         """
         A query without columns that joins the table to `json_rows(types)`, and those rows. Their first column is the id, and the parameter
         `ids` repeats it.
 
         Args:
-            at_place: find the only row by the parameter `place`. See `remembers_reads`.
+            by_ctid: find the only row by the parameter `ctid`. See `remembers_reads`.
         """
         listed = json_rows(types)
         return sa.select().select_from(listed, table).where(table.c.id == listed.c.id), listed

@@ -11,12 +11,12 @@ from typing import Any
 from ..._jobs.stored_keys import fair_prefix
 from ..schema import FAR
 
-__all__ = ["ABANDONED", "CLAIMED", "LEASED", "SMALL", "ClaimFilter", "key_range"]
+__all__ = ["ABANDONED", "CLAIMED", "LEASED", "MAX_PREFETCH_BYTES", "ClaimFilter", "key_range"]
 
 
 ABANDONED = "abandoned"
 """The token of a job that was parked after its worker died. Otherwise its ended lease shows that, but a parked row has none."""
-SMALL = 16 * 1024
+MAX_PREFETCH_BYTES = 16 * 1024
 """Bytes of a payload that may wait in a worker's memory."""
 CLAIMED = (
     *("id", "name", "payload", "attempts", "max_attempts", "headers", "deadline", "unique_key", "last_error"),
@@ -121,7 +121,7 @@ class ClaimFilter:
         if self.unparks or self.fresh_only or self.prefetch:
             yield f"reserved_until IS NULL AND COALESCE(reserved_token, '') <> '{ABANDONED}'"
         if self.prefetch:
-            yield f"attempts < max_attempts - 1 AND {length_in_bytes}(payload) <= {SMALL}"
+            yield f"attempts < max_attempts - 1 AND {length_in_bytes}(payload) <= {MAX_PREFETCH_BYTES}"
             if self.never_rerun:
                 yield f"name NOT IN ({', '.join(repr(name) for name in sorted(self.never_rerun))})"
         if self.plain:

@@ -32,7 +32,7 @@ from ..expressions import JsonRows, after, before, now, render_as
 from ..listening import listen_once
 from ..schema import INNODB, Query, Tables, built_for
 from ..sockets import SILENCE, enable_keepalive
-from .base import ALONE, CONNECT_TIMEOUT, IS_OURS, LOCK_WAIT, Connect, Database, FairShare, not_among, table_name, text
+from .base import AUTOCOMMIT, CONNECT_TIMEOUT, IS_OURS, LOCK_WAIT, Connect, Database, FairShare, not_among, table_name, text
 from .claim_filter import CLAIMED, ClaimFilter
 from .failover import follow_failovers
 from .pymysql_arguments import for_pymysql, query_for_pymysql
@@ -137,7 +137,7 @@ class MySQL(Database):
     def index_hint(self, index: str) -> str:
         return f" FORCE INDEX (`{index}`)"
 
-    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, at_place: bool = False) -> tuple[Query, sa.FromClause]:
+    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False) -> tuple[Query, sa.FromClause]:
         query, listed = super().joined_by_id(table, types)
         return by_primary_key(query.prefix_with("STRAIGHT_JOIN"), table), listed  # InnoDB would lock any other row that it reads
 
@@ -452,7 +452,7 @@ def _set_autocommit(connection: sa.Connection) -> None:
     A connection stays in autocommit until a transaction needs it, as each change takes a round trip.
     """
     options = connection.get_execution_options()
-    wanted = ALONE in options or options.get("isolation_level") == "AUTOCOMMIT"
+    wanted = AUTOCOMMIT in options or options.get("isolation_level") == "AUTOCOMMIT"
     if connection.connection.get_autocommit() != wanted:
         connection.exec_driver_sql(f"SET autocommit = {wanted:d}")
 

@@ -49,7 +49,7 @@ from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener
 
-__all__ = ["AT_PLACE", "PLACE", "PostgreSQL", "insert_with_key", "prepare_nothing_behind_a_pooler"]
+__all__ = ["BY_CTID", "PLACE", "PostgreSQL", "insert_with_key", "prepare_nothing_behind_a_pooler"]
 
 SETTINGS = {
     "lock_timeout": f"{LOCK_WAIT}s",
@@ -72,7 +72,7 @@ OLD_SNAPSHOT = 10_000  # transactions since
 AMONG_IDS = "id = ANY(CAST((SELECT CAST(CAST(:ids AS text) AS bigint[])) AS bigint[]))"
 # Finds a row without an index. Each UPDATE moves it, and another row may get its place.
 PLACE = "CAST(ctid AS text)"
-AT_PLACE = "ctid = CAST(CAST(:place AS text) AS tid)"
+BY_CTID = "ctid = CAST(CAST(:ctid AS text) AS tid)"
 
 
 class PostgreSQL(Database):
@@ -104,7 +104,7 @@ class PostgreSQL(Database):
         event.listen(engine, "connect", _set_up)
         event.listen(engine, "begin", _set_up_transaction)
 
-    def send_alone(self, connection: sa.Connection) -> None:
+    def use_autocommit(self, connection: sa.Connection) -> None:
         # Behind a pooler the settings come with each transaction. A checkout listener of the application may have begun one.
         if not (connection.info.get(POOLED) or driver_connection(connection).info.transaction_status):
             connection.execution_options(isolation_level="AUTOCOMMIT")
@@ -190,7 +190,7 @@ class PostgreSQL(Database):
         ids = sa.bindparam("ids", type_=_IdArray()) if isinstance(column.type, sa.BigInteger) else sa.bindparam("ids", type_=kind)
         return column == sa.any_(sa.cast(sa.select(sa.cast(ids, kind)).scalar_subquery(), kind))  # see AMONG_IDS
 
-    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, at_place: bool = False) -> tuple[Query, sa.FromClause]:
+    def joined_by_id(self, table: sa.Table, types: Mapping[str, Any], *, by_ctid: bool = False) -> tuple[Query, sa.FromClause]:
         """
         The table is read once, and each row looks up its id in a JSON object. With a real join the planner may read the table or the list
         once for each row of the other.
@@ -203,7 +203,7 @@ class PostgreSQL(Database):
             sa.cast(sa.literal_column(f"entry.value ->> {index}"), kind).label(name) for index, (name, kind) in enumerate(types.items())
         )
         listed = sa.select(*cells).select_from(entry).lateral("listed")
-        found = sa.text(AT_PLACE) if at_place else self.among(table.c.id)
+        found = sa.text(BY_CTID) if by_ctid else self.among(table.c.id)
         return sa.select().select_from(table, listed).where(found, table.c.id == listed.c.id), listed
 
     @contextmanager

@@ -24,7 +24,7 @@ from ...errors import NotTransactional
 from ..expressions import JsonRows, after, before, now, render_as
 from ..schema import Query, Tables
 from .base import (
-    ALONE,
+    AUTOCOMMIT,
     LOCK_WAIT,
     Database,
     FairShare,
@@ -261,7 +261,7 @@ def _begin(connection: sa.Connection) -> None:
     if _driver(connection).in_transaction:
         connection.exec_driver_sql("ROLLBACK")  # the BEGIN of a recipe that listens to every engine. Nothing has happened in it.
     # A transaction that reads first and then writes fails at once if another one has written in between, whatever the timeout.
-    if ALONE not in (options := connection.get_execution_options()):
+    if AUTOCOMMIT not in (options := connection.get_execution_options()):
         connection.exec_driver_sql("BEGIN" if options.get(READS) else "BEGIN IMMEDIATE")
 
 
