@@ -97,7 +97,7 @@ class Transactions:
                     if reads:
                         connection.execution_options(**{READS: True})
                     with connection.begin():  # a conflict may first show at the COMMIT
-                        committing = alone
+                        committing = autocommit
                         result = operation(connection)
                         committing = True
                 return result
