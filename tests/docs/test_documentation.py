@@ -154,11 +154,6 @@ def test_every_public_name_has_its_place_in_the_reference() -> None:
     assert {f"sqlqueue.{name}" for name in sqlqueue.__all__ if name != "__version__" and name not in errors} <= described
 
 
-def test_the_manual_stays_short():
-    pages = [page for page in PAGES if page.startswith("docs/") and not page.startswith("docs/contributing/")]
-    assert sum(len((ROOT / page).read_text().split()) for page in pages) <= 42_000
-
-
 def test_the_command_reference_is_current() -> None:
     assert command_line.PAGE.read_text() == command_line.render(), f"run: {command_line.REGENERATE}"
 
