@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import start_python
 
-RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf"}
+RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf", "0.5": "ec02a2e6"}
 HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
 

@@ -24,7 +24,7 @@ queue.drain()
 """
 
 
-@pytest.mark.parametrize("release", ["0.3", "0.4"])
+@pytest.mark.parametrize("release", ["0.3", "0.4", "0.5"])
 def test_it_runs_nothing_beside_the_series_and_continues_it_in_order_when_its_worker_has_died(fresh_database, built, release):
     def older_worker():
         return [line.split() for line in built(release).python("-c", WORK, url=url).splitlines()]

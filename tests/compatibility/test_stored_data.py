@@ -15,7 +15,7 @@ from sqlqueue import Queue, UnusableDatabase, Worker, migrations
 from sqlqueue.install import migrate
 from sqlqueue.migrations import recorded_version
 from tests.compatibility.conftest import CASES
-from tests.compatibility.releases import ROOT, TODAY
+from tests.compatibility.releases import RELEASES, ROOT, TODAY
 from tests.migrations.test_install import Project, connect, difference, table_names, tables_of
 from tests.support.workers import eventually
 
@@ -29,8 +29,8 @@ def create_and_fill(release, url):
     return release.shop("fill", url)
 
 
-def assert_whole(url, filled):
-    found = TODAY.shop("finish", url)
+def assert_finishes(release, url, filled):
+    found = release.shop("finish", url)
     labels = found.pop("labels")
     assert found.pop("new_id") > filled["last_id"]
     assert found == PROBED | {"too_early": []}
@@ -38,6 +38,10 @@ def assert_whole(url, filled):
     for kind in ("link", "ordered"):
         in_order = [label for label in labels if label.startswith(kind)]
         assert in_order == sorted(in_order)
+
+
+def assert_whole(url, filled):
+    assert_finishes(TODAY, url, filled)
     with connect(url).begin() as connection:
         assert migrations.recorded_version(connection, "sqlqueue_", None) == migrations.VERSION
         connection.exec_driver_sql("DROP TABLE runs")
@@ -72,6 +76,18 @@ def test_migrate_upgrades_what_a_release_has_stored(fresh_database, release):
     filled = create_and_fill(release, fresh_database.url)
     assert not TODAY.sqlqueue("migrate", url=fresh_database.url).startswith("created")
     assert_whole(fresh_database.url, filled)
+
+
+def test_today_runs_on_the_tables_of_the_last_release_without_a_migration(fresh_database, built):
+    filled = create_and_fill(built(list(RELEASES)[-1]), fresh_database.url)
+    assert_finishes(TODAY, fresh_database.url, filled)
+
+
+def test_the_last_release_runs_on_the_newest_tables(fresh_database, built):
+    url = fresh_database.url
+    last = built(list(RELEASES)[-1])
+    TODAY.sqlqueue("migrate", url=url)
+    assert_finishes(last, url, create_and_fill(last, url))
 
 
 def test_install_upgrades_an_alembic_project_and_its_history_replays(fresh_database, release, tmp_path):
