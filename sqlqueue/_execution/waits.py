@@ -7,20 +7,21 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, NoReturn
 
 import sqlalchemy as sa
 
+from .._database import now
 from .._database.schema import Tables
-from .._jobs.backoff import MAX_DURATION, seconds
+from .._jobs.backoff import MAX_DURATION
 from .._jobs.delivery import Lineage
 from .._jobs.job import BoundJob
 from .._jobs.outcomes import Suspended, Wait
-from .._jobs.own_headers import CHILD
+from .._jobs.own_headers import CHILD, CLOCK_OFFSET
 from .._jobs.registry import Registry
-from .._jobs.steps import Kind
+from .._jobs.steps import Kind, WaitTime, check_wait_time
 from .._jobs.stored_keys import stored_order
 from .._jobs.workflows import NAME_LENGTH, Batch, checked_part, with_headers
 from .._producer.pusher import Pusher
@@ -49,18 +50,18 @@ class Waits:
         self._registry = registry
         self._pusher = pusher
 
-    def sleep(self, name: str, duration: float | timedelta, /) -> None:
-        length = seconds(duration, "duration")
+    def sleep(self, name: str, duration: WaitTime, /) -> None:
         with self._history.running(name):
             if self._run.host.ignores_limits:  # queue.inline() skips all delays
+                check_wait_time(duration, "duration")
                 return
-            step, ends = self._begin(Kind.SLEEP, name, length)
+            step, ends = self._begin(Kind.SLEEP, name, duration)
             if step.state == WAITING:
                 if self._run.delivery.clock() < ends:
                     self._suspend(Wait(Kind.SLEEP, ends))
                 self._end(partial(end_step, step=step._replace(state=DONE)))
 
-    def wait_for(self, key: str, timeout: float | timedelta | None, /) -> Any:
+    def wait_for(self, key: str, timeout: WaitTime | None, /) -> Any:
         def look(connection: sa.Connection, tables: Tables) -> Step:
             state, value = signals.take_signal(connection, tables, key, job.id, gives_up=job.clock() >= ends)
             if state == signals.WAITING:
@@ -68,9 +69,8 @@ class Waits:
             return end_step(connection, tables, step._replace(state=DONE if state == signals.TAKEN else TIMED_OUT, result=value))
 
         job = self._run.delivery
-        length = _length(timeout)
         with self._history.running(key):
-            step, ends = self._begin(Kind.SIGNAL, key, length)
+            step, ends = self._begin(Kind.SIGNAL, key, timeout)
             if step.state == WAITING:
                 with suppress(signals.KeyIsLocked):
                     step = self._end(look)
@@ -80,11 +80,10 @@ class Waits:
                 raise SignalTimeout(f"the signal {key!r} did not come in time")
             return self._history.restore(key, step.result, None)
 
-    def join(self, name: str, jobs: Iterable[Any], timeout: float | timedelta | None, /) -> list[Any]:
+    def join(self, name: str, jobs: Iterable[Any], timeout: WaitTime | None, /) -> list[Any]:
         job = self._run.delivery
-        length = _length(timeout)
         with self._history.running(name):
-            step, ends = self._begin(Kind.JOIN, name, length, jobs)
+            step, ends = self._begin(Kind.JOIN, name, timeout, jobs)
             if step.batch is None:
                 return []
             is_over, children = self._history.read(partial(self._read_join, step))
@@ -99,21 +98,38 @@ class Waits:
                 raise (JoinFailed if step.state == FAILED else JoinTimeout)(name, failures, results)
             return results
 
-    def _begin(self, kind: Kind, name: str, timeout: float | None, jobs: Iterable[Any] | None = None) -> tuple[Step, float]:
+    def _begin(self, kind: Kind, name: str, time: WaitTime | None, jobs: Iterable[Any] = ()) -> tuple[Step, float]:
         """
         Find a wait or store it. Also returns when it ends at the latest, by the clock of the delivery.
+
+        A stored wait ignores `time`, which the handler may have computed anew.
         """
         if self._run.host.store is None:
             raise NotConfigured("a job that waits needs the queue's tables, also in inline(): queue.metadata.create_all(engine)")
         step = self._history.find(kind, name)
         since = self._history.read_at
         if step is None:
-            new = Step(kind, name, timeout=timeout)
-            step = (
-                self._write(partial(insert_step, job_id=self._run.delivery.id, step=new)) if jobs is None else self._push(new, list(jobs))
-            )
+            step = self._new_wait(kind, name, time)
             since = self._run.delivery.clock()
+            if kind is Kind.JOIN:
+                step = self._push(step, list(jobs))
+            else:
+                step = self._write(partial(insert_step, job_id=self._run.delivery.id, step=step))
+            if step.due_at is None:  # a duration counts from the INSERT
+                since = self._run.delivery.clock()
         return step, since + (MAX_DURATION if step.timeout is None else step.timeout)
+
+    def _new_wait(self, kind: Kind, name: str, time: WaitTime | None) -> Step:
+        if time is None and kind is not Kind.SLEEP:
+            return Step(kind, name)
+        time = check_wait_time(time, "duration" if kind is Kind.SLEEP else "timeout")
+        if not isinstance(time, datetime):
+            return Step(kind, name, timeout=time)
+        database_time = self._history.read(_read_time)
+        left = time - database_time - timedelta(seconds=self._run.delivery.clock_offset)
+        if left <= timedelta(0):
+            return Step(kind, name, timeout=0.0)
+        return Step(kind, name, timeout=left.total_seconds(), due_at=database_time + left)
 
     def _write(self, operation: Operation[Step]) -> Step:
         step = self._history.write(operation)
@@ -163,7 +179,8 @@ class Waits:
                 raise OptionError(f"unique: {child.name} is a child. If another job held its key, it would have no result")
             if stored_order(child.options.ordered_by) in order_keys:
                 raise OptionError(f"ordered_by: {child.name} has the key of a job that waits for it, so neither could go on")
-        headers = (CHILD.entry(Lineage(number, order_keys)) for number in range(1, len(jobs) + 1))
+        inherited = CLOCK_OFFSET.entry(job.clock_offset) if job.clock_offset else {}
+        headers = (CHILD.entry(Lineage(number, order_keys)) | inherited for number in range(1, len(jobs) + 1))
         return tuple(map(with_headers, self._pusher.prepare_all(jobs), headers))  # type: ignore[arg-type]  # bound jobs
 
     def _read_join(self, step: Step, connection: sa.Connection, tables: Tables) -> tuple[bool, Sequence[sa.Row[Any]]]:
@@ -196,5 +213,5 @@ class Waits:
         )
 
 
-def _length(timeout: float | timedelta | None) -> float | None:
-    return None if timeout is None else seconds(timeout, "timeout")
+def _read_time(connection: sa.Connection, tables: Tables) -> datetime:
+    return connection.execute(sa.select(now())).scalar_one()

@@ -278,13 +278,14 @@ class JobContext:
             raise TypeError("a step of an async handler cannot take a Session: make it an async def that takes an AsyncSession")
         return await self._async_steps().step_async(check_step_name(name), call)
 
-    def wait_for(self, key: str, /, *, timeout: float | timedelta | None = None) -> Any:
+    def wait_for(self, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
         """
         Return the value of the signal with this key. Until `Queue.signal` has sent it, the job is suspended: the handler ends here, and
         runs again from its top when the signal or the timeout comes.
 
         Args:
-            timeout: counted from the first call. Without it the job waits for ever.
+            timeout: a duration or a date, as for `sleep`. Without it the job waits for ever. A signal that is already
+                there is returned even if the timeout has passed.
 
         Raises:
             SignalTimeout: the timeout came first.
@@ -295,30 +296,40 @@ class JobContext:
         """
         return self._steps("wait_for").wait_for(check_step_name(key, "key"), timeout)
 
-    async def wait_for_async(self, key: str, /, *, timeout: float | timedelta | None = None) -> Any:
+    async def wait_for_async(self, key: str, /, *, timeout: float | timedelta | datetime | None = None) -> Any:
         """
         `wait_for` for async handlers.
         """
         return await self._off_the_loop(self._async_steps().wait_for, check_step_name(key, "key"), timeout)
 
-    def sleep(self, name: str, duration: float | timedelta, /) -> None:
+    def sleep(self, name: str, duration: float | timedelta | datetime, /) -> None:
         """
-        Suspend the job until this time has passed since the first call.
+        Suspend the job for some time, or until a date. The first call stores the end, and later runs keep to that.
+
+        Args:
+            duration: seconds, a timedelta, or a datetime with a time zone, which is compared with the database's clock.
+                A negative duration or a past date means now.
+
+        Raises:
+            OptionError: the datetime has no time zone, or the end is more than 100 years away.
 
         Example:
             `context.sleep("cool off", timedelta(days=7))`
         """
         self._steps("sleep").sleep(check_step_name(name), duration)
 
-    async def sleep_async(self, name: str, duration: float | timedelta, /) -> None:
+    async def sleep_async(self, name: str, duration: float | timedelta | datetime, /) -> None:
         """
         `sleep` for async handlers.
         """
         await self._off_the_loop(self._async_steps().sleep, check_step_name(name), duration)
 
-    def join(self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | None = None) -> list[Any]:
+    def join(self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None) -> list[Any]:
         """
         Push bound jobs once, as a batch, and suspend this job until all of them have ended.
+
+        Args:
+            timeout: a duration or a date, as for `sleep`. Without it the job waits for ever.
 
         Returns:
             Their results, in the order given. They need no `keep`.
@@ -333,7 +344,7 @@ class JobContext:
         """
         return self._steps("join").join(check_step_name(name), jobs, timeout)
 
-    async def join_async(self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | None = None) -> list[Any]:
+    async def join_async(self, name: str, jobs: Iterable[Child], /, *, timeout: float | timedelta | datetime | None = None) -> list[Any]:
         """
         `join` for async handlers.
         """

@@ -124,6 +124,8 @@ class Delivery:
     has_steps: bool = field(default=False, repr=False, compare=False)
     lineage: Lineage | None = field(default=None, repr=False, compare=False)
     """Set for the child of a join."""
+    clock_offset: float = field(default=0.0, repr=False, compare=False)
+    """Seconds that a test's `Clock` has let pass for this job. The dates that it waits for are that much closer."""
 
     @property
     def is_gated(self) -> bool:

@@ -11,7 +11,7 @@ from typing import Generic, NamedTuple, TypeVar
 from .delivery import Delivery, Lineage
 from .findings import Findings
 
-__all__ = ["CALLBACK_OF", "CHECKPOINT", "CHILD", "FAILURE_OF", "FINDINGS", "STEPS", "TIMEOUT", "take_own_headers", "without_own_headers"]
+__all__ = ["CALLBACK_OF", "CHECKPOINT", "CHILD", "CLOCK_OFFSET", "FAILURE_OF", "FINDINGS", "STEPS", "TIMEOUT", "take_own_headers", "without_own_headers"]
 
 T = TypeVar("T")
 
@@ -51,7 +51,8 @@ STEPS = OwnHeader("sqlqueue-steps", lambda _: "true", bool)
 CHILD = OwnHeader[Lineage | None](
     "sqlqueue-child", lambda child: " ".join((str(child.number), *child.order_keys)) if child else "", _lineage
 )
-HIDDEN = frozenset(header.name for header in (CALLBACK_OF, FAILURE_OF, TIMEOUT, FINDINGS, STEPS, CHILD))
+CLOCK_OFFSET = OwnHeader("sqlqueue-clock-offset", "{:.6f}".format, _seconds)
+HIDDEN = frozenset(header.name for header in (CALLBACK_OF, FAILURE_OF, TIMEOUT, FINDINGS, STEPS, CHILD, CLOCK_OFFSET))
 """Handlers, listeners and reports do not see these. They do see `CHECKPOINT`, as in release 0.3."""
 
 
@@ -68,3 +69,5 @@ def take_own_headers(delivery: Delivery) -> None:
         delivery.callback_of, delivery.failure_of = CALLBACK_OF.read(headers), FAILURE_OF.read(headers)
         delivery.findings = delivery.stored_findings = FINDINGS.read(headers)
         delivery.has_steps, delivery.lineage = STEPS.read(headers), CHILD.read(headers)
+        if CLOCK_OFFSET.name in headers:
+            delivery.clock_offset = CLOCK_OFFSET.read(headers)

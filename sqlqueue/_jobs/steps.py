@@ -5,23 +5,28 @@ Steps as a handler asks for them: their names, their functions, and what a conte
 from __future__ import annotations
 
 import inspect
+import math
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from functools import partial
-from typing import Any, NoReturn, Protocol
+from typing import Any, NoReturn, Protocol, TypeAlias
 from weakref import WeakKeyDictionary
 
 from .._arguments.annotations import parts_of
 from .._arguments.serialization import Sensitive
 from ..errors import OptionError, RegistrationError
+from .backoff import MAX_DURATION
 from .signature import Signature, signature_of
 
-__all__ = ["Child", "Kind", "StepFunction", "StepRunner", "WithoutQueue", "check_step_name"]
+__all__ = ["Child", "Kind", "StepFunction", "StepRunner", "WaitTime", "WithoutQueue", "check_step_name", "check_wait_time"]
 
 MAX_NAME_LENGTH = 200
+
+WaitTime: TypeAlias = float | timedelta | datetime
+"""When a wait ends: after a duration, or at a date."""
 
 
 class Kind(StrEnum):
@@ -57,6 +62,30 @@ def check_step_name(name: object, option: str = "name") -> str:
     if not isinstance(name, str) or not 0 < len(name) <= MAX_NAME_LENGTH or not name.isprintable():
         raise OptionError(f"{option} must be a string of 1 to {MAX_NAME_LENGTH} printable characters")
     return str.__str__(name)  # of a StrEnum, too
+
+
+def check_wait_time(time: object, option: str) -> float | datetime:
+    """
+    Check when a wait should end. Returns a date unchanged, and a duration in seconds, of which a negative one is 0.
+
+    Raises:
+        OptionError: it is not valid.
+    """
+    if isinstance(time, datetime):
+        if time.utcoffset() is None:
+            raise OptionError(f"{option} must have a time zone: use datetime.now(UTC), or pass tzinfo=")
+        seconds = (time - datetime.now(UTC)).total_seconds()  # the host's clock is good enough for the upper limit
+    elif isinstance(time, timedelta):
+        seconds = time.total_seconds()
+    elif isinstance(time, int | float) and not isinstance(time, bool):
+        seconds = time
+    else:
+        raise OptionError(f"{option} must be a number of seconds, a timedelta or a datetime, got {type(time).__name__}")
+    if isinstance(seconds, float) and math.isnan(seconds):
+        raise OptionError(f"{option} must not be NaN")
+    if seconds > MAX_DURATION:
+        raise OptionError(f"{option} must be at most 100 years from now")
+    return time if isinstance(time, datetime) else float(max(seconds, 0))
 
 
 class StepSignature(Signature):
@@ -142,9 +171,9 @@ class StepRunner(Protocol):
 
     def step(self, name: str, function: StepFunction, /) -> Any: ...
     async def step_async(self, name: str, function: StepFunction, /) -> Any: ...
-    def sleep(self, name: str, duration: float | timedelta, /) -> None: ...
-    def wait_for(self, key: str, timeout: float | timedelta | None, /) -> Any: ...
-    def join(self, name: str, jobs: Iterable[Any], timeout: float | timedelta | None, /) -> list[Any]: ...
+    def sleep(self, name: str, duration: WaitTime, /) -> None: ...
+    def wait_for(self, key: str, timeout: WaitTime | None, /) -> Any: ...
+    def join(self, name: str, jobs: Iterable[Any], timeout: WaitTime | None, /) -> list[Any]: ...
     async def off_the_loop(self, call: Callable[[], Any], /) -> Any: ...
 
 
@@ -159,13 +188,14 @@ class WithoutQueue:
     async def step_async(self, name: str, function: StepFunction, /) -> Any:
         return await function.call_async() if function.signature.session_type is None else self.step(name, function)
 
-    def sleep(self, name: str, duration: float | timedelta, /) -> None:
-        return
+    def sleep(self, name: str, duration: WaitTime, /) -> None:
+        if isinstance(duration, datetime):
+            check_wait_time(duration, "duration")
 
-    def wait_for(self, key: str, timeout: float | timedelta | None, /) -> Any:
+    def wait_for(self, key: str, timeout: WaitTime | None, /) -> Any:
         self._refuse("wait_for()")
 
-    def join(self, name: str, jobs: Iterable[Any], timeout: float | timedelta | None, /) -> list[Any]:
+    def join(self, name: str, jobs: Iterable[Any], timeout: WaitTime | None, /) -> list[Any]:
         self._refuse("join()")
 
     async def off_the_loop(self, call: Callable[[], Any], /) -> Any:

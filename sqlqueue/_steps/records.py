@@ -5,6 +5,7 @@ The steps of a job, one row each. A job that has any is marked by a header, so n
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from datetime import datetime
 from typing import Any, NamedTuple
 
 import sqlalchemy as sa
@@ -63,6 +64,8 @@ class Step(NamedTuple):
     """Seconds until a wait ends at the latest, from the statement that has read or written it."""
     batch: int | None = None
     id: int = 0
+    due_at: datetime | None = None
+    """The exact end of a new wait that was given a date. It is stored in place of `timeout`."""
 
 
 def load_steps(connection: sa.Connection, tables: Tables, job_id: int) -> list[Step]:
@@ -96,7 +99,10 @@ def insert_step(connection: sa.Connection, tables: Tables, job_id: int, step: St
     values |= {"result": step.result, "error": step.error, "started": microseconds(-took), "timeout": microseconds(step.timeout or 0)}
     if step.batch is not None:
         values |= {"batch_id": step.batch, "member": 0}
-    key = connection.execute(_inserting(tables, step.state == WAITING, step.timeout is not None), values).inserted_primary_key
+    statement = _inserting(tables, step.state == WAITING, step.timeout is not None)
+    if step.due_at is not None:
+        statement = statement.values(due_at=step.due_at)
+    key = connection.execute(statement, values).inserted_primary_key
     assert key is not None
     return step._replace(id=key[0])
 

@@ -13,13 +13,15 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 
-from .._arguments.serialization import to_json
-from .._database import before
+from .._arguments.serialization import from_json, to_json
+from .._database import before, has_steps
 from .._database.expressions import microseconds
 from .._database.schema import Instant, Tables
 from .._database.versions import existing_columns
 from .._jobs.backoff import seconds as duration
 from .._jobs.job import BoundJob
+from .._jobs.own_headers import CLOCK_OFFSET
+from .._jobs.registry import Registry
 from .._jobs.workflows import CALLBACKS, pack, replace_jobs, unpack
 from .._queue import Queue, parts_of
 from .._schedules.declared_rows import shift_declared
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
 __all__ = ["Clock"]
 
 MAX_ADVANCE = 1000 * 366 * 86_400.0
+MAX_OFFSET = 300 * 366 * 86_400.0  # fits into the header, and is beyond every date that a job can wait for
 
 
 class Clock:
@@ -45,6 +48,8 @@ class Clock:
     The database's clock does not change. Instead, all times in the queue's tables move back, in one transaction, and so do all future
     due times of their schedules. This works for every process that uses these tables. What a test adds afterwards starts from the real
     clock: a time that it computes for `available_at`, a new schedule or a new rule. A worker that is running may lose its leases.
+
+    Time also passes for the dates that these jobs and their children later give to `sleep`, `wait_for` or `join`.
 
     Args:
         on: an Engine, or a Session or Connection of the test, in whose transaction the times move. Without it, the queue's own
@@ -81,10 +86,11 @@ class Clock:
         await call_async(self._on, "advance", lambda on: self._move(on, length))
 
     def _move(self, on: Target, length: float) -> None:
+        registry = parts_of(self._queue).registry
         for shard in shards_on(self._queue, on, "advance"):
             with database_on(shard, on, "advance") as database:
-                database.write(lambda connection: _move_back(connection, database.tables, length))
-        for outlet in parts_of(self._queue).registry.outlets.values():
+                database.write(lambda connection: _move_back(connection, database.tables, registry, length))
+        for outlet in registry.outlets.values():
             outlet.shorten_pause(length)
 
 
@@ -93,7 +99,7 @@ def _length(by: float | timedelta, days: float, hours: float, minutes: float, se
     return duration(by, "by", maximum=MAX_ADVANCE) + duration(units, "by", maximum=MAX_ADVANCE)
 
 
-def _move_back(connection: sa.Connection, tables: Tables, seconds: float) -> None:
+def _move_back(connection: sa.Connection, tables: Tables, registry: Registry, seconds: float) -> None:
     """
     Make every timestamp in the tables so many seconds earlier: to the rows it is as if the clock had gone on by that.
     """
@@ -109,6 +115,25 @@ def _move_back(connection: sa.Connection, tables: Tables, seconds: float) -> Non
     for table, columns in existing.items():
         if in_json := [column for column in columns if column.name in IN_JSON]:
             _move_in_json(connection, table, in_json, by)
+    for table in (tables.jobs, tables.failed):
+        _add_to_offsets(connection, table, registry, by)
+
+
+def _add_to_offsets(connection: sa.Connection, table: sa.Table, registry: Registry, by: timedelta) -> None:
+    """
+    Tell the jobs that may wait how much time has passed. The date of a future wait is not in the tables yet.
+    """
+    names = connection.scalars(sa.select(table.c.name).distinct()).all()
+    with_context = [name for name in names if registry.knows(name) and registry.find(name).signature.takes_context]
+    query = sa.select(table.c.id, table.c.headers).where(table.c.name.in_(with_context) | has_steps(table))
+    changes = []
+    for id, text in connection.execute(query.with_for_update()).all():
+        with suppress(ArgumentError, AttributeError, TypeError, ValueError):  # damaged headers
+            headers = from_json(text or "{}")
+            offset = min(CLOCK_OFFSET.read(headers) + by.total_seconds(), MAX_OFFSET)
+            changes.append({"job": id, "headers": to_json(headers | CLOCK_OFFSET.entry(offset))})
+    if changes:
+        connection.execute(sa.update(table).where(table.c.id == sa.bindparam("job")), changes)
 
 
 def _move_in_json(connection: sa.Connection, table: sa.Table, columns: Sequence[sa.Column[Any]], by: timedelta) -> None:

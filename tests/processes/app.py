@@ -15,6 +15,7 @@ import subprocess
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Annotated
 
@@ -234,3 +235,14 @@ def with_steps(context: JobContext) -> None:
         os.kill(os.getpid(), signal.SIGKILL)
     context.step("note", note, "step", "once")
     note("results", context.join("doubles", [double.bind(context.wait_for("number"))]))
+
+
+@queue.job(name="with_dates", isolated=True, max_attempts=1)
+def with_dates(context: JobContext) -> None:
+    def soon() -> datetime:
+        return datetime.now(UTC) + timedelta(seconds=0.3)
+
+    moment = context.step("moment", soon)
+    context.sleep("time left", moment - datetime.now(UTC))
+    context.sleep("date", moment + timedelta(days=1, seconds=0.3))
+    note("in time", datetime.now(UTC) > moment + timedelta(seconds=0.299))

@@ -16,6 +16,7 @@ from sqlalchemy import Engine, select
 
 from sqlqueue import OptionError, Queue, RegistrationError, Worker
 from sqlqueue.events import JobProgressed
+from sqlqueue.testing import Clock
 from tests.processes import app
 from tests.processes.programs import Host, await_death, is_alive
 from tests.support.internals import tables_of
@@ -268,6 +269,14 @@ def test_a_worker_refuses_a_queue_that_cannot_be_imported_and_the_testing_kit_ru
 def test_wrong_options_are_named(name: str, value: Any) -> None:
     with pytest.raises(OptionError, match=f"^{name}"):
         Worker(Queue(), **{name: value})
+
+
+def test_an_isolated_job_sleeps_until_dates(host: Host, shop: Queue) -> None:
+    host.push("with_dates")
+    Clock(shop).advance(days=1)
+    with working(shop):
+        eventually(lambda: host.notes("in time") or shop.failed.count())
+    assert host.notes("in time") == ["True"]
 
 
 def test_steps_and_waits_survive_the_death_of_their_process(host: Host, shop: Queue, observer: Engine) -> None:

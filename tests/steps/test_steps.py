@@ -353,7 +353,7 @@ def test_names_match_exactly_in_any_script(shop):
         (lambda context: context.step("", str), OptionError, "1 to 200"),
         (lambda context: context.step("a\nb", str), OptionError, "printable"),
         (lambda context: context.wait_for(7), OptionError, "key must be"),
-        (lambda context: context.sleep("nap", -1), OptionError, "duration"),
+        (lambda context: context.sleep("nap", None), OptionError, "duration"),
         (lambda context: context.wait_for("key", timeout="soon"), OptionError, "timeout"),
         (lambda context: context.step("called", str()), TypeError, "takes a function"),  # noqa: UP018
         (lambda context: context.step("async", asyncio.sleep, 0), TypeError, "step_async"),

@@ -368,5 +368,6 @@ async def steps(context: JobContext, session: Session) -> None:
     assert_type(await context.step_async("bill", bill_async, 1), str)
     assert_type(context.join("children", [bare.bind(1)], timeout=timedelta(hours=1)), list[Any])
     context.sleep("nap", 60)
+    context.sleep("until", datetime.now(UTC))
     if queue.signal(session, "paid", context.wait_for("key", timeout=60)) == "late":
         named.options(unique=True, on_conflict="replace", delay=5, max_delay=timedelta(minutes=1)).push(session, 1)
