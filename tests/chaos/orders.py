@@ -8,7 +8,7 @@ import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, timedelta
+from datetime import UTC, datetime, timedelta
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
@@ -16,6 +16,7 @@ from sqlalchemy.orm import Session
 from examples.fulfilment import jobs
 from examples.fulfilment.app import payment_received, place_order
 from examples.fulfilment.models import Base, Order, engine, queue
+from sqlqueue import JobContext
 from tests.chaos.order_checker import IN_TIME, KINDS, answers, kind_of
 from tests.support.workers import PATIENCE
 
@@ -30,6 +31,23 @@ CUSTOMERS = 5 * len(KINDS)
 DEADLOCK = 1213
 SQLITE_HOLD, HOLD = 0.1, 1.5
 """The longest that a sender keeps its transaction open. On SQLite everybody waits for it."""
+
+
+def soon() -> datetime:
+    return datetime.now(UTC) + jobs.COOL_OFF
+
+
+def fulfil_and_sleep(context: JobContext, order_id: int, pay_within: timedelta, fulfil=jobs.fulfil.function) -> None:
+    """Every third order also sleeps for the time left until a date, until a later date, and until a past one."""
+    fulfil(context, order_id, pay_within)
+    if order_id % 3 == 0:
+        moment = context.step("choose a date", soon)
+        context.sleep("time left", moment - datetime.now(UTC))
+        context.sleep("date", moment + jobs.COOL_OFF)
+        context.sleep("past date", moment)
+
+
+jobs.fulfil.function = fulfil_and_sleep
 
 
 class Customers:

@@ -25,6 +25,7 @@ SITUATIONS = (
     *("failed as cancelled with steps", "failed as exception with steps", "resumed after a retry", "skipped"),
     *("removed by replace", "removed by clear", "delete of a job with steps", "death", "freeze", "cut-off", "lost answer"),
     *("cancelled in a step", "kill in a step", "freeze in a step"),
+    *("future date", "past date", "future time left", "past time left"),
 )
 
 

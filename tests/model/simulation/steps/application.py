@@ -4,6 +4,7 @@ The handlers that follow the plan of a flow, and check what each step gives them
 
 from __future__ import annotations
 
+from datetime import datetime, timedelta
 from typing import Any
 
 import sqlalchemy as sa
@@ -11,6 +12,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import BoundJob, JobContext, JoinFailed, JoinTimeout, Key, SignalTimeout
 from tests.model.simulation.application import Application
+from tests.model.simulation.network import EPOCH
 from tests.model.simulation.steps import checks
 from tests.model.simulation.steps.flows import MAX_ATTEMPTS, Flow, Step
 from tests.model.simulation.tables import effects
@@ -81,14 +83,24 @@ class Run:
 
         match step.kind:
             case "sleep":
-                return context.sleep(step.name, step.timeout)
+                return context.sleep(step.name, self._timeout(step))
             case "signal":
                 world.reach(step)
-                return context.wait_for(step.name, timeout=step.timeout)
+                return context.wait_for(step.name, timeout=self._timeout(step))
             case "join":
-                return context.join(step.name, map(self._application.bind, step.children), timeout=step.timeout)
+                return context.join(step.name, map(self._application.bind, step.children), timeout=self._timeout(step))
             case _:
                 return context.step(step.name, write if step.kind == "write" else call)
+
+    def _timeout(self, step: Step) -> float | datetime | None:
+        if step.given_as == "duration":
+            return step.timeout
+        now = self._world.scheduler.now
+        if step.ends is None:
+            step.ends = now + step.timeout
+        self._world.history.reached[f"{'past' if step.ends < now else 'future'} {step.given_as}"] += 1
+        # Only the database has the virtual time, so a comparison with the host's clock would be far off.
+        return EPOCH + timedelta(seconds=step.ends) if step.given_as == "date" else step.ends - now
 
     def _begin(self, step: Step) -> int:
         world = self._world

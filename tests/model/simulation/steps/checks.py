@@ -108,6 +108,9 @@ def _end_step(world: FlowWorld, step: Step, row: Any) -> None:
     step.stored = row
     if step.kind == "sleep" or row.state == "timed_out":
         assert (row.due_at - EPOCH).total_seconds() <= world.scheduler.now + RESOLUTION, f"I4 {step} has ended before its time: {row}"
+    if step.given_as == "date":
+        due, started = ((time - EPOCH).total_seconds() for time in (row.due_at, row.started_at))
+        assert step.ends - RESOLUTION <= due <= max(step.ends, started) + RESOLUTION, f"I4 {step} is not due at its date: {row}"
     if step.kind == "signal":
         assert (row.state == "done") == (step.accepted is not None), f"D2 {step} is {row.state}, and has accepted {step.accepted}"
     for child in step.children:

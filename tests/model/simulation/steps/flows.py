@@ -24,10 +24,14 @@ class Step:
     """How many calls of its function raise."""
     is_caught: bool = False
     timeout: float | None = None
+    given_as: str = "duration"
+    """How the handler passes the timeout. Or as a "date", or as the "time left" until that."""
     sent: str = "never"
     """When its signal is: "early", "at the wait", "later", "at the timeout", "late" or "never"."""
     children: list[Flow] = field(default_factory=list)
 
+    ends: float | None = None
+    """The date of its timeout in virtual time, from when a handler first reached it."""
     calls: int = 0
     is_reached: bool = False
     stored: Any = None
@@ -86,14 +90,16 @@ class Plans:
         random = self._random
         match step.kind:
             case "sleep":
-                step.timeout = random.choice((0.001, 0.05, 1))
+                step.timeout = random.choice((-1, 0.001, 0.05, 1))
             case "signal":
-                step.timeout = random.choice((None, 0.02, 0.3, 0.3, 1))
+                step.timeout = random.choice((None, -1, 0.02, 0.3, 0.3, 1))
                 with_timeout = ("at the timeout", "at the timeout", "late", "never") if step.timeout else ()
                 step.sent = random.choice(("early", "at the wait", "at the wait", "later", *with_timeout))
             case "join":
-                step.timeout = random.choice((None, None, 0.5))
+                step.timeout = random.choice((None, None, None, 0.5, 0.5, -1))
                 step.children = [self.flow(flow) for _ in range(random.randint(0, 3))]
             case _:
                 step.failures = random.choice((0, 0, 0, 0, 1, 1, MAX_ATTEMPTS - 1, MAX_ATTEMPTS))
                 step.is_caught = step.failures == 1 and random.random() < 0.7  # it would succeed if it ran again
+        if step.timeout is not None:
+            step.given_as = random.choice(("duration", "date", "time left"))

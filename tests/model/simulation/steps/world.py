@@ -115,7 +115,7 @@ class FlowWorld(World):
         with Session(self.application.engine) as session:
             if random.random() < 0.3:  # under REPEATABLE READ, its snapshot is older than the suspension
                 session.execute(effects.select()).all()
-            scheduler.sleep({"later": random.uniform(0, 1.5), "at the timeout": step.timeout, "late": 2.5}.get(step.sent, 0))
+            scheduler.sleep({"later": random.uniform(0, 1.5), "at the timeout": max(step.timeout or 0, 0), "late": 2.5}.get(step.sent, 0))
             scheduler.sleep(random.uniform(0, 3 * self._latency))  # between the transactions of the worker
             self._signal(session, step, commits=random.random() < 0.8)
         if not step.is_signalled:
