@@ -18,7 +18,7 @@ from .._database.schema import Tables
 from .._jobs.backoff import MAX_DURATION
 from .._jobs.delivery import Lineage
 from .._jobs.job import BoundJob
-from .._jobs.outcomes import Suspended, Wait
+from .._jobs.outcomes import Suspended, Suspension
 from .._jobs.own_headers import CHILD, CLOCK_OFFSET
 from .._jobs.registry import Registry
 from .._jobs.steps import Kind, WaitTime, check_wait_time
@@ -58,7 +58,7 @@ class Waits:
             step, ends = self._begin(Kind.SLEEP, name, duration)
             if step.state == WAITING:
                 if self._run.delivery.clock() < ends:
-                    self._suspend(Wait(Kind.SLEEP, ends))
+                    self._suspend(Suspension(Kind.SLEEP, ends))
                 self._end(partial(end_step, step=step._replace(state=DONE)))
 
     def wait_for(self, key: str, timeout: WaitTime | None, /) -> Any:
@@ -75,7 +75,7 @@ class Waits:
                 with suppress(signals.KeyIsLocked):
                     step = self._end(look)
             if step.state == WAITING:
-                self._suspend(Wait(Kind.SIGNAL, ends, key=key))
+                self._suspend(Suspension(Kind.SIGNAL, ends, key=key))
             if step.state == TIMED_OUT:
                 raise SignalTimeout(f"the signal {key!r} did not come in time")
             return self._history.restore(key, step.result, None)
@@ -88,7 +88,7 @@ class Waits:
                 return []
             is_over, children = self._history.read(partial(self._read_join, step))
             if step.state == WAITING and not is_over and job.clock() < ends:
-                self._suspend(Wait(Kind.JOIN, ends, batch=step.batch))
+                self._suspend(Suspension(Kind.JOIN, ends, batch=step.batch))
             if step.state == WAITING:
                 step = self._end_join(step, children, is_over=is_over)
             # As they were when the join ended: a child may have been retried since.
@@ -141,7 +141,7 @@ class Waits:
             halt_if_stopping(self._run)
         return step
 
-    def _suspend(self, wait: Wait) -> NoReturn:
+    def _suspend(self, wait: Suspension) -> NoReturn:
         self._run.held.note(wait_reason=wait.kind)
         halt(self._run, Suspended(wait, wait.ends - self._run.delivery.clock()))
 

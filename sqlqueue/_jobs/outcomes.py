@@ -27,7 +27,7 @@ __all__ = [
     "Rewrite",
     "Status",
     "Suspended",
-    "Wait",
+    "Suspension",
     "cause_of",
     "fail_if_too_late",
 ]
@@ -47,7 +47,7 @@ class Release(Exception):
         super().__init__(f"released by its handler for {self.delay:g} s")
 
 
-class Wait(NamedTuple):
+class Suspension(NamedTuple):
     """
     What a suspended job waits for.
     """
@@ -66,7 +66,7 @@ class Suspended(Release):
     Ends a run that has reached a wait. For middleware it is a release.
     """
 
-    def __init__(self, wait: Wait, delay: float) -> None:
+    def __init__(self, wait: Suspension, delay: float) -> None:
         super().__init__()
         self.wait = wait
         self.delay = min(max(delay, 0.0), MAX_DURATION)
@@ -175,7 +175,7 @@ class Outcome:
     lacked_connection: bool = False
     """The run could not connect to the database."""
     rewrite: Rewrite | None = field(default=None, repr=False)
-    wait: Wait | None = field(default=None, repr=False)
+    wait: Suspension | None = field(default=None, repr=False)
 
 
 DONE = Outcome(Status.DONE)

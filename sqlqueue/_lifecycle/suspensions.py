@@ -15,7 +15,7 @@ from .._database import database_of, now, wake_workers
 from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
 from .._database.schema import Tables, built_once
 from .._jobs.delivery import Delivery
-from .._jobs.outcomes import Wait
+from .._jobs.outcomes import Suspension
 from .._jobs.steps import Kind
 from .._steps.children import parents_of, unfinished_batches
 from .._steps.signals import WAITING, lock_waits
@@ -26,7 +26,7 @@ LOCKED_SIGNAL_DELAY = 0.5
 """Until a job looks again whether the open transaction of a sender has ended."""
 
 
-def suspension_delays(connection: sa.Connection, tables: Tables, waits: Sequence[tuple[Delivery, Wait]]) -> dict[int, float]:
+def suspension_delays(connection: sa.Connection, tables: Tables, waits: Sequence[tuple[Delivery, Suspension]]) -> dict[int, float]:
     """
     In how many seconds each job is due.
 

@@ -19,7 +19,7 @@ from .change_listener import ChangeListener
 from .intake import Intake
 from .memory import memory_in_use
 from .outages import OutageMonitor
-from .policy.claiming import Claim, ClaimPolicy, Found, Load, ReturnWaiting, Stop, StopListening, Wait
+from .policy.claiming import Claim, ClaimPolicy, Found, Load, ReturnWaiting, Stop, StopListening, WaitToClaim
 from .settings import Environment, Settings
 from .settler import Settler
 from .slots import Slots
@@ -61,7 +61,7 @@ class Claimer:
         match self._policy.decide(now, load := self._load()):
             case Claim() as claim:
                 self._claim(now, claim, load)
-            case Wait(until, wake_at, for_pushes):
+            case WaitToClaim(until, wake_at, for_pushes):
                 self._waits_for_pushes = for_pushes
                 self._slots.wake_at(wake_at)
                 return now if self._slots.busy <= wake_at < load.busy else until  # avoid a lost wakeup

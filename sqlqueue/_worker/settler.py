@@ -22,7 +22,7 @@ from .in_flight import InFlight
 from .intake import Intake
 from .outages import OutageMonitor
 from .outcome_reporter import OutcomeReporter
-from .policy.settling import Fold, Settle, Settled, SettlePolicy, Wait, may_hand_over
+from .policy.settling import Fold, Settle, Settled, SettlePolicy, WaitToSettle, may_hand_over
 from .series import OpenSeries
 from .settings import Emit
 from .wakeups import Wakeup
@@ -110,7 +110,7 @@ class Settler:
                 self._consumer.repairs.follow_up(FollowUp(self._batches))
                 self._batches = set()
                 self._claim_wakeup.set()
-            case Wait(until, wake_at):
+            case WaitToSettle(until, wake_at):
                 self._ended.wake_at(wake_at)
                 return now if len(self._ended) >= wake_at or self.is_closed else min(until, start_by)  # avoid a lost wakeup
         return now

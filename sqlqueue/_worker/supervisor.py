@@ -225,7 +225,7 @@ class Supervisor:
         services = self.services
         is_clean = False
         try:
-            while isinstance(action := self._decide(), shutdown.Wait):
+            while isinstance(action := self._decide(), shutdown.KeepRunning):
                 self._main.sleep(action.seconds)
                 services.renewer.expire_unconfirmed(time.monotonic())  # here too: the thread that renews may be waiting for an answer
                 services.outages.check()
@@ -240,7 +240,7 @@ class Supervisor:
             raise self._error
         return is_clean
 
-    def _decide(self) -> shutdown.Wait | shutdown.HandBack | shutdown.Close:
+    def _decide(self) -> shutdown.KeepRunning | shutdown.HandBack | shutdown.Close:
         is_claiming = self._claiming.is_alive()  # first, as it may add jobs
         jobs = len([held for held in self.services.in_flight.all() if held not in self._stuck])
         situation = shutdown.Situation(is_claiming, jobs, self._asked_at, self._aborted_because, self._error is not None)

@@ -32,7 +32,7 @@ def test_a_slot_that_becomes_free_as_the_claimer_goes_to_sleep_is_filled_at_once
     queue.job(name="job")(lambda: None)
     _, second = push(queue, "job", 2)
     with SteppedWorker(queue, concurrency=1) as worker:
-        run_slot_before_next_wait(monkeypatch, worker, claim_policy.ClaimPolicy, claim_policy.Wait)
+        run_slot_before_next_wait(monkeypatch, worker, claim_policy.ClaimPolicy, claim_policy.WaitToClaim)
         worker.advance(0)
         assert queue.lookup(second).state == "running"
 
@@ -42,7 +42,7 @@ def test_a_job_that_ends_as_the_settler_goes_to_sleep_is_settled_at_once(queue, 
     push(queue, "job")
     with SteppedWorker(queue, concurrency=1) as worker:
         worker.step("claimer")
-        run_slot_before_next_wait(monkeypatch, worker, settle_policy.SettlePolicy, settle_policy.Wait)
+        run_slot_before_next_wait(monkeypatch, worker, settle_policy.SettlePolicy, settle_policy.WaitToSettle)
         worker.advance(0)
         assert worker.counts == {"done": 1}
 

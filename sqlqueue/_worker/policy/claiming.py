@@ -28,7 +28,7 @@ __all__ = [
     "ReturnWaiting",
     "Stop",
     "StopListening",
-    "Wait",
+    "WaitToClaim",
 ]
 
 REACHED_MAX_JOBS = "max jobs"
@@ -132,7 +132,7 @@ class Claim:
 
 
 @dataclass(slots=True)
-class Wait:
+class WaitToClaim:
     until: float
     wake_at: int = -1
     """Or until `busy` has dropped to this number. Never if it is negative."""
@@ -158,7 +158,7 @@ class Stop:
     reason: str
 
 
-Action: TypeAlias = Claim | Wait | ReturnWaiting | StopListening | Stop
+Action: TypeAlias = Claim | WaitToClaim | ReturnWaiting | StopListening | Stop
 
 
 class ClaimPolicy:
@@ -216,7 +216,7 @@ class ClaimPolicy:
             announced = not is_saturated and now < self._search_by
             return Claim(free, wanted - free, announced, must_search=self._lost_races < LOST_RACES or now >= self._searched_at + MIN_POLL)
         until = min(now + (RECHECK_FREE if free else RECHECK_BUSY), load.start_by, listen_until, self._next_poll if wanted else math.inf)
-        return Wait(until, self._wake_at(free, prefetch), for_pushes=wanted > 0 and not is_saturated)
+        return WaitToClaim(until, self._wake_at(free, prefetch), for_pushes=wanted > 0 and not is_saturated)
 
     def _wanted(self, busy: int, prefetch: int, load: Load) -> tuple[int, int]:
         """

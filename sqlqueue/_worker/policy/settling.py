@@ -8,7 +8,7 @@ import math
 from dataclasses import dataclass
 from typing import NamedTuple
 
-__all__ = ["Fold", "Settle", "SettlePolicy", "Settled", "Wait", "may_hand_over"]
+__all__ = ["Fold", "Settle", "SettlePolicy", "Settled", "WaitToSettle", "may_hand_over"]
 
 MAX_GROUP_SIZE = 500  # the ids of one statement
 MIN_SETTLE_INTERVAL = 0.02  # seconds from one group to the next
@@ -44,7 +44,7 @@ class Fold:
 
 
 @dataclass(slots=True)
-class Wait:
+class WaitToSettle:
     until: float
     wake_at: int
     """Or until this many jobs have ended."""
@@ -60,7 +60,7 @@ class SettlePolicy:
         self._retry_at = self._fold_at = self._fold_by = self._gather_until = math.inf
         self._is_urgent = False
 
-    def decide(self, now: float, *, ended: int, held: int, is_closing: bool = False) -> Settle | Fold | Wait:
+    def decide(self, now: float, *, ended: int, held: int, is_closing: bool = False) -> Settle | Fold | WaitToSettle:
         """
         Args:
             held: all jobs of the worker that are not waiting for another try, the ended ones included.
@@ -78,7 +78,7 @@ class SettlePolicy:
             until = min(until, self._gather_until)
             wake_at = min(held, MAX_GROUP_SIZE)
         if ended < wake_at and now < until:
-            return Wait(until, wake_at)
+            return WaitToSettle(until, wake_at)
         self._began = now
         self._gather_until = math.inf
         return Settle(min(ended, MAX_GROUP_SIZE))

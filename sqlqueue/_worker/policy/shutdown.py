@@ -10,7 +10,7 @@ import math
 from dataclasses import dataclass
 from typing import NamedTuple
 
-__all__ = ["GRACE", "Close", "HandBack", "Situation", "Wait", "check_interval", "decide"]
+__all__ = ["GRACE", "Close", "HandBack", "KeepRunning", "Situation", "check_interval", "decide"]
 
 GRACE = 5.0  # seconds for each stage of a shutdown, such as the last claim and the last outcomes
 SHUTDOWN_POLL_SECONDS = 0.02  # the end of a job does not wake the supervising thread
@@ -27,7 +27,7 @@ class Situation(NamedTuple):
 
 
 @dataclass(slots=True)
-class Wait:
+class KeepRunning:
     seconds: float
 
 
@@ -48,7 +48,7 @@ def check_interval(lease: float) -> float:
     return min(1.0, lease / 12)
 
 
-def decide(now: float, worker: Situation, *, lease: float, timeout: float | None) -> Wait | HandBack | Close:
+def decide(now: float, worker: Situation, *, lease: float, timeout: float | None) -> KeepRunning | HandBack | Close:
     may_get_jobs = worker.is_claiming and now < worker.asked_at + GRACE
     if worker.has_failed or not (may_get_jobs or worker.jobs):
         return Close()
@@ -56,4 +56,4 @@ def decide(now: float, worker: Situation, *, lease: float, timeout: float | None
         return HandBack(worker.aborted_because)
     if timeout is not None and now >= worker.asked_at + timeout:
         return HandBack(f"{timeout:g} s to shut down are over")
-    return Wait(check_interval(lease) if worker.is_claiming and worker.asked_at == math.inf else SHUTDOWN_POLL_SECONDS)
+    return KeepRunning(check_interval(lease) if worker.is_claiming and worker.asked_at == math.inf else SHUTDOWN_POLL_SECONDS)

@@ -201,7 +201,7 @@ class Worker(Process):
             situation = shutdown.Situation(
                 not claiming.dead, len(services.in_flight), self.stopping_since, aborted_because, self.has_crashed
             )
-            if not isinstance(action := shutdown.decide(scheduler.now, situation, lease=self.lease, timeout=None), shutdown.Wait):
+            if not isinstance(action := shutdown.decide(scheduler.now, situation, lease=self.lease, timeout=None), shutdown.KeepRunning):
                 break
             scheduler.wait(lambda: self._signal or self.has_crashed, scheduler.now + action.seconds)
             if self._signal:

@@ -8,7 +8,13 @@ import pytest
 
 from tests.support.internals import claim_policy
 
-Claim, Wait, Load, Found, Mode = claim_policy.Claim, claim_policy.Wait, claim_policy.Load, claim_policy.Found, claim_policy.Mode
+Claim, WaitToClaim, Load, Found, Mode = (
+    claim_policy.Claim,
+    claim_policy.WaitToClaim,
+    claim_policy.Load,
+    claim_policy.Found,
+    claim_policy.Mode,
+)
 T = 1000.0
 TINY = 1e-6
 
@@ -32,7 +38,7 @@ def size(action):
 
 def next_claim(policy, now=T, busy=0, **others):
     """When it claims next if nothing wakes it."""
-    while isinstance(action := policy.decide(now, Load(busy, **others)), Wait):
+    while isinstance(action := policy.decide(now, Load(busy, **others)), WaitToClaim):
         assert action.until > now
         now = action.until
     assert isinstance(action, Claim)
@@ -223,13 +229,13 @@ def test_after_an_error_no_wakeup_shortens_the_pause():
 @pytest.mark.parametrize(
     ("found", "now", "expected"),
     [
-        (Found(0), load(0), Wait(T + 1.0, -1, for_pushes=True)),  # limits are checked every second
-        (Found(3), load(3), Wait(T + 0.02, -1, for_pushes=True)),
-        (Found(3), load(10), Wait(T + 0.1, 9)),
-        (Found(3), load(10, 0.5), Wait(T + 0.02, 9, for_pushes=True)),
-        (Found(10, took=0.01), load(10), Wait(T + 0.1, 9)),
-        (Found(10, took=0.01), load(5), Wait(T + 0.01, 0)),
-        (Found(10), load(138, 0.0078125), Wait(T + 0.1, 74)),
+        (Found(0), load(0), WaitToClaim(T + 1.0, -1, for_pushes=True)),  # limits are checked every second
+        (Found(3), load(3), WaitToClaim(T + 0.02, -1, for_pushes=True)),
+        (Found(3), load(10), WaitToClaim(T + 0.1, 9)),
+        (Found(3), load(10, 0.5), WaitToClaim(T + 0.02, 9, for_pushes=True)),
+        (Found(10, took=0.01), load(10), WaitToClaim(T + 0.1, 9)),
+        (Found(10, took=0.01), load(5), WaitToClaim(T + 0.01, 0)),
+        (Found(10), load(138, 0.0078125), WaitToClaim(T + 0.1, 74)),
     ],
 )
 def test_what_ends_a_wait(found, now, expected):
@@ -244,7 +250,7 @@ def test_a_worker_stops_listening_when_no_claim_has_been_empty_for_a_while():
     policy.observe(T + 0.2, Claim(9, 0), Found(1, is_listening=True))
     assert policy.decide(T + 0.2, listening).until == T + 0.25
     assert policy.decide(T + 0.25, listening) == claim_policy.StopListening()
-    assert isinstance(policy.decide(T + 0.25, Load(10)), Wait)
+    assert isinstance(policy.decide(T + 0.25, Load(10)), WaitToClaim)
 
 
 def test_a_worker_that_stops_listening_does_not_keep_its_interval():

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.internals import settle_policy
 
-Settle, Fold, Wait, Settled = settle_policy.Settle, settle_policy.Fold, settle_policy.Wait, settle_policy.Settled
+Settle, Fold, WaitToSettle, Settled = settle_policy.Settle, settle_policy.Fold, settle_policy.WaitToSettle, settle_policy.Settled
 T = 1000.0
 PLAIN, URGENT, MEMBERS = Settled(), Settled(has_successors=True), Settled(has_members=True)
 
@@ -23,24 +23,24 @@ def after(settled, policy=None, *, at=T, took=0.0):
 @pytest.mark.parametrize(
     ("last", "later", "ended", "held", "expected"),
     [
-        (PLAIN, 0.01, 0, 10, Wait(T + 0.02, 500)),
-        (PLAIN, 0.01, 499, 600, Wait(T + 0.02, 500)),
-        (PLAIN, 0.01, 10, 10, Wait(T + 0.02, 500)),
+        (PLAIN, 0.01, 0, 10, WaitToSettle(T + 0.02, 500)),
+        (PLAIN, 0.01, 499, 600, WaitToSettle(T + 0.02, 500)),
+        (PLAIN, 0.01, 10, 10, WaitToSettle(T + 0.02, 500)),
         (PLAIN, 0.01, 700, 900, Settle(500)),
         (PLAIN, 0.02, 3, 10, Settle(3)),
-        (PLAIN, 0.02, 0, 10, Wait(math.inf, 1)),
-        (URGENT, 0, 0, 10, Wait(math.inf, 1)),
+        (PLAIN, 0.02, 0, 10, WaitToSettle(math.inf, 1)),
+        (URGENT, 0, 0, 10, WaitToSettle(math.inf, 1)),
         (URGENT, 0, 1, 1, Settle(1)),
         (URGENT, 0, 1, 0, Settle(1)),
-        (URGENT, 0, 3, 10, Wait(T + 0.001, 10)),
+        (URGENT, 0, 3, 10, WaitToSettle(T + 0.001, 10)),
         (URGENT, 0, 500, 900, Settle(500)),
-        (Settled(blocked=2), 0.05, 0, 10, Wait(T + 0.1, 1)),
+        (Settled(blocked=2), 0.05, 0, 10, WaitToSettle(T + 0.1, 1)),
         (Settled(blocked=2), 0.05, 1, 10, Settle(1)),
         (Settled(blocked=2), 0.1, 0, 10, Settle(0)),
-        (MEMBERS, 0.03, 0, 10, Wait(T + 0.05, 1)),
+        (MEMBERS, 0.03, 0, 10, WaitToSettle(T + 0.05, 1)),
         (MEMBERS, 0.05, 0, 10, Fold()),
         (Settled(has_members=True, has_failures=True), 0, 3, 10, Fold()),
-        (Settled(has_failures=True), 5, 0, 10, Wait(math.inf, 1)),
+        (Settled(has_failures=True), 5, 0, 10, WaitToSettle(math.inf, 1)),
     ],
 )
 def test_what_follows_a_group(last, later, ended, held, expected):
@@ -49,7 +49,7 @@ def test_what_follows_a_group(last, later, ended, held, expected):
 
 @pytest.mark.parametrize(
     ("last", "ended", "expected"),
-    [(PLAIN, 3, Settle(3)), (URGENT, 3, Settle(3)), (MEMBERS, 3, Settle(3)), (MEMBERS, 0, Fold()), (PLAIN, 0, Wait(math.inf, 1))],
+    [(PLAIN, 3, Settle(3)), (URGENT, 3, Settle(3)), (MEMBERS, 3, Settle(3)), (MEMBERS, 0, Fold()), (PLAIN, 0, WaitToSettle(math.inf, 1))],
 )
 def test_a_worker_that_closes_does_not_wait_for_more(last, ended, expected):
     assert after(last).decide(T, ended=ended, held=10, is_closing=True) == expected
@@ -66,14 +66,14 @@ def test_the_pace_counts_from_the_beginning_of_a_group():
 def test_jobs_with_successors_wait_a_millisecond_from_the_first_of_each_group():
     policy = after(URGENT)
     for began in (T + 1, T + 2):
-        assert policy.decide(began, ended=1, held=10) == Wait(began + 0.001, 10)
-        assert policy.decide(began + 0.0005, ended=2, held=10) == Wait(began + 0.001, 10)
+        assert policy.decide(began, ended=1, held=10) == WaitToSettle(began + 0.001, 10)
+        assert policy.decide(began + 0.0005, ended=2, held=10) == WaitToSettle(began + 0.001, 10)
         assert policy.decide(began + 0.001, ended=2, held=10) == Settle(2)
         policy.observe(began + 0.001, URGENT)
 
 
 def test_a_group_that_got_through_ends_the_retries():
-    assert after(PLAIN, after(Settled(blocked=1)), at=T + 1).decide(T + 5, ended=0, held=0) == Wait(math.inf, 1)
+    assert after(PLAIN, after(Settled(blocked=1)), at=T + 1).decide(T + 5, ended=0, held=0) == WaitToSettle(math.inf, 1)
 
 
 def test_batches_whose_members_end_all_the_time_are_folded_every_second():
