@@ -11,6 +11,7 @@ from typing import Any, NoReturn
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
+from .._patches.sessions import replacing_commit
 from ..errors import NotTransactional
 
 __all__ = ["refusing_commits"]
@@ -28,8 +29,7 @@ def refusing_commits(session: Session | sa.Connection, connection: sa.Connection
             sa.event.listen(target, event, listener)
             block.callback(sa.event.remove, target, event, listener)
 
-    vars(session)["commit"] = _refuse
-    block.callback(vars(session).pop, "commit")
+    block.enter_context(replacing_commit(session, _refuse))
     if connection is not None:
         listen(connection, "commit", _roll_back_and_refuse)
         if isinstance(session, Session):  # after a rollback it takes another Connection

@@ -13,10 +13,10 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 
 from .._database.queue_database import QueueDatabase
+from .._patches.session_scopes import registered
 from .._runs.handler_run import CommitPage
 from .greenlets import await_only
 from .pool_shares import take_share
-from .session_scopes import registered
 
 __all__ = ["HandlerSession", "SessionType", "checked_session", "is_async_type", "open_session", "open_within_share"]
 

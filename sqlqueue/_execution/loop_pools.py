@@ -1,9 +1,9 @@
 """
 Separate connection pools for the event loops in a worker's threads: its own, and those that plain handlers start.
 
-An async connection belongs to the loop that opened it, but a pool hands it to any loop. asyncpg then leaves it inside a transaction, and
-the application's later commits are lost. Handlers may use any engine, and SQLAlchemy has no event before a pool waits or pings. So the
-pool class is wrapped: on such a loop, calls go to a copy of the pool. Everywhere else they pass through.
+An async connection belongs to the loop that opened it, but a pool hands it to any loop. asyncpg then leaves it inside a
+transaction, and the application's later commits are lost. So the pool class is patched: on such a loop, calls go to a
+copy of the pool. Everywhere else they pass through.
 """
 
 from __future__ import annotations
@@ -11,13 +11,14 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable
-from functools import cache, wraps
+from functools import wraps
 from typing import Any
 from weakref import WeakSet
 
-from sqlalchemy.pool import AsyncAdaptedQueuePool, Pool
+from sqlalchemy.pool import Pool
 
-from .._database.connections.pools import AsyncShrinkingPool, copies_of, copy_pool
+from .._patches.checkouts import wrap_async_pools
+from .._patches.pools import AsyncShrinkingPool, copies_of, copy_pool
 from .greenlets import await_only, can_await, greenlet_spawn
 
 __all__ = ["has_separate_pools", "use_separate_pools"]
@@ -31,7 +32,7 @@ def use_separate_pools() -> None:
     From now on, give each event loop of this thread its own copies of the pools.
     """
     with _wrapping:
-        _wrap_pool_class()
+        wrap_async_pools(_redirected)
     _current.by_loop = {}
 
 
@@ -52,7 +53,8 @@ class LoopPools:
     def copy_of(self, pool: Pool) -> Pool:
         copies = copies_of(pool)
         if self not in copies:
-            copies[self] = copy = copy_pool(pool, AsyncShrinkingPool)
+            copy = copy_pool(pool, AsyncShrinkingPool)
+            copies[self] = copy
             copies_of(copy)[self] = copy  # a pool also calls its own methods
             self._originals.add(pool)
         return copies[self]
@@ -82,15 +84,6 @@ def _pools_of_this_loop() -> LoopPools | None:
             by_loop.pop(closed).forget()
         by_loop[loop] = LoopPools()
     return by_loop[loop]
-
-
-@cache
-def _wrap_pool_class() -> None:
-    pool: Any = AsyncAdaptedQueuePool
-    pool.connect = _redirected(pool.connect)
-    pool.dispose = _redirected(pool.dispose)
-    if (invalidate := getattr(pool, "_invalidate", None)) is not None:  # drops all connections after a disconnect
-        pool._invalidate = _redirected(invalidate)  # noqa: SLF001  # no event comes before it
 
 
 def _redirected(method: Callable[..., Any]) -> Callable[..., Any]:

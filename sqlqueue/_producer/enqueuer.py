@@ -21,10 +21,11 @@ from .._database.queue_database import QueueDatabase, is_async_instance
 from .._jobs.context import current_run
 from .._jobs.job import BoundJob, Pushable, Pushed
 from .._jobs.workflows import Workflow, shards_in, with_shard
+from .._patches.sessions import mark_closed_sessions
 from ..errors import LockTimeout, NotTransactional, OptionError
 from .after_commit import OpenTransaction, following
 from .joining import current_block, joining
-from .late_pushes import mark_closed_sessions, refuse_if_ended, warn_if_closed
+from .late_pushes import refuse_if_ended, warn_if_closed
 from .pending_sends import add_send
 from .run_sessions import RunSessions, sessions_of
 

@@ -13,10 +13,10 @@ from .._admin.workers import set_asleep
 from .._consumer.job_source import JobSource
 from .._consumer.requests import ClaimRequest
 from .._database import CannotListen, Listener, database_of, first_line
-from .._database.connections.pools import outside_the_pool
 from .._database.queue_database import QueueDatabase
 from .._database.shared_sessions import shares_sessions
 from .._jobs.delivery import Delivery
+from .._patches.pools import outside_the_pool
 from .._telemetry.logs import log
 from .outages import OutageMonitor
 from .settings import Settings

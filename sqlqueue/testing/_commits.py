@@ -16,6 +16,7 @@ from sqlalchemy import event
 from sqlalchemy.orm import Session, SessionTransaction
 
 from .._database.connections.sessions import sync_session
+from .._patches.dialects import calling_after_commit
 
 __all__ = ["Commits"]
 
@@ -40,7 +41,9 @@ class _Transaction:
 
 class Commits:
     """
-    Follows transactions until it is closed. A Session counts as committed when it says so, even on a connection that never commits.
+    Follows transactions until it is closed.
+
+    A Session counts as committed when it says so, even on a connection that never commits.
 
     Args:
         run: gets the callbacks of a transaction after its commit, and its Session.
@@ -53,7 +56,12 @@ class Commits:
         self._watched: set[object] = set()
         self._cleanup = ExitStack()
         self._sessions: WeakKeyDictionary[sa.Connection, ref[SessionTransaction]] = WeakKeyDictionary()
-        self._listen(Session, after_begin=self._on_begin, after_commit=self._on_session_commit, after_transaction_end=self._on_session_end)
+        self._listen(
+            Session,
+            after_begin=self._on_begin,
+            after_commit=self._on_session_commit,
+            after_transaction_end=self._on_session_end,
+        )
 
     def session_of(self, session: object, connection: sa.Connection) -> Session | None:
         """
@@ -63,10 +71,16 @@ class Commits:
         return sync_session(session) or (began.session if began is not None and began.is_active else None)
 
     def add(
-        self, session: object, connection: sa.Connection, *, committed: Action | None = None, rolled_back: Action | None = None
+        self,
+        session: object,
+        connection: sa.Connection,
+        *,
+        committed: Action | None = None,
+        rolled_back: Action | None = None,
     ) -> None:
         """
-        Call one of two functions when the current transaction ends, or the second one when its savepoint is rolled back.
+        Call one of two functions when the current transaction ends, or the second one when its savepoint is rolled
+        back.
         """
         with self._guard:
             if connection not in self._open or self._open[connection].root is not connection.get_transaction():
@@ -78,7 +92,10 @@ class Commits:
             if transaction.session is None:
                 self._watch_driver(connection.dialect)
             self._listen(
-                connection, before_cursor_execute=self._on_execute, rollback_savepoint=self._on_rollback_to, rollback=self._on_rollback
+                connection,
+                before_cursor_execute=self._on_execute,
+                rollback_savepoint=self._on_rollback_to,
+                rollback=self._on_rollback,
             )
 
     def close(self) -> None:
@@ -93,31 +110,25 @@ class Commits:
                 self._cleanup.callback(event.remove, target, name, listener)
 
     def _watch_driver(self, dialect: sa.Dialect) -> None:
-        """
-        Wrap the COMMIT of this engine: a Connection has an event only before it.
-        """
-        if dialect in self._watched:
-            return
-        self._watched.add(dialect)
-        commit = dialect.do_commit
+        if dialect not in self._watched:
+            self._watched.add(dialect)
+            self._cleanup.enter_context(calling_after_commit(dialect, self._on_driver_commit))
 
-        def commit_and_run(driver: Any) -> None:
-            commit(driver)
-            for connection, transaction in list(self._open.items()):
-                if transaction.session is None and transaction.driver is driver:
-                    self._on_commit(connection)
-
-        vars(dialect)["do_commit"] = commit_and_run
-        self._cleanup.callback(vars(dialect).update, do_commit=commit)
+    def _on_driver_commit(self, driver: object) -> None:
+        for connection, transaction in list(self._open.items()):
+            if transaction.session is None and transaction.driver is driver:
+                self._on_commit(connection)
 
     def _on_execute(self, connection: sa.Connection, cursor: object, statement: str, *rest: object) -> None:
         # The event "savepoint" comes before the name is known.
-        if statement.startswith("SAVEPOINT ") and (transaction := self._open.get(connection)) is not None:
+        transaction = self._open.get(connection)
+        if transaction is not None and statement.startswith("SAVEPOINT "):
             transaction.savepoints[statement.split()[1]] = len(transaction.pending)
 
     def _on_rollback_to(self, connection: sa.Connection, name: str, context: object = None) -> None:
         if (transaction := self._open.get(connection)) is not None:
-            while len(transaction.pending) > transaction.savepoints.get(name, 0):  # an unknown one began before the first callback
+            kept = transaction.savepoints.get(name, 0)  # an unknown savepoint began before the first callback
+            while len(transaction.pending) > kept:
                 if (rolled_back := transaction.pending.pop().rolled_back) is not None:
                     rolled_back()
 
@@ -127,7 +138,8 @@ class Commits:
 
     def _on_commit(self, connection: sa.Connection) -> None:
         transaction = self._open.pop(connection)
-        self._run([pending.committed for pending in transaction.pending if pending.committed is not None], transaction.session)
+        callbacks = [pending.committed for pending in transaction.pending if pending.committed is not None]
+        self._run(callbacks, transaction.session)
 
     def _on_begin(self, session: Session, transaction: SessionTransaction, connection: sa.Connection) -> None:
         if transaction.parent is None:
@@ -142,4 +154,7 @@ class Commits:
         # Not at the commit itself: handlers may get this very session from a scoped_session.
         for connection, transaction in list(self._open.items()):
             if transaction.session is session and ended.parent is None:
-                (self._on_commit if transaction.is_committed else self._on_rollback)(connection)
+                if transaction.is_committed:
+                    self._on_commit(connection)
+                else:
+                    self._on_rollback(connection)

@@ -15,7 +15,7 @@ from .._database.connections.sessions import is_sharded, pinned
 from .._database.dialects.sqlite import TEST_SAVEPOINTS
 from .._database.queue_database import QueueDatabase, is_async_instance
 from .._execution.handler_sessions import HandlerSession, SessionType, checked_session, is_async_type
-from .._execution.session_scopes import registered
+from .._patches.session_scopes import registered
 from ..errors import NotTransactional
 
 __all__ = ["open_joined"]

@@ -6,7 +6,9 @@ import subprocess
 import sys
 
 import pytest
+import sqlalchemy as sa
 
+from sqlqueue import Queue
 from tests.support.internals import own_database
 
 pytestmark = pytest.mark.integration
@@ -29,6 +31,18 @@ def test_a_copy_of_the_applications_pool_connects_with_a_timeout(queue, engine):
     for tested, has_timeout in ((own_database(queue).engine, True), (engine, False)):
         with tested.connect() as connection:
             assert ("connect_timeout" in connection.connection.driver_connection.info.get_parameters()) is has_timeout
+
+
+@pytest.mark.databases("postgresql")
+@pytest.mark.parametrize("kind", [sa.QueuePool, sa.NullPool])
+def test_a_copied_pool_keeps_its_timeout_and_its_logger_after_a_dispose(database, kind):
+    engine = sa.create_engine(database.url, poolclass=kind)
+    with Queue(engine) as queue:
+        own = own_database(queue).engine
+        own.dispose()
+        with own.connect() as connection:
+            assert "connect_timeout" in connection.connection.driver_connection.info.get_parameters()
+        assert own.pool.logger.name == engine.pool.logger.name
 
 
 def test_the_deprecated_await_only_is_not_needed():

@@ -421,7 +421,7 @@ def test_a_verdict_that_is_out_of_date_closes_no_connection(queue, database, mon
         return server_sessions.Activity.ABSENT if len(inquiries) == 1 else server_sessions.Activity.WORKING
 
     monkeypatch.setattr(silence, "activity_of", activity_of)
-    monkeypatch.setattr(silence.Wait, "count", lambda wait: inquiries or (wait.has_moved(), setattr(wait, "ticks", silence.ASK_AFTER)))
+    monkeypatch.setattr(silence.PendingIO, "count", lambda wait: inquiries or (wait.has_moved(), setattr(wait, "ticks", silence.ASK_AFTER)))
     with watch_quickly(Queue(database.url)) as far, silent_wait(far) as (connection, end_wait):
         gate.await_arrivals()
         end_wait() if meanwhile == "the wait ends" else connection.scalar(sa.select(1))

@@ -63,7 +63,7 @@ from sqlqueue._database import (
 )
 from sqlqueue._database import Database as ServerKind
 from sqlqueue._database.connections import engines as database_engines
-from sqlqueue._database.connections import forks, keeping, pools, silence, transactions, watching
+from sqlqueue._database.connections import forks, silence, transactions, watching
 from sqlqueue._database.connections.transactions import TRIES
 from sqlqueue._database.dialects import mysql, postgresql, server_sessions, sqlite
 from sqlqueue._database.dialects.base import LOCK_WAIT
@@ -92,6 +92,7 @@ from sqlqueue._lifecycle import rows as store_jobs
 from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
 from sqlqueue._lifecycle.start_marks import mark_all
+from sqlqueue._patches import keeping, pools
 from sqlqueue._producer import after_commit
 from sqlqueue._queue import parts_of
 from sqlqueue._runs.handler_run import HandlerRun, Host

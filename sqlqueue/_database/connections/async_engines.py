@@ -13,6 +13,7 @@ from sqlalchemy import Dialect, event, util
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.pool import QueuePool
 
+from ..._patches.pools import AsyncShrinkingPool
 from ..dialects.base import CONNECT_TIMEOUT
 from ..dialects.failover import follow_failovers
 from ..dialects.postgresql import prepare_nothing_behind_a_pooler
@@ -21,7 +22,6 @@ from ..sockets import enable_keepalive
 from .awaiting import await_only
 from .connecting import connect_to_url
 from .engines import PRODUCER_WAIT
-from .pools import AsyncShrinkingPool
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine

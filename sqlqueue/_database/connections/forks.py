@@ -1,8 +1,9 @@
 """
 Keeps the queue's own connections out of forked processes.
 
-SQLite counts the locks of a process by file. A child that inherits an open file believes that it holds its parent's locks: it takes none
-itself, and loses what it commits. So idle connections are closed before a fork, and a child that finds others does not go on.
+SQLite counts the locks of a process by file. A child that inherits an open file believes that it holds its parent's
+locks: it takes none itself, and loses what it commits. So idle connections are closed before a fork, and a child that
+inherits an open one raises an error.
 """
 
 from __future__ import annotations
@@ -12,16 +13,14 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any, ClassVar
 
 from sqlalchemy.engine import Engine
 from sqlalchemy.pool import Pool, PoolProxiedConnection, QueuePool
-from sqlalchemy.util.queue import Empty
 
+from ..._patches.pools import CountingPool, ShrinkingPool
 from ...errors import UnusableDatabase
 from ..dialects.urls import has_server
-from .pools import ShrinkingPool
 
 __all__ = ["FilePool", "OwnEngine"]
 
@@ -30,8 +29,10 @@ FORK_POLL_SECONDS = 0.0005
 
 _forking: set[int] = set()
 """
-Threads that are about to fork. A fork registers here and then reads `FilePool.callers`, and a checkout does the reverse, so one of them
-sees the other. A lock could deadlock with other fork hooks, or stay locked after a job's timeout.
+Threads that are about to fork.
+
+A fork registers here and then reads `FilePool.callers`, and a checkout does the reverse, so one of them sees the other.
+A lock could deadlock with other fork hooks, or stay locked after a job's timeout.
 """
 _all: weakref.WeakSet[OwnEngine] = weakref.WeakSet()
 
@@ -63,8 +64,8 @@ class OwnEngine:
         """
         if OwnEngine._left_open:
             raise UnusableDatabase(
-                "this process was forked in the middle of a transaction of the queue's, and SQLite takes its locks for ours: "
-                'fork when there is none, or start processes with the method "spawn"'
+                "this process was forked in the middle of a transaction of the queue's, so SQLite's locks are unsafe: "
+                'fork between transactions, or start processes with the method "spawn"'
             )
         if self._engine is None:
             with self._guard:
@@ -79,26 +80,26 @@ class OwnEngine:
             self._engine.dispose()
 
     def shrink(self) -> None:
-        if self._engine is not None and isinstance(pool := self._engine.pool, ShrinkingPool):
+        pool = None if self._engine is None else self._engine.pool
+        if isinstance(pool, ShrinkingPool):
             pool.shrink()
 
     def start_over_in_child(self) -> None:
         # Checked here, because the parent's hook may have timed out or been interrupted.
-        if isinstance(pool := self.file_pool, QueuePool) and (pool.checkedout() > 0 or pool.checkedin()):
+        pool = self.file_pool
+        if isinstance(pool, QueuePool) and (pool.checkedout() > 0 or pool.checkedin()):
             OwnEngine._left_open = True
-        self._guard = threading.Lock()  # a thread that is not here may have held it
+        self._guard = threading.Lock()  # another thread of the parent may have held it
         engine = self._engine
         self._engine = None
         if engine is not None:
             engine.dispose(close=False)
 
 
-class FilePool(QueuePool):
+class FilePool(CountingPool):
     """
-    For SQLite. It delays checkouts while another thread forks.
+    The pool for SQLite. It delays checkouts while another thread forks.
     """
-
-    _sqla_logger_namespace = "sqlalchemy.pool.impl.QueuePool"  # or it would log each checkout as the queue's
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -106,7 +107,8 @@ class FilePool(QueuePool):
         """Threads whose connection the pool may not count yet."""
 
     def connect(self) -> PoolProxiedConnection:
-        thread, until = threading.get_ident(), time.monotonic() + FORK_WAIT  # another fork hook may be waiting for this thread
+        thread = threading.get_ident()
+        until = time.monotonic() + FORK_WAIT  # another fork hook may be waiting for this thread
         try:
             self.callers.add(thread)
             while _forking and time.monotonic() < until:
@@ -117,29 +119,24 @@ class FilePool(QueuePool):
         finally:
             self.callers.discard(thread)
 
-    def dispose(self) -> None:
-        """
-        Close the idle connections. `QueuePool` would also stop counting those in use, which a child has to know of.
-        """
-        with suppress(Empty):
-            while True:
-                self._pool.get(False).close()
-                self._dec_overflow()
-
 
 def _is_in_use(pool: Pool | None) -> bool:
-    return (isinstance(pool, FilePool) and bool(pool.callers)) or (isinstance(pool, QueuePool) and pool.checkedout() > 0)
+    if isinstance(pool, FilePool) and pool.callers:
+        return True
+    return isinstance(pool, QueuePool) and pool.checkedout() > 0
 
 
 def _before_fork() -> None:
-    _forking.add(thread := threading.get_ident())
+    thread = threading.get_ident()
+    _forking.add(thread)
     until = time.monotonic() + FORK_WAIT
     while any(_is_in_use(own.file_pool) for own in list(_all)) and time.monotonic() < until:
         _forking.discard(thread)  # an open transaction may need a second connection to finish
         time.sleep(FORK_POLL_SECONDS)
         _forking.add(thread)
     for own in list(_all):
-        if (pool := own.file_pool) is not None and (isinstance(pool, FilePool) or not _is_in_use(pool)):
+        pool = own.file_pool
+        if pool is not None and (isinstance(pool, FilePool) or not _is_in_use(pool)):
             pool.dispose()  # the engine keeps this pool, because other threads may be waiting to use it
 
 

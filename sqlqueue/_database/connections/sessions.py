@@ -1,12 +1,12 @@
 """
-From the session that a caller gives us to the connection on which the push belongs.
+Finds the connection for a push, given the caller's session.
 """
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import wraps
 from typing import Any, TypeVar, cast
 
@@ -14,6 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.mapper import _all_registries
 
+from ..._patches.sessions import choosing_shard, simulating_flush
 from ...errors import NotTransactional
 from .. import database_of
 from ..schema import Tables, built_once
@@ -52,10 +53,11 @@ def producer_connection(session: object, tables: Tables, method: str, shard: str
     """
     own: Any = session() if isinstance(session, scoped_session) else session
     check_session(own, method)
-    # The bind is passed on, as a router that is asked again may answer at random.
-    connection: sa.Connection = (
-        own if isinstance(own, sa.Connection) else own.connection(bind_arguments={"bind": jobs_bind(own, tables, shard)})
-    )
+    if isinstance(own, sa.Connection):
+        connection = own
+    else:
+        # The bind is passed on, as a router that is asked again may answer at random.
+        connection = own.connection(bind_arguments={"bind": jobs_bind(own, tables, shard)})
     zope.mark_changed(own)
     if connection.in_transaction():
         database_of(connection.dialect).check_transactional(connection)
@@ -83,13 +85,10 @@ def jobs_bind(session: Session, tables: Tables, shard: str | None = None) -> sa.
     binds: Mapping[Any, Any] = getattr(session, "_Session__binds", {}) if public is None else public
     if session.bind is not None and not binds and not has_router:
         return session.bind
-    # Asked with an UPDATE and as in a flush. By either of them routers that send reads to a replica know a write.
-    flushing, session._flushing = session._flushing, True  # noqa: SLF001  # routers read it
-    try:
+    # Routers that send reads to a replica recognize a write either by the UPDATE or by the flush.
+    with simulating_flush(session):
         target = session.get_bind(clause=_update(tables))
         others = _binds_of_classes(session) if has_router else [*binds.items(), ("other work", session.bind or target)]
-    finally:
-        session._flushing = flushing  # noqa: SLF001  # routers read it
     for work, bind in others:
         # Compared by identity: a Session gives an Engine with execution options a connection of its own.
         if bind is not target:
@@ -104,9 +103,11 @@ def jobs_bind(session: Session, tables: Tables, shard: str | None = None) -> sa.
 
 def fixed_bind(session: Session) -> sa.Engine | sa.Connection | None:
     """
-    The bind of a session, unless the session may go elsewhere: by a router, or by a listener that sets the `search_path`.
+    The bind of a session, unless the session may go elsewhere: by a router, or by a listener that sets the
+    `search_path`.
     """
-    has_listener = any(not getattr(listener, "__module__", "").startswith("sqlqueue.") for listener in session.dispatch.after_begin)
+    modules = (getattr(listener, "__module__", "") for listener in session.dispatch.after_begin)
+    has_listener = any(not module.startswith("sqlqueue.") for module in modules)
     return None if has_listener or _has_router(session) or getattr(session, "execution_options", None) else session.bind
 
 
@@ -122,48 +123,39 @@ def is_sharded(session: object) -> bool:
 def _bind_of_shard(session: Session, shard: str | None) -> sa.Engine | sa.Connection:
     if shard is None:
         raise NotTransactional(
-            "a ShardedSession has a transaction in each shard; name that of your work with options(shard=…) on a Queue(shards=…), "
+            "a ShardedSession has a transaction in each shard; choose one with options(shard=…) on a Queue(shards=…), "
             "or push on its connection: session.connection(bind_arguments={'shard_id': …})"
         )
     try:
         return session.get_bind(shard_id=shard)
     except KeyError:
-        raise NotTransactional(f"this ShardedSession has no shard {shard}: give it the same names as the queue") from None
+        raise NotTransactional(
+            f"this ShardedSession has no shard {shard}: give it the same names as the queue"
+        ) from None
 
 
 @contextmanager
 def pinned(made: Any, shard: str, engine: Any) -> Iterator[None]:
     """
-    Keep a Session or AsyncSession on one shard inside the block. Afterwards it is as before: a scoped_session hands it out again.
+    Keep a Session or AsyncSession on one shard inside the block.
+
+    It is restored afterwards, because a scoped_session hands it out again.
 
     Args:
-        engine: that of the shard, for a session that has none.
+        engine: the shard's engine, for a session that has no bind.
     """
     session: Any = sync_session(made)
-    changes: list[tuple[Any, str, Any]] = []
-    if is_sharded(session):
-        choose = session.shard_chooser
-
-        def choose_own(mapper: Any, instance: Any, *args: Any, **kwargs: Any) -> str:
-            if instance is not None and (chosen := choose(mapper, instance, *args, **kwargs)) != shard:
-                raise NotTransactional(f"this session is on shard {shard}, and a {type(instance).__name__} belongs to shard {chosen}")
-            return shard
-
-        changes = [(session, name, lambda *args, **kwargs: [shard]) for name in ("identity_chooser", "execute_chooser")]
-        changes.append((session, "shard_chooser", choose_own))
-    elif session.bind is None and engine is not None:
-        changes = [(made, "bind", engine), (session, "bind", getattr(engine, "sync_engine", engine))]
-    before = [(target, name, getattr(target, name, None)) for target, name, _ in changes]
-    outer = session.info.get(SHARD)
-    session.info[SHARD] = shard
-    for change in changes:
-        setattr(*change)
-    try:
+    with ExitStack() as restore:
+        if is_sharded(session):
+            restore.enter_context(choosing_shard(session, shard))
+        elif session.bind is None and engine is not None:
+            restore.callback(setattr, session, "bind", None)
+            restore.callback(setattr, made, "bind", getattr(made, "bind", None))
+            made.bind = engine
+            session.bind = getattr(engine, "sync_engine", engine)
+        restore.callback(session.info.update, {SHARD: session.info.get(SHARD)})
+        session.info[SHARD] = shard
         yield
-    finally:
-        session.info[SHARD] = outer
-        for change in before:
-            setattr(*change)
 
 
 def _binds_of_classes(session: Session) -> list[tuple[Any, Any]]:
@@ -172,8 +164,9 @@ def _binds_of_classes(session: Session) -> list[tuple[Any, Any]]:
     """
     found: list[tuple[Any, Any]] = []
     for mapper in (mapper for registry in _all_registries() for mapper in registry.mappers):
-        with suppress(Exception):  # it does not know a class that is for other sessions
-            found.append((mapper.class_, session.get_bind(mapper, clause=sa.update(mapper.local_table))))  # type: ignore[arg-type]
+        with suppress(Exception):  # the router may reject a class that belongs to other sessions
+            update = sa.update(mapper.local_table)  # type: ignore[arg-type]
+            found.append((mapper.class_, session.get_bind(mapper, clause=update)))
     return found
 
 
@@ -184,33 +177,42 @@ def _update(tables: Tables) -> sa.Update:
 
 def check_session(session: object, method: str) -> None:
     """
+    Check the first argument of `method`, which may be asynchronous.
+
     Raises:
-        TypeError: `method`, which may be asynchronous, does not take this first.
+        TypeError: it is not the kind of session or connection that the method takes.
     """
     if method.endswith("_async"):
         check_async(session, method.removesuffix("_async"))
     elif not isinstance(session, Session | scoped_session | sa.Connection):
         if _is_async(session):
-            raise TypeError(f"{method} takes a Session or Connection; for an {type(session).__name__} await {method}_async")
+            raise TypeError(
+                f"{method} takes a Session or Connection; for an {type(session).__name__} await {method}_async"
+            )
         raise TypeError(f"{method} takes a Session, scoped_session or Connection first, got {type(session).__name__}")
 
 
 def check_async(session: object, method: str) -> Any:
     """
+    Return the AsyncSession or AsyncConnection behind the first argument of an asynchronous method.
+
     Raises:
         TypeError: not an AsyncSession or AsyncConnection.
     """
     if _is_async(session):
         return session if hasattr(session, "run_sync") else session()  # type: ignore[operator]  # a scoped one
     if isinstance(session, Session | scoped_session | sa.Connection):
-        raise TypeError(f"{method}_async takes an AsyncSession or AsyncConnection; for a {type(session).__name__} call {method}")
+        raise TypeError(
+            f"{method}_async takes an AsyncSession or AsyncConnection; for a {type(session).__name__} call {method}"
+        )
     raise TypeError(f"{method}_async takes an AsyncSession or AsyncConnection first, got {type(session).__name__}")
 
 
 def session_first(method: F) -> F:
     """
-    Check the session of a queue's method before Python counts the arguments. A caller who has forgotten the session would be told that
-    the last argument is missing.
+    Check the session of a queue's method before Python counts the arguments.
+
+    A caller who has forgotten the session would be told that the last argument is missing.
     """
 
     @wraps(method)
@@ -229,7 +231,7 @@ def sync_session(session: object) -> Session | None:
     own: Any = session
     extension = sys.modules.get("sqlalchemy.ext.asyncio")
     # By type: a mock claims to be an instance of what it stands for.
-    if issubclass(type(own), scoped_session) or (extension is not None and issubclass(type(own), extension.async_scoped_session)):
+    if issubclass(type(own), scoped_session if extension is None else (scoped_session, extension.async_scoped_session)):
         own = own()
     if extension is not None and issubclass(type(own), extension.AsyncSession):
         own = own.sync_session

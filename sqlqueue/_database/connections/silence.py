@@ -20,14 +20,14 @@ from typing import Any, Protocol
 
 import sqlalchemy as sa
 
+from ..._patches.pools import outside_the_pool
 from ..._telemetry.logs import log
 from ..._telemetry.tracing import untraced
 from ..dialects.server_sessions import Activity, ServerSession, activity_of, end_session
 from ..errors import first_line, is_temporary
 from ..sockets import bytes_moved, retransmissions, shut_down
-from .pools import outside_the_pool
 
-__all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "Pooled", "SilenceWatch", "Wait", "own_wait"]
+__all__ = ["DEADLINE", "REPORT_DEADLINE", "SESSION", "Pooled", "SilenceWatch", "PendingIO", "own_wait"]
 
 TICK = 2.5
 """Seconds. Silence is counted in ticks of the watching thread, so the time for which a process is frozen does not count."""
@@ -53,7 +53,7 @@ class Pooled(Protocol):
 
 
 @dataclass(slots=True, eq=False)
-class Wait:
+class PendingIO:
     """
     A thread or task that waits for the database. As a context manager it covers the connection that the block takes from the queue's pool.
     """
@@ -65,7 +65,7 @@ class Wait:
     has_loop_run: bool = True
     ticks: int = 0
     moved: bytes | None = None
-    outer: Wait | None = None
+    outer: PendingIO | None = None
 
     def __enter__(self) -> None:
         self.outer = own_wait.get()
@@ -105,7 +105,7 @@ class Wait:
         return self.moved != before
 
 
-own_wait: contextvars.ContextVar[Wait | None] = contextvars.ContextVar("sqlqueue_own_wait", default=None)
+own_wait: contextvars.ContextVar[PendingIO | None] = contextvars.ContextVar("sqlqueue_own_wait", default=None)
 """That of the queue's own transaction which this code is part of."""
 
 
@@ -125,15 +125,15 @@ class SilenceWatch:
         _all.add(self)
 
     def _start_over(self) -> None:
-        self.waits: dict[Wait, None] = {}
+        self.waits: dict[PendingIO, None] = {}
         self._discarded: dict[ServerSession, int] = {}
         """Sessions whose connections are closed, each with the tries left to end it."""
         self._guard = threading.Lock()
         self._running: tuple[threading.Thread, threading.Event] | None = None
-        self._inquiry: Wait | None = None
+        self._inquiry: PendingIO | None = None
         self._is_used = False
 
-    def add(self, wait: Wait) -> None:
+    def add(self, wait: PendingIO) -> None:
         """
         The caller has to remove it from `waits` when the answer has come.
         """
@@ -154,7 +154,7 @@ class SilenceWatch:
         Do that now, before the process may exit.
         """
         if self._discarded:
-            self._inquire(Wait(self), ())
+            self._inquire(PendingIO(self), ())
 
     def close(self) -> None:
         """
@@ -206,10 +206,10 @@ class SilenceWatch:
             elif wait.ticks >= ASK_AFTER and wait.session is not None and (wait.moved is not None or wait.deadline < math.inf):
                 silent.append(wait)
         if (silent or self._discarded) and self._inquiry is None:
-            self._inquiry = Wait(self)
+            self._inquiry = PendingIO(self)
             _start_thread("inquiry", self._inquire, self._inquiry, silent)  # this thread has to enforce its deadline
 
-    def _inquire(self, own: Wait, silent: Sequence[Wait]) -> None:
+    def _inquire(self, own: PendingIO, silent: Sequence[PendingIO]) -> None:
         try:
             # The connections in the pool may be as dead as the silent one.
             with own, outside_the_pool(), self._engine().connect() as connection:
@@ -238,7 +238,7 @@ class SilenceWatch:
         self._discarded.pop(session, None)
         connection.rollback()
 
-    def _judge(self, connection: sa.Connection, wait: Wait) -> None:
+    def _judge(self, connection: sa.Connection, wait: PendingIO) -> None:
         if (session := wait.session) is None:
             return
         activity = activity_of(connection, session, IN_TRANSIT * self.tick)
@@ -248,7 +248,7 @@ class SilenceWatch:
         elif activity is not Activity.UNKNOWN or wait.deadline == math.inf:
             wait.ticks = 0
 
-    def _break(self, wait: Wait, why: str) -> None:
+    def _break(self, wait: PendingIO, why: str) -> None:
         session = wait.session
         wait.ticks = 0
         if wait in self.waits and shut_down(wait.dbapi_connection):

@@ -14,12 +14,12 @@ import sqlalchemy as sa
 from sqlalchemy.engine import URL, Engine
 from sqlalchemy.exc import DBAPIError
 
+from ..._patches.keeping import KeepingPool
+from ..._patches.pools import ShrinkingPool
 from .. import READS, SLOW_CONNECT, ErrorKind, consumer_engine, follow_failovers, is_failover, kind_of
 from ..dialects.urls import database_of, has_server
 from .forks import OwnEngine
-from .keeping import KeepingPool
-from .pools import ShrinkingPool
-from .silence import SilenceWatch, Wait
+from .silence import PendingIO, SilenceWatch
 from .watching import watch_own
 
 __all__ = ["TRIES", "Run", "Transactions"]
@@ -58,7 +58,7 @@ class Transactions:
         """
         Give the waits on one of the queue's own connections a deadline: on this one, or on the one that the block takes.
         """
-        return Wait(self.silence, None if connection is None else connection.connection) if self._has_server else nullcontext()
+        return PendingIO(self.silence, None if connection is None else connection.connection) if self._has_server else nullcontext()
 
     def free_connections(self) -> None:
         if isinstance(pool := self.engine.pool, ShrinkingPool):

@@ -1,5 +1,5 @@
 """
-Tells a `SilenceWatch` of the waits on an engine, and marks the sessions of its connections.
+Reports the pending I/O of an engine to a `SilenceWatch`, and marks the server sessions of its connections.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import os
 import secrets
 import threading
 from collections.abc import Callable
-from functools import cache, partial, wraps
+from functools import partial, wraps
 from types import SimpleNamespace
 from typing import Any
 
@@ -20,34 +20,38 @@ from sqlalchemy.pool import ConnectionPoolEntry
 from sqlalchemy.util import greenlet_spawn
 
 from ..._jobs.context import current_run
+from ..._patches.checkouts import wrap_checkouts
+from ..._patches.dialects import EXECUTING, QUICK, wrap_network_calls
+from ..._patches.listeners import listen_first
+from ..._patches.pools import ShrinkingPool, copies_of
 from ..._telemetry.logs import log
 from ...errors import JobTimeout
 from ..dialects.server_sessions import mark_session
 from ..dialects.urls import database_of, has_server
 from ..errors import first_line
-from ..listening import listen_first
 from ..sockets import SILENCE, enable_keepalive
 from .awaiting import await_only
-from .pools import ShrinkingPool, copies_of
-from .silence import DEADLINE, REPORT_DEADLINE, SESSION, SilenceWatch, Wait, own_wait
+from .silence import DEADLINE, REPORT_DEADLINE, SESSION, PendingIO, SilenceWatch, own_wait
 
 __all__ = ["abandoned_marks", "watch_jobs", "watch_own"]
 
-EXECUTING = ("do_execute", "do_executemany", "do_execute_no_params")
-ENDING = ("do_commit", "do_rollback")
-QUICK = ("do_ping", "set_isolation_level")
-
 abandoned_marks: set[tuple[str, str | None]] = set()
-"""Names and shards of this process's workers that could not deregister. Other workers are going to end the sessions with their marks."""
+"""
+Names and shards of this process's workers that could not deregister.
+
+Other workers are going to end the sessions with their marks.
+"""
 
 _installing = threading.Lock()
 if hasattr(os, "register_at_fork"):  # not on Windows
-    os.register_at_fork(before=_installing.acquire, after_in_parent=_installing.release, after_in_child=_installing.release)
+    os.register_at_fork(
+        before=_installing.acquire, after_in_parent=_installing.release, after_in_child=_installing.release
+    )
 
 
 def watch_own(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
-    Set up the engine of the queue's own transactions, so that each `Wait` around one learns its connection before that is first used.
+    Set up the queue's own engine, so that the `PendingIO` of a transaction gets its connection before the first use.
     """
     if not has_server(engine.url):
         return engine
@@ -57,12 +61,16 @@ def watch_own(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
         if SESSION not in record.info:
             marker.mark(record, owner)
-        # Behind a pooler nobody can tell a long statement from a lost connection, and only those of workers are sure to be short.
-        if marker.is_pooled and not watch.has_worker and (wait := own_wait.get()) is not None:
-            wait.deadline = REPORT_DEADLINE
+        # Behind a pooler nobody can tell a long statement from a lost connection, and only those of workers are sure to
+        # be short.
+        if marker.is_pooled and not watch.has_worker:
+            wait = own_wait.get()
+            if wait is not None:
+                wait.deadline = REPORT_DEADLINE
 
     def returned(connection: Any, record: ConnectionPoolEntry) -> None:
-        if (wait := own_wait.get()) is not None and wait.connection is record:
+        wait = own_wait.get()
+        if wait is not None and wait.connection is record:
             wait.connection = None
 
     event.listen(engine, "connect", lambda connection, record: _note_entry(record), insert=True)
@@ -74,7 +82,8 @@ def watch_own(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
 
 
 def _note_entry(record: ConnectionPoolEntry) -> None:
-    if (wait := own_wait.get()) is not None and wait.connection is None:
+    wait = own_wait.get()
+    if wait is not None and wait.connection is None:
         wait.connection = record
 
 
@@ -82,31 +91,31 @@ def watch_jobs(engine: sa.Engine, watch: SilenceWatch) -> sa.Engine:
     """
     Watch what jobs send through an engine, and mark their sessions as their worker's. Outside a job nothing changes.
     """
-    if "sqlqueue_watch" not in (known := vars(engine.dialect)) and has_server(engine.url):
+    attributes = vars(engine.dialect)
+    if "sqlqueue_watch" not in attributes and has_server(engine.url):
         with _installing:
-            if "sqlqueue_watch" not in known:
+            if "sqlqueue_watch" not in attributes:
                 _install(engine, watch)
-                _watch_checkouts()
-                known["sqlqueue_watch"] = watch
+                wrap_checkouts(_watched_checkout)
+                attributes["sqlqueue_watch"] = watch
     return engine
 
 
-@cache
-def _watch_checkouts() -> None:
+def _watched_checkout(check_out: Callable[[sa.Engine], sa.PoolProxiedConnection]) -> Callable[..., Any]:
     """
-    The pool's listeners use raw cursors, and no event follows them. The class is wrapped, as `execution_options()` makes other engines.
+    Watch the checkouts of jobs, in which a pool's listeners may wait on a silent connection or swallow `JobTimeout`.
     """
-    check_out = sa.Engine.raw_connection
 
     @wraps(check_out)
     def raw_connection(engine: sa.Engine) -> sa.PoolProxiedConnection:
-        if (run := current_run()) is None or run.host.worker is None:
+        run = current_run()
+        if run is None or run.host.worker is None:
             return check_out(engine)
         may_be_interrupted = run.was_interrupted is not None and not run.was_interrupted()
         if (watch := vars(engine.dialect).get("sqlqueue_watch")) is None:
             connection = check_out(engine)
         else:
-            with Wait(watch, loop=asyncio.get_running_loop() if engine.dialect.is_async else None):
+            with PendingIO(watch, loop=asyncio.get_running_loop() if engine.dialect.is_async else None):
                 connection = check_out(engine)
         # The pool or a listener may have taken the timeout for an error of a connection, and carried on.
         if may_be_interrupted and run.was_interrupted is not None and run.was_interrupted():
@@ -114,18 +123,21 @@ def _watch_checkouts() -> None:
             raise JobTimeout
         return connection
 
-    sa.Engine.raw_connection = raw_connection  # type: ignore[method-assign, assignment]
+    return raw_connection
 
 
 def _install(engine: sa.Engine, watch: SilenceWatch) -> None:
-    dialect = engine.dialect
     marker = _Marker(engine.dialect)
 
     def taken(connection: Any, record: ConnectionPoolEntry, proxy: object) -> None:
-        if abandoned_marks and (record.info.get("sqlqueue_worker"), record.info.get("sqlqueue_shard")) in abandoned_marks:
-            raise sa.exc.DisconnectionError("its worker has stopped")  # the pool opens another connection
-        if (run := current_run()) is None or (worker := run.host.worker) is None:
+        if abandoned_marks:
+            mark = (record.info.get("sqlqueue_worker"), record.info.get("sqlqueue_shard"))
+            if mark in abandoned_marks:
+                raise sa.exc.DisconnectionError("its worker has stopped")  # the pool opens another connection
+        run = current_run()
+        if run is None or run.host.worker is None:
             return
+        worker = run.host.worker
         _note_entry(record)
         # In a process that a handler has forked, the connection may be the parent's.
         if record.info.get("sqlqueue_worker") != worker and run.host.pid == os.getpid():
@@ -134,24 +146,23 @@ def _install(engine: sa.Engine, watch: SilenceWatch) -> None:
             record.info.update(sqlqueue_worker=worker, sqlqueue_shard=run.host.shard, sqlqueue_pid=run.host.pid)
 
     def invalidated(connection: Any, record: ConnectionPoolEntry, error: BaseException | None) -> None:
-        if record.info.get("sqlqueue_pid") == os.getpid() and (session := record.info.get(SESSION)) is not None:
+        session = record.info.get(SESSION)
+        if session is not None and record.info.get("sqlqueue_pid") == os.getpid():
             watch.discard(session)
 
     for pool in {engine.pool, *copies_of(engine.pool).values()}:
         listen_first(pool, "connect", lambda connection, record: _note_entry(record))
         listen_first(pool, "checkout", taken)  # before a listener of the application begins a transaction
         listen_first(pool, "invalidate", invalidated)
-    # SQLAlchemy has no event after a COMMIT or around a ping, and events on the engine would slow down the application's statements.
-    for name in (*EXECUTING, *ENDING, *QUICK):
-        setattr(dialect, name, _watched(getattr(dialect, name), name, watch, is_async=dialect.is_async))
-    dialect.connect = partial(_connect_in_time, dialect, dialect.connect)  # type: ignore[method-assign]
+    wrap_network_calls(engine.dialect, partial(_watched, engine.dialect, watch))
 
 
 def _connect_in_time(dialect: sa.Dialect, connect: Callable[..., Any], /, *args: Any, **arguments: Any) -> Any:
     """
-    Most drivers wait for the server's greeting without a limit.
+    Connect with a timeout inside a job. Most drivers wait for the server's greeting without a limit.
     """
-    if (run := current_run()) is None or run.host.worker is None:
+    run = current_run()
+    if run is None or run.host.worker is None:
         return connect(*args, **arguments)
     if dialect.is_async:
         seconds = max(float(arguments.get("connect_timeout") or arguments.get("timeout") or 0), SILENCE)
@@ -161,11 +172,15 @@ def _connect_in_time(dialect: sa.Dialect, connect: Callable[..., Any], /, *args:
     return connect(*args, **arguments)
 
 
-def _watched(method: Callable[..., Any], name: str, watch: SilenceWatch, *, is_async: bool) -> Callable[..., Any]:
+def _watched(dialect: sa.Dialect, watch: SilenceWatch, method: Callable[..., Any], name: str) -> Callable[..., Any]:
+    if name == "connect":
+        return partial(_connect_in_time, dialect, method)
+
     def call(*args: Any, **options: Any) -> Any:
-        if (run := current_run()) is None or run.host.worker is None:
+        run = current_run()
+        if run is None or run.host.worker is None:
             return method(*args, **options)
-        wait = Wait(watch, args[0], math.inf, asyncio.get_running_loop() if is_async else None)
+        wait = PendingIO(watch, args[0], math.inf, asyncio.get_running_loop() if dialect.is_async else None)
         if name in EXECUTING:
             context = options.get("context", args[-1])
             wait.connection = getattr(getattr(context, "root_connection", None), "connection", None)
@@ -197,7 +212,8 @@ class _Marker:
         if self.is_pooled or connection is None:
             return
         try:
-            record.info[SESSION] = session = mark_session(connection, self._dialect, owner, before)
+            session = mark_session(connection, self._dialect, owner, before)
+            record.info[SESSION] = session
             self.is_pooled = session is None
         except Exception as error:
             try:
@@ -205,4 +221,6 @@ class _Marker:
                 self._dialect.do_ping(connection)
             except Exception:
                 raise sa.exc.InvalidatePoolError(first_line(error)) from error  # the pool opens another connection
-            log.info("a session cannot be marked, so only keepalives end it after a network failure: %s", first_line(error))
+            log.info(
+                "a session cannot be marked, so only keepalives end it after a network failure: %s", first_line(error)
+            )

@@ -9,10 +9,9 @@ from __future__ import annotations
 import json
 import ssl
 import weakref
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
-from functools import partial
 from operator import itemgetter
 from typing import Any
 
@@ -25,14 +24,26 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 from sqlalchemy.types import TypeDecorator
 
+from ..._patches.dialects import skip_commits_in_autocommit
+from ..._patches.listeners import listen_once
 from ...errors import UnusableDatabase
 from ..cursors import count_changed, for_driver
 from ..errors import ErrorKind, kind_of
 from ..expressions import JsonRows, after, before, now, render_as
-from ..listening import listen_once
 from ..schema import INNODB, Query, Tables, built_for
 from ..sockets import SILENCE, enable_keepalive
-from .base import AUTOCOMMIT, CONNECT_TIMEOUT, IS_OURS, LOCK_WAIT, Connect, Database, FairShare, not_among, table_name, text
+from .base import (
+    AUTOCOMMIT,
+    CONNECT_TIMEOUT,
+    IS_OURS,
+    LOCK_WAIT,
+    Connect,
+    Database,
+    FairShare,
+    not_among,
+    table_name,
+    text,
+)
 from .claim_filter import CLAIMED, ClaimFilter
 from .failover import follow_failovers
 from .pymysql_arguments import for_pymysql, query_for_pymysql
@@ -43,7 +54,6 @@ __all__ = ["MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_r
 # The server has rolled back the whole transaction: a deadlock, MariaDB's snapshot isolation, a full lock table, Group Replication.
 UNDOING = (1213, 1020, 1206, 3101)
 LOCK_TIMEOUT = 1205
-IN_TRANSACTION = 1  # a flag of the server's status
 HOPS = 50
 ROUNDS_BY_ID = 2
 GUARDED = "sqlqueue_guarded"
@@ -81,8 +91,7 @@ class MySQL(Database):
     def prepare(self, engine: Engine) -> None:
         event.listen(engine, "connect", _set_up)
         event.listen(engine, "begin", _set_autocommit)
-        for name in ("do_commit", "do_rollback"):  # PyMySQL sends them in autocommit, too
-            setattr(engine.dialect, name, partial(_unless_autocommit, getattr(engine.dialect, name)))
+        skip_commits_in_autocommit(engine.dialect)
 
     @contextmanager
     def writing(self, connection: sa.Connection) -> Iterator[None]:
@@ -455,11 +464,6 @@ def _set_autocommit(connection: sa.Connection) -> None:
     wanted = AUTOCOMMIT in options or options.get("isolation_level") == "AUTOCOMMIT"
     if connection.connection.get_autocommit() != wanted:
         connection.exec_driver_sql(f"SET autocommit = {wanted:d}")
-
-
-def _unless_autocommit(end_transaction: Callable[[Any], None], connection: Any) -> None:
-    if not connection.get_autocommit() or connection.server_status & IN_TRANSACTION:  # a listener of the application may send BEGIN
-        end_transaction(connection)
 
 
 def _is_undone(connection: sa.Connection, error: DBAPIError) -> bool:

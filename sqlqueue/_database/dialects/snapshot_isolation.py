@@ -14,7 +14,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..listening import listen_once
+from ..._patches.listeners import listen_once
 
 __all__ = ["has_snapshot_isolation", "without_snapshot_isolation"]
 

@@ -132,7 +132,7 @@ class World:
         # A virtual stall inside a transaction can last for many real seconds, which must not count as a silent network.
         patch.setattr("sqlqueue._database.connections.silence.TICK", 3600)
         patch.setattr("sqlqueue._database.dialects.mysql.SILENCE", 600)
-        patch.setattr("sqlqueue._database.connections.keeping.PING_AFTER_IDLE", 3600)  # real seconds
+        patch.setattr("sqlqueue._patches.keeping.PING_AFTER_IDLE", 3600)  # real seconds
         if self._locks_keys:
             shorten_lock_waits(patch)
             patch.setattr("sqlqueue._waiting.locked_keys.threading", SimpleNamespace(Lock=partial(VirtualLock, self.scheduler)))

@@ -1,5 +1,8 @@
 """
-Adds event listeners to an engine of the application's while it is in use.
+Patches to SQLAlchemy's lists of event listeners.
+
+`event.listen` changes a list in place, which raises an error in any thread that is iterating over it. It also cannot
+put a listener before those that are registered for all engines. So these functions replace the lists.
 """
 
 from __future__ import annotations
@@ -8,13 +11,14 @@ import os
 import threading
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 from itertools import chain
 from typing import Any, TypeAlias
 from weakref import WeakKeyDictionary
 
 import sqlalchemy as sa
 
-__all__ = ["listen_first", "listen_once"]
+__all__ = ["listen_first", "listen_once", "protect_errors"]
 
 Listener: TypeAlias = Callable[..., object]
 
@@ -24,7 +28,7 @@ _added: WeakKeyDictionary[sa.Dialect, set[tuple[str, object]]] = WeakKeyDictiona
 
 def listen_first(pool: sa.Pool, name: str, listener: Listener) -> None:
     """
-    Add a listener before those of the pool. `event.listen` would change a list through which another thread may be going.
+    Add a listener before the existing ones of a pool that may be in use.
     """
     with _listening:
         listeners = _listeners(pool, name)
@@ -33,19 +37,39 @@ def listen_first(pool: sa.Pool, name: str, listener: Listener) -> None:
 
 def listen_once(dialect: sa.Dialect, name: str, listener: Listener) -> None:
     """
-    Add a listener unless it is there already. An engine shares its dialect with the copies that `execution_options()` makes.
+    Add a listener unless it is there already.
+
+    An engine shares its dialect with the copies that `execution_options()` makes.
     """
     if (name, listener) in _added.get(dialect, ()):
         return
     with _listening:
-        if (name, listener) not in (added := _added.setdefault(dialect, set())):
+        added = _added.setdefault(dialect, set())
+        if (name, listener) not in added:
             listeners = _listeners(dialect, name)
-            if name == "handle_error":  # also before those for all engines: one that raises is the last to be called
+            if name == "handle_error":  # ours goes first, because a listener that raises skips the rest
                 listeners.parent_listeners = _Before(listener, listeners.parent_listeners)
             else:
                 listeners.listeners = deque([*listeners.listeners, listener])
             dialect._has_events = True  # noqa: SLF001  # as event.listen does
             added.add((name, listener))
+
+
+def protect_errors(engine: sa.Engine) -> None:
+    """
+    Let `handle_error` listeners for all engines see the errors of this engine, but not replace them.
+
+    A listener on the engine cannot undo that: it runs after them, and not at all if one of them raises.
+    """
+    listeners = _listeners(engine.dialect, "handle_error")
+    global_listeners = listeners.parent_listeners
+    listeners.parent_listeners = ()
+
+    @sa.event.listens_for(engine, "handle_error")
+    def notify(context: sa.engine.ExceptionContext) -> None:
+        for listener in list(global_listeners):
+            with suppress(Exception):
+                listener(context)
 
 
 def _listeners(target: Any, name: str) -> Any:
@@ -54,7 +78,7 @@ def _listeners(target: Any, name: str) -> Any:
 
 class _Before:
     """
-    A listener, and then others, whose list may still change.
+    Iterates over one listener, and then over a live list of others.
     """
 
     def __init__(self, listener: Listener, others: Collection[Listener]) -> None:

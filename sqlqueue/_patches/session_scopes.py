@@ -1,8 +1,9 @@
 """
-Makes the session of a job that of an `async_scoped_session`, for the code that its handler calls.
+Makes an `async_scoped_session` return the job's session to the code that its handler calls.
 
-Applications often scope sessions by request. Outside of one, that function raises or gives all jobs the same scope, and one job would
-write in the transaction of another. So it is wrapped: inside a job the scope includes the job, and elsewhere it is unchanged.
+Applications often scope sessions by request. Outside a request, their `scopefunc` raises or gives all jobs the same
+scope, so one job would write in the transaction of another. The public `registry.set` calls that function too. So it is
+wrapped: inside a job the scope includes the job, and elsewhere it is unchanged.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ class _JobScope:
 @contextmanager
 def registered(scoped: async_scoped_session[Any], session: AsyncSession) -> Iterator[None]:
     """
-    Let `scoped` stand for this session inside the block.
+    Make `scoped` return this session inside the block.
     """
     registry = scoped.registry
     if not isinstance(registry.scopefunc, _JobScope):

@@ -1,7 +1,8 @@
 """
-The pools that the queue owns. They close what they no longer need, and share what they have when the server allows no more.
+The queue's own pools. They close idle connections, and share the open ones when the server allows no more.
 
-SQLAlchemy has no hook for either, so these classes override the methods that its own pools differ in.
+Pool events cannot reach the idle connections, and `pool_recycle` acts only on the one that is being checked out. So
+these classes use the private queue of `QueuePool`, and override its private methods.
 """
 
 from __future__ import annotations
@@ -20,16 +21,17 @@ from typing import Any, cast
 from sqlalchemy import util
 from sqlalchemy.exc import SQLAlchemyError
 from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, Pool, PoolProxiedConnection, QueuePool
+from sqlalchemy.util.queue import Empty
 
-from ..._jobs.faults import RESOURCE_BACKOFF
-from ...errors import SqlQueueError
-from ..sockets import SILENCE
+from .._jobs.faults import RESOURCE_BACKOFF
+from ..errors import SqlQueueError
 
 __all__ = [
     "KEPT_AT",
     "PING_AFTER_IDLE",
     "RETURNED",
     "AsyncShrinkingPool",
+    "CountingPool",
     "SharingPool",
     "ShrinkingPool",
     "copies_of",
@@ -37,24 +39,42 @@ __all__ = [
     "outside_the_pool",
 ]
 
-MAX_IDLE = SILENCE - 10
-"""Seconds after which an unused connection is closed. MySQL would close it after `SILENCE`."""
+MAX_IDLE = 20
+"""Seconds after which an unused connection is closed. It must stay below `sockets.SILENCE`, when MySQL closes it."""
 FULL_SERVER_WAIT = 2.0
 """Seconds that callers wait for an open connection after the server has rejected a new one."""
 YIELD_SECONDS = RESOURCE_BACKOFF(4)
-"""How long a pool stays at one connection after it has freed the others. It outlasts the first delays of the job that needs one."""
+"""How long a pool stays at one connection after freeing the others. It covers the first retries of a waiting job."""
 MAX_SHARE_WAIT = 0.1
 MAX_WAITS_PER_SECOND = 5
-PING_AFTER_IDLE = 0.05  # seconds in which no server is restarted
-RETURNED, KEPT_AT = "sqlqueue_returned", "sqlqueue_kept_at"
-"""Keys in the `info` of a connection: when it was last used, and that time if its checkin comes later."""
+PING_AFTER_IDLE = 0.05  # seconds; no server restarts faster
+RETURNED = "sqlqueue_returned"
+"""A key in the `info` of a connection: when it was last used."""
+KEPT_AT = "sqlqueue_kept_at"
+"""A key in the `info` of a connection whose checkin was delayed: the time to record as `RETURNED`."""
 
 _is_outside = contextvars.ContextVar("sqlqueue_outside_the_pool", default=False)
 
 
+class CountingPool(QueuePool):
+    """
+    Keeps counting the connections in use after `dispose`, where `QueuePool` resets the count.
+    """
+
+    _sqla_logger_namespace = "sqlalchemy.pool.impl.QueuePool"  # or it would log each checkout as the queue's
+
+    def dispose(self) -> None:
+        with contextlib.suppress(Empty):
+            while True:
+                self._pool.get(False).close()
+                self._dec_overflow()
+
+
 class ShrinkingPool(QueuePool):
     """
-    Hands out the connection that was used last, so that the others grow old. Closed ones stay at the bottom of the stack.
+    Hands out the connection that was used last, so that the others grow old.
+
+    Closed ones stay at the bottom of the stack.
     """
 
     _sqla_logger_namespace = "sqlalchemy.pool.impl.QueuePool"  # or it would log each checkout as the queue's
@@ -80,10 +100,13 @@ class ShrinkingPool(QueuePool):
         until = time.monotonic() + FULL_SERVER_WAIT
         while True:
             try:
-                return (time.monotonic() < self._full_until and self._wait_for_open(until)) or super().connect()
+                is_server_full = time.monotonic() < self._full_until
+                shared = self._wait_for_open(until) if is_server_full else None
+                return shared or super().connect()
             except (SQLAlchemyError, SqlQueueError):
                 raise
-            except Exception:  # libpq has no code for "too many connections". If the server is down, no open one is left soon.
+            except Exception:
+                # libpq has no code for "too many connections". If the server is down, soon no connection is open.
                 if time.monotonic() >= until or not _open(self._used_at):
                     raise
                 self._full_until = max(self._full_until, time.monotonic() + FULL_SERVER_WAIT)
@@ -108,7 +131,7 @@ class ShrinkingPool(QueuePool):
                     record.close()
 
     def _wait_for_open(self, until: float) -> PoolProxiedConnection | None:
-        # Without the line, a busy thread would take its connection back before a waiting one has woken up.
+        # Without this lock, a busy thread would take its connection back before a waiting one has woken up.
         with self._line:
             with self._pool.not_empty:
                 # Half-way the caller tries to connect: the server may have room again, and a renewal cannot wait long.
@@ -125,7 +148,9 @@ class ShrinkingPool(QueuePool):
         return record
 
     def _do_return_conn(self, record: ConnectionPoolEntry) -> None:
-        self._used_at[record] = record.info[RETURNED] = record.info.pop(KEPT_AT, None) or time.monotonic()
+        used_at = record.info.pop(KEPT_AT, None) or time.monotonic()
+        self._used_at[record] = used_at
+        record.info[RETURNED] = used_at
         with self._pool.mutex:
             super()._do_return_conn(record)
             if record.dbapi_connection is None:
@@ -140,7 +165,9 @@ def _open(records: Iterable[ConnectionPoolEntry]) -> list[ConnectionPoolEntry]:
 
 class SharingPool(ShrinkingPool):
     """
-    For short transactions. When two overlap only now and then, as in an idle worker, the second waits instead of taking another connection.
+    A pool for short transactions.
+
+    If they rarely overlap, as in an idle worker, the second waits for the connection of the first.
     """
 
     def __init__(self, *args: Any, **options: Any) -> None:
@@ -151,7 +178,8 @@ class SharingPool(ShrinkingPool):
 
     def _do_get(self) -> ConnectionPoolEntry:
         with self._returned:
-            if (now := time.monotonic()) < self._busy_until:
+            now = time.monotonic()
+            if now < self._busy_until:
                 self._contention_times.append(now)
                 if now - self._contention_times[0] > 1:
                     self._returned.wait_for(lambda: not self._busy_until, self._busy_until - now)
@@ -167,7 +195,7 @@ class SharingPool(ShrinkingPool):
 
 class AsyncShrinkingPool(AsyncAdaptedQueuePool):
     """
-    Only the event loop of a connection can close it, so a timer of that loop does.
+    Closes idle connections from a timer on their event loop, because only that loop can close them.
     """
 
     _sqla_logger_namespace = "sqlalchemy.pool.impl.AsyncAdaptedQueuePool"
@@ -189,12 +217,14 @@ class AsyncShrinkingPool(AsyncAdaptedQueuePool):
         def start() -> None:
             self._shrinking = asyncio.create_task(util.greenlet_spawn(self._shrink)) if self.checkedin() else None
 
-        return asyncio.get_running_loop().call_later(MAX_IDLE / 2, start, context=contextvars.Context())  # it must not keep a job alive
+        empty_context = contextvars.Context()  # the timer must not keep a job alive
+        return asyncio.get_running_loop().call_later(MAX_IDLE / 2, start, context=empty_context)
 
     def _shrink(self) -> None:
         now = time.monotonic()
         idle = [self._pool.get(False) for _ in range(self.checkedin())]
-        self._used_at = {record: at for record in reversed(idle) if now - (at := self._used_at.get(record, -math.inf)) < MAX_IDLE}
+        used_at = {record: self._used_at.get(record, -math.inf) for record in reversed(idle)}
+        self._used_at = {record: at for record, at in used_at.items() if now - at < MAX_IDLE}
         for record in self._used_at:
             self._pool.put(record, False)
         unused = [record for record in idle if record not in self._used_at]
@@ -205,16 +235,24 @@ class AsyncShrinkingPool(AsyncAdaptedQueuePool):
         self._shrinking = self._set_timer()
 
 
-def copy_pool(pool: Pool, kind: type[QueuePool]) -> Pool:
+def copy_pool(pool: Pool, kind: type[QueuePool], mixin: type[Pool] | None = None) -> Pool:
     """
-    A pool of that kind with the settings and listeners of the application's. One that keeps no connections is copied as it is.
+    Create an empty pool with the settings and listeners of the application's.
+
+    Only `recreate` passes on all settings, and it takes no class. So the class of an intermediate copy is replaced.
+
+    Args:
+        kind: a base class to add, if the pool is a `QueuePool`.
+        mixin: a base class to add to any pool.
     """
     copy = pool.recreate()
-    if isinstance(copy, QueuePool) and not isinstance(copy, kind):
-        kinds: tuple[Any, ...] = kind, type(copy)
-        copy.__class__ = _combined(*kinds)  # no other public method passes on all settings
-        return copy.recreate()
-    return copy
+    wanted = [mixin, kind] if isinstance(copy, QueuePool) else [mixin]
+    missing = [base for base in wanted if base is not None and not isinstance(copy, base)]
+    if not missing:
+        return copy
+    bases: list[Any] = [*missing, type(copy)]
+    copy.__class__ = _combined(*bases)
+    return copy.recreate()
 
 
 def copies_of(pool: Pool) -> dict[Any, Pool]:
@@ -227,14 +265,17 @@ def copies_of(pool: Pool) -> dict[Any, Pool]:
 
 
 @cache
-def _combined(*kinds: Any) -> type[QueuePool]:
-    return type(kinds[0].__name__, kinds, {})
+def _combined(*bases: Any) -> type[Pool]:
+    original = bases[-1]  # a pool's logger is named after its class
+    return type(original.__name__, bases, {"__module__": original.__module__})
 
 
 @contextlib.contextmanager
 def outside_the_pool() -> Iterator[None]:
     """
-    Open a new connection, for a caller that detaches it. If it took the pool's last one, the server might not allow another.
+    Open a new connection, for a caller that detaches it.
+
+    If it took the pool's last one, the server might not allow another.
     """
     token = _is_outside.set(True)
     try:

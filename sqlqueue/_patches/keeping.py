@@ -1,8 +1,8 @@
 """
-Passes a connection of the queue's own PostgreSQL engine from one job to the next, without the pool's checkin and checkout.
+Passes a connection of the queue's own PostgreSQL engine from one job to the next, without a checkin and a checkout.
 
-The pool keeps it, not the slot, so whoever needs a connection gets it as if it had been checked in. Each job has its own `Connection` and
-its own `_Handle`, which are closed when it ends. A worker's statements that commit by themselves pass on a whole `Connection`.
+The pool keeps the connection, not the slot, so any caller can get it as if it had been checked in. Each job has its own
+`Connection` and `_Handle`, which are closed when it ends. A worker's autocommit statements reuse a whole `Connection`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..._jobs.context import current_run
+from .._jobs.context import current_run
 from .pools import KEPT_AT, PING_AFTER_IDLE, SharingPool, ShrinkingPool
 
 __all__ = ["KeepingPool", "KeepingSharingPool", "keep_between_jobs"]
@@ -28,16 +28,20 @@ CLOSED = SimpleNamespace(dbapi_connection=None, driver_connection=None, is_valid
 
 def keep_between_jobs(engine: sa.Engine) -> None:
     """
-    For an engine with a `KeepingPool`.
+    Make an engine with a `KeepingPool` give kept connections to jobs.
+
+    No event can skip a checkout. An override of the pool's `connect` would run inside `wrap_checkouts`, so each job
+    would pay for watching a checkout that does not happen.
     """
     engine.raw_connection = partial(_connect, engine)  # type: ignore[method-assign]
 
 
 def _connect(engine: sa.Engine) -> Any:
     pool: Any = engine.pool
-    if (run := current_run()) is None or pool.is_observed():
+    run = current_run()
+    if run is None or pool.is_observed():
         return sa.Engine.raw_connection(engine)
-    # A checkout would mark the session of another worker anew, and replace a connection from before a disconnect or a failover.
+    # A real checkout is needed to mark the session for another worker, or to reconnect after a disconnect or failover.
     terms = run.host.worker, pool.generation
     return _Handle(pool.take_kept(terms) or sa.Engine.raw_connection(engine), pool, terms)
 
@@ -47,19 +51,20 @@ class KeepingPool(ShrinkingPool):
     Leaves the connections of jobs checked out, until somebody else needs one or the pool shrinks.
     """
 
-    own_checkout_listeners, own_checkin_listeners = 2, 0  # one marks the session, one pings
+    own_checkout_listeners = 2  # one marks the session, one pings
+    own_checkin_listeners = 0
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._kept: deque[tuple[sa.PoolProxiedConnection | sa.Connection, object, float]] = deque()
         self._callers: deque[None] = deque()
-        """A counter. `connect` adds to it and then reads `_kept`, and `keep` does the reverse, so one of them sees the other."""
+        """A counter. `connect` adds to it and then reads `_kept`; `keep` does the reverse, so one sees the other."""
         self._is_disposed = False
 
     @property
     def generation(self) -> float:
         """
-        Changes with each disconnect or failover, of which no event tells.
+        A value that changes with each disconnect or failover. No event reports those.
         """
         return self._invalidate_time
 
@@ -68,7 +73,11 @@ class KeepingPool(ShrinkingPool):
         Whether the application listens to this pool, or to all. Its listeners have to run around each job.
         """
         events = self.dispatch
-        return len(events.checkout) > self.own_checkout_listeners or len(events.checkin) > self.own_checkin_listeners or bool(events.reset)
+        return (
+            len(events.checkout) > self.own_checkout_listeners
+            or len(events.checkin) > self.own_checkin_listeners
+            or bool(events.reset)
+        )
 
     def keep(self, connection: sa.PoolProxiedConnection | sa.Connection, terms: object) -> None:
         self._kept.append((connection, terms, time.monotonic()))
@@ -80,10 +89,11 @@ class KeepingPool(ShrinkingPool):
         The connection that was kept last, if that was under equal terms and it needs no ping yet. Otherwise None.
         """
         try:
-            connection, its_terms, kept_at = kept = self._kept.pop()
+            kept = self._kept.pop()
         except IndexError:
             return None
-        if its_terms == terms and time.monotonic() - kept_at <= PING_AFTER_IDLE:
+        connection, kept_terms, kept_at = kept
+        if kept_terms == terms and time.monotonic() - kept_at <= PING_AFTER_IDLE:
             return connection
         self._kept.append(kept)  # the checkout that follows checks it in
         return None
@@ -119,21 +129,25 @@ class KeepingPool(ShrinkingPool):
 
 class KeepingSharingPool(KeepingPool, SharingPool):
     """
-    For the queue's own transactions.
+    The pool for the queue's own transactions on PostgreSQL.
     """
 
-    own_checkout_listeners, own_checkin_listeners = 1, 1  # those of `watch_own`
+    # `watch_own` adds these listeners.
+    own_checkout_listeners = 1
+    own_checkin_listeners = 1
 
 
 class _Handle:
     """
-    Stands for a pooled connection during one job, as the pool's own proxy does during one checkout.
+    A proxy for a pooled connection during one job, like the pool's own proxy during one checkout.
     """
 
-    dbapi_connection, driver_connection, is_valid, info, cursor, commit = (
-        property(attrgetter(f"_connection.{name}"))
-        for name in ("dbapi_connection", "driver_connection", "is_valid", "info", "cursor", "commit")
-    )
+    dbapi_connection = property(attrgetter("_connection.dbapi_connection"))
+    driver_connection = property(attrgetter("_connection.driver_connection"))
+    is_valid = property(attrgetter("_connection.is_valid"))
+    info = property(attrgetter("_connection.info"))
+    cursor = property(attrgetter("_connection.cursor"))
+    commit = property(attrgetter("_connection.commit"))
 
     def __init__(self, connection: Any, pool: KeepingPool, terms: object) -> None:
         self._connection = connection
@@ -147,8 +161,9 @@ class _Handle:
 
     def close(self) -> None:
         connection = self._connection
-        driver = self._connection.dbapi_connection
-        if self._may_keep and driver is not None and driver.pgconn.transaction_status == IDLE and not self._keeper.is_observed():
+        driver = connection.dbapi_connection
+        is_clean = self._may_keep and driver is not None and driver.pgconn.transaction_status == IDLE
+        if is_clean and not self._keeper.is_observed():
             self._connection = CLOSED
             self._keeper.keep(connection, self._terms)
         else:

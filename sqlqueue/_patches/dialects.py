@@ -1,0 +1,111 @@
+"""
+Patches to the dialect object of one engine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, TypeAlias
+
+import sqlalchemy as sa
+
+__all__ = [
+    "EXECUTING",
+    "QUICK",
+    "ConnectHook",
+    "calling_after_commit",
+    "intercepting_connects",
+    "skip_commits_in_autocommit",
+    "wrap_network_calls",
+]
+
+Method: TypeAlias = Callable[..., Any]
+ConnectHook: TypeAlias = Callable[[Method, Sequence[Any], dict[str, Any]], Any]
+"""Called in place of the driver, with its connect function and the positional and keyword arguments."""
+
+EXECUTING = ("do_execute", "do_executemany", "do_execute_no_params")
+ENDING = ("do_commit", "do_rollback")
+QUICK = ("do_ping", "set_isolation_level")
+IN_TRANSACTION = 1  # a flag of MySQL's server status
+
+_active_hook: ContextVar[tuple[sa.Dialect, ConnectHook] | None] = ContextVar("sqlqueue_connect_hook", default=None)
+
+
+@contextmanager
+def intercepting_connects(dialect: sa.Dialect, hook: ConnectHook) -> Iterator[None]:
+    """
+    Call `hook` in place of the driver when this thread connects through the dialect inside the block.
+
+    A `do_connect` listener would have to run after the application's, which can be added at any time. Changing the
+    listeners also breaks a connect that another thread has under way.
+    """
+    connect = dialect.connect
+    if getattr(connect, "func", None) is not _connect_or_hook:
+        dialect.connect = partial(_connect_or_hook, dialect, connect)  # type: ignore[method-assign]
+    token = _active_hook.set((dialect, hook))
+    try:
+        yield
+    finally:
+        _active_hook.reset(token)
+
+
+def _connect_or_hook(dialect: sa.Dialect, connect: Method, /, *args: Any, **arguments: Any) -> Any:
+    hooked_dialect, hook = _active_hook.get() or (None, None)
+    if hook is None or hooked_dialect is not dialect:
+        return connect(*args, **arguments)
+    token = _active_hook.set(None)  # `connect` may be another wrapper around this function
+    try:
+        return hook(connect, args, arguments)
+    finally:
+        _active_hook.reset(token)
+
+
+def wrap_network_calls(dialect: sa.Dialect, wrap: Callable[[Method, str], Method]) -> None:
+    """
+    Replace each method that waits for the server with `wrap(method, name)`.
+
+    No event follows a COMMIT, a ROLLBACK or a ping. A `do_execute` or `do_connect` listener that makes the call itself
+    disables the application's later listeners, and events on the engine slow down all of its statements.
+    """
+    for name in ("connect", *EXECUTING, *ENDING, *QUICK):
+        setattr(dialect, name, wrap(getattr(dialect, name), name))
+
+
+def skip_commits_in_autocommit(dialect: sa.Dialect) -> None:
+    """
+    Keep PyMySQL from sending COMMIT and ROLLBACK in autocommit mode, where each is a wasted round trip.
+
+    Events cannot cancel either. `skip_autocommit_rollback` covers only ROLLBACK, and SQLAlchemy 2.0.31 lacks it. A
+    dialect subclass needs a driver name of its own, which would show in the engine's URL.
+    """
+    for name in ENDING:
+        setattr(dialect, name, partial(_unless_autocommit, getattr(dialect, name)))
+
+
+def _unless_autocommit(end_transaction: Method, connection: Any) -> None:
+    # A listener of the application may have sent BEGIN.
+    if not connection.get_autocommit() or connection.server_status & IN_TRANSACTION:
+        end_transaction(connection)
+
+
+@contextmanager
+def calling_after_commit(dialect: sa.Dialect, callback: Callable[[Any], None]) -> Iterator[None]:
+    """
+    Inside the block, call `callback` with the pooled connection after each COMMIT.
+
+    The `commit` event of a Connection fires before the COMMIT, and its checkin may come much later.
+    """
+    commit = dialect.do_commit
+
+    def commit_and_call(connection: Any) -> None:
+        commit(connection)
+        callback(connection)
+
+    vars(dialect)["do_commit"] = commit_and_call
+    try:
+        yield
+    finally:
+        vars(dialect)["do_commit"] = commit

@@ -1,0 +1,122 @@
+"""
+Patches to the application's Sessions and Connections.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from functools import partial, wraps
+from typing import Any, NoReturn
+
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from ..errors import NotTransactional
+
+__all__ = [
+    "CLOSED",
+    "calling_before_end",
+    "choosing_shard",
+    "mark_closed_sessions",
+    "replacing_commit",
+    "simulating_flush",
+]
+
+CLOSED = "_sqlqueue_closed"
+"""An attribute that a Session gets at its first `close`, with the value True."""
+
+
+def mark_closed_sessions() -> None:
+    """
+    Make `Session.close` set the attribute `CLOSED`.
+
+    Outside a transaction, as after a commit, `close` fires no event, and a closed session looks like a new one.
+    """
+    close = Session.close
+    if hasattr(close, CLOSED):
+        return
+
+    @wraps(close)
+    def close_and_mark(session: Session) -> None:
+        session.__dict__.setdefault(CLOSED, True)
+        close(session)
+
+    setattr(close_and_mark, CLOSED, True)
+    Session.close = close_and_mark  # type: ignore[assignment, method-assign]
+
+
+def calling_before_end(session: Session | sa.Connection, callback: Callable[[], None]) -> AbstractContextManager[None]:
+    """
+    Inside the block, call `callback` before each method that ends a transaction but fires no event if none has begun.
+
+    Beginning the transaction to get those events would make the application's own `begin()` fail.
+    """
+
+    def end(method: Callable[[], object]) -> object:
+        callback()
+        return method()
+
+    names = ("rollback", "close", "reset") if isinstance(session, Session) else ("commit", "rollback")
+    return _replacing(session, **{name: partial(end, getattr(session, name)) for name in names})
+
+
+def replacing_commit(session: Session | sa.Connection, refuse: Callable[[], NoReturn]) -> AbstractContextManager[None]:
+    """
+    Inside the block, call `refuse` in place of `commit`, which leaves the transaction as it is.
+
+    An error in a Connection's `commit` listener ends the transaction, which may be a test's. A Session would first
+    release its savepoints and call the application's `before_commit` listeners.
+    """
+    return _replacing(session, commit=refuse)
+
+
+def choosing_shard(session: Any, shard: str) -> AbstractContextManager[None]:
+    """
+    Inside the block, make a ShardedSession use only this shard, and refuse objects that belong to another.
+
+    The choosers are constructor arguments, and the application constructs the session. `do_orm_execute` could redirect
+    its queries, but not a flush or `connection()`.
+    """
+    choose = session.shard_chooser
+
+    def for_write(mapper: Any, instance: Any, *args: Any, **kwargs: Any) -> str:
+        chosen = shard if instance is None else choose(mapper, instance, *args, **kwargs)
+        if chosen != shard:
+            raise NotTransactional(
+                f"this session is on shard {shard}, and a {type(instance).__name__} belongs to shard {chosen}"
+            )
+        return shard
+
+    def for_read(*args: Any, **kwargs: Any) -> list[str]:
+        return [shard]
+
+    return _replacing(session, shard_chooser=for_write, identity_chooser=for_read, execute_chooser=for_read)
+
+
+@contextmanager
+def simulating_flush(session: Session) -> Iterator[None]:
+    """
+    Inside the block, make a custom `get_bind` answer as it does during a flush.
+
+    Many of them recognize a write only by the private flag, so no argument has the same effect.
+    """
+    was_flushing = session._flushing  # noqa: SLF001  # see above
+    session._flushing = True  # noqa: SLF001  # see above
+    try:
+        yield
+    finally:
+        session._flushing = was_flushing  # noqa: SLF001  # see above
+
+
+@contextmanager
+def _replacing(target: object, **replacements: object) -> Iterator[None]:
+    attributes = vars(target)
+    originals = {name: attributes[name] for name in replacements if name in attributes}
+    attributes.update(replacements)
+    try:
+        yield
+    finally:
+        for name in replacements:
+            attributes.pop(name, None)
+        attributes.update(originals)
