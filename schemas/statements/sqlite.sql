@@ -127,7 +127,7 @@ SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts E
         '%Y-%m-%d %H:%M:%f', 'now', printf('%.3f seconds', (:reach + 999) / 1000 / 1000.0)
     ) || '000',
     reserved_by = :worker, reserved_token = :token
-WHERE id IN (...) AND available_at <= strftime('%Y-%m-%d %H:%M:%f', 'now') || '000';
+WHERE id IN (...) AND available_at <= :selected_at;
 
 COMMIT;
 
@@ -458,7 +458,7 @@ SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts E
         '%Y-%m-%d %H:%M:%f', 'now', printf('%.3f seconds', (:reach + 999) / 1000 / 1000.0)
     ) || '000',
     reserved_by = :worker, reserved_token = :token
-WHERE id IN (...) AND (available_at <= strftime('%Y-%m-%d %H:%M:%f', 'now') || '000' OR available_at > '9500-01-01');
+WHERE id IN (...) AND (available_at <= :selected_at OR available_at > '9500-01-01');
 
 -- as in «Order key»: INSERT INTO sqlqueue_turns ("key", job_id, has_waiting) SELECT listed."key", ...
 

@@ -224,16 +224,19 @@ class MySQL(Database):
         rows: list[list[Any]] = json.loads(f"[{','.join(others for _, others in found)}]", strict=False)
         for row, (payload, _) in zip(rows, found, strict=True):
             row[CLAIMED.index("payload")] = payload
-        if rows:
-            connection.exec_driver_sql(
-                f"""UPDATE {jobs} SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts END,
-                    reserved_until = UTC_TIMESTAMP(6) + INTERVAL %(lease)s MICROSECOND,
-                    available_at = UTC_TIMESTAMP(6) + INTERVAL %(reach)s MICROSECOND,
-                    reserved_by = %(worker)s, reserved_token = %(token)s
-                WHERE id IN ({", ".join(str(row[0]) for row in rows)})""",
-                dict(lease),
-            )
-        return rows
+        if not rows:
+            return rows
+        ids = ", ".join(str(row[0]) for row in rows)
+        update = f"""UPDATE {jobs} SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts END,
+                reserved_until = UTC_TIMESTAMP(6) + INTERVAL %(lease)s MICROSECOND,
+                available_at = UTC_TIMESTAMP(6) + INTERVAL %(reach)s MICROSECOND,
+                reserved_by = %(worker)s, reserved_token = %(token)s
+            WHERE id IN ({ids}) AND {wanted.is_due("%(selected_at)s")}"""
+        if connection.exec_driver_sql(update, {**lease, "selected_at": rows[0][len(CLAIMED)]}).rowcount == len(rows):
+            return rows
+        query = f"SELECT id FROM {jobs} WHERE id IN ({ids}) AND reserved_token = %(token)s"
+        ours = set(connection.exec_driver_sql(query, dict(lease)).scalars())
+        return [row for row in rows if row[0] in ours]
 
     def complete_one(self, connection: sa.Connection, tables: Tables, values: Mapping[str, Any], unless: Sequence[str]) -> bool:
         """

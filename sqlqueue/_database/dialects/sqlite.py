@@ -148,8 +148,8 @@ class SQLite(Database):
         update = f"""
             UPDATE {jobs} SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts END,
                 reserved_until = {_later(":lease")}, available_at = {_later(":reach")}, reserved_by = :worker, reserved_token = :token
-            WHERE id IN ({found}) AND {wanted.is_due(NOW)}"""
-        if connection.exec_driver_sql(update, dict(lease)).rowcount == len(rows):
+            WHERE id IN ({found}) AND {wanted.is_due(":selected_at")}"""
+        if connection.exec_driver_sql(update, {**lease, "selected_at": max(row.now for row in rows)}).rowcount == len(rows):
             return rows
         # The connection of a test may have begun no transaction before the SELECT, and another claim came between the two statements.
         ours = connection.exec_driver_sql(f"SELECT id FROM {jobs} WHERE id IN ({found}) AND reserved_token = :token", dict(lease))
