@@ -10,10 +10,12 @@ from typing import TypeVar
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, by_primary_key, now
+from .._database import MAX_IDS_PER_STATEMENT, by_primary_key
 from .._database import controls as store
 from .._database.queue_database import QueueDatabase
-from .._database.schema import FAR, Tables
+from .._database.schema import Tables
+from .._driver.states import has_lease
+from .._driver.wait import make_due
 from .._jobs.options import check_id, check_queue_name
 from .._jobs.registry import Registry
 from .._lifecycle.cancelling import cancel_job, clear_jobs
@@ -89,20 +91,10 @@ class Controls:
         return self._database.write(lambda connection: make_due(connection, self._database.tables, check_id(id)))
 
 
-def make_due(connection: sa.Connection, tables: Tables, id: int) -> bool:
-    """
-    Let a waiting job be due now. Returns False if it does not wait for its time.
-    """
-    jobs = tables.jobs.c
-    waits = (jobs.id == id, jobs.reserved_until.is_(None), jobs.available_at > now(), jobs.available_at < FAR)
-    due_at = sa.case((jobs.due_at > now(), now()), else_=jobs.due_at)
-    return connection.execute(sa.update(tables.jobs).where(*waits).values(available_at=now(), due_at=due_at, reserved_by=None)).rowcount > 0
-
-
 def _waiting_ids(connection: sa.Connection, tables: Tables, queue: str, above: int, last: int) -> Sequence[int]:
     """
     Without locks: on the way to a queue's jobs there may be everybody else's.
     """
     jobs = tables.jobs.c
-    query = sa.select(jobs.id).where(jobs.queue == queue, jobs.id > above, jobs.id <= last, jobs.reserved_until.is_(None))
+    query = sa.select(jobs.id).where(jobs.queue == queue, jobs.id > above, jobs.id <= last, ~has_lease(tables.jobs))
     return connection.scalars(by_primary_key(query.order_by(jobs.id).limit(MAX_IDS_PER_STATEMENT), tables.jobs)).all()

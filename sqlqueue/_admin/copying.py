@@ -18,6 +18,7 @@ from .._database.id_counters import highest, highest_references, last_id
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import existing_columns, has_v3, require_v2, require_v3, require_v4
+from .._driver.edit import insert_copies
 from .._workflows.batches import LAST_BATCH_ID
 from ..errors import SqlQueueError
 from ..migrations._journal import drop_journal, restore_rows
@@ -156,7 +157,7 @@ def _insert(connection: sa.Connection, table: sa.Table, rows: Sequence[sa.RowMap
         if row[key.name] not in there
     ]
     if missing:
-        connection.execute(sa.insert(table), missing)
+        insert_copies(connection, table, missing)
     return len(missing)
 
 

@@ -14,6 +14,7 @@ import sqlalchemy as sa
 from .._consumer.lanes import Lane, find_lanes, in_lane
 from .._database import by_primary_key, by_ready_index, now
 from .._database.schema import FAR, Query, Tables
+from .._driver.states import Reservation, has_lease, is_parked, lease_end, waits_for
 from .._runs.held_job import Progress
 from .records import JobRecord
 from .states import backs_off, due_since, in_state
@@ -80,7 +81,9 @@ def info_of(row: sa.RowMapping, record: JobRecord) -> JobInfo:
     """
     Describe a queued job with the three states that `Queue.get` and `Queue.find` have always had.
     """
-    state = "waiting" if row["reserved_until"] is None else "running" if record.state == "running" else "abandoned"
+    state = "waiting"
+    if Reservation.of(row).lease_end is not None:
+        state = "running" if record.state == "running" else "abandoned"
     return JobInfo(state=state, **{name: getattr(record, name) for name in JobInfo.__dataclass_fields__ if name != "state"})
 
 
@@ -145,19 +148,19 @@ def _count_lane(connection: sa.Connection, tables: Tables, lane: Lane, limit: in
     count = sa.func.count
     instant = tables.jobs.c.available_at.type
 
-    def up_to(condition: sa.ColumnElement[bool], *columns: sa.Column[Any]) -> sa.Subquery:
+    def up_to(condition: sa.ColumnElement[bool], *columns: sa.ColumnElement[Any]) -> sa.Subquery:
         query = sa.select(*columns).where(*in_lane(tables, lane), condition)
         return by_ready_index(query.order_by(jobs.available_at).limit(limit), tables).subquery()
 
     is_due = in_state(tables, "pending")
     due = up_to(is_due, jobs.available_at)
-    parked = up_to(jobs.available_at > FAR, jobs.due_at)
-    later = up_to(~is_due & (jobs.available_at <= FAR), jobs.reserved_until, jobs.reserved_by, jobs.attempts)
-    again = sa.case((later.c.reserved_until.is_(None) & backs_off(later.c), 1))
+    parked = up_to(is_parked(tables.jobs), jobs.due_at)
+    later = up_to(~is_due & (jobs.available_at <= FAR), lease_end(tables.jobs), waits_for(tables.jobs), jobs.attempts)
+    again = sa.case((~has_lease(later) & backs_off(later), 1))
     blocked_since = sa.case((parked.c.due_at <= now(), parked.c.due_at))
     queries: tuple[Query, ...] = (
         sa.select(count().label("due"), sa.func.min(due.c.available_at, type_=instant).label("oldest")),
-        sa.select(count().label("later"), count(later.c.reserved_until).label("held"), count(again).label("again")),
+        sa.select(count().label("later"), count(lease_end(later)).label("held"), count(again).label("again")),
         sa.select(count().label("blocked"), sa.func.min(blocked_since, type_=instant).label("oldest_blocked")),
     )
     return {name: value for query in queries for name, value in connection.execute(query).mappings().one().items()}

@@ -13,6 +13,7 @@ import sqlalchemy as sa
 from .._consumer.lanes import find_lanes, in_lane
 from .._database import by_ready_index
 from .._database.schema import Tables
+from .._driver.states import wait_mark, waits_for
 from .._jobs.faults import MISSING_KEY
 from .reencryption import encrypted_columns
 
@@ -44,7 +45,8 @@ def count_waiting_for_keys(connection: sa.Connection, tables: Tables, limit: int
     jobs = tables.jobs.c
     count = 0
     for lane in find_lanes(connection, tables, ()):
-        query = sa.select(jobs.reserved_by).where(*in_lane(tables, lane)).order_by(jobs.available_at.desc()).limit(limit)
-        reason = by_ready_index(query, tables).subquery().c.reserved_by
-        count += connection.execute(sa.select(sa.func.count()).where(reason == f"wait:{MISSING_KEY}")).scalar_one()
+        reasons = sa.select(waits_for(tables.jobs)).where(*in_lane(tables, lane))
+        latest = by_ready_index(reasons.order_by(jobs.available_at.desc()).limit(limit), tables).subquery()
+        lacks_key = waits_for(latest) == wait_mark(MISSING_KEY)
+        count += connection.execute(sa.select(sa.func.count()).where(lacks_key)).scalar_one()
     return count

@@ -16,6 +16,7 @@ from .._arguments.json_codecs import JSON
 from .._arguments.serialization import from_json, without_reserved
 from .._database.schema import FAR, Query, Tables
 from .._database.versions import has_v2, missing_job_columns
+from .._driver.states import Reservation
 from .._finished.attempts import AttemptError, read_errors
 from .._finished.recording import redacted
 from .._jobs.own_headers import CHECKPOINT, without_own_headers
@@ -139,8 +140,10 @@ def record_of(row: sa.RowMapping, registry: Registry) -> JobRecord:
     available_at = row.get("available_at")
     final_error = ": ".join(str(part) for part in (row.get("error_class"), row.get("error_message")) if part)
     last_error = None if row.get("last_error") == RETRIED else row.get("last_error")
-    is_marked = row.get("reserved_until") is None and str(row.get("reserved_by")).startswith(WAIT_MARKS)
-    worker = None if is_marked or str(row.get("worker")).startswith(WAIT_MARKS) else row.get("worker", row.get("reserved_by"))
+    reservation = Reservation.of(row)
+    worker = row.get("worker", reservation.holder)
+    if reservation.lease_end is None and str(worker).startswith(WAIT_MARKS):
+        worker = None
     return JobRecord(
         **same,
         name=str(row["name"]),
@@ -193,7 +196,8 @@ def start_of(row: sa.RowMapping) -> datetime | None:
     with suppress(ArgumentError, LookupError, TypeError, ValueError):
         note: Any = from_json(row["progress"])
         token, started = note["run"]
-        return datetime.fromisoformat(started).astimezone(UTC) if str(row["reserved_token"]).startswith(token) else None
+        if str(Reservation.of(row).token).startswith(token):
+            return datetime.fromisoformat(started).astimezone(UTC)
     return None
 
 

@@ -18,6 +18,8 @@ from .._database import database_of
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.versions import has_v2
+from .._driver.edit import update_by_key
+from .._driver.states import has_lease
 from .._jobs.registry import Registry
 from .._jobs.workflows import CALLBACKS, replace_payloads
 from .._unique.taking import is_unheld, kept
@@ -151,11 +153,11 @@ class _Rewriter:
 
     def _write(self, connection: sa.Connection, changes: dict[Any, tuple[sa.Row[Any], dict[str, str]]]) -> int:
         # A running job is left alone: its handler's transaction may have a snapshot, and would meet a conflict or push the old link.
-        idle = self._query.where(self._table.c.reserved_until.is_(None)) if "reserved_until" in self._table.c else self._query
+        idle = self._query.where(~has_lease(self._table)) if self._table is self._database.tables.jobs else self._query
         locked = connection.execute(database_of(connection.dialect).lock_by_key(idle, self._table), {"ids": list(changes)}).all()
         unchanged = [row[0] for row in locked if row == changes[row[0]][0]]
         for key in unchanged:
-            connection.execute(sa.update(self._table).where(self._key == key), changes[key][1])
+            update_by_key(connection, self._table, key, changes[key][1])
         return len(unchanged)
 
     def _new_values(self, row: sa.Row[Any]) -> dict[str, str]:

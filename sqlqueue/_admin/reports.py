@@ -15,6 +15,7 @@ from .._arguments.serialization import from_json, read_value
 from .._database import now
 from .._database.connections.reporting import reporting
 from .._database.queue_database import QueueDatabase
+from .._driver.states import has_lease
 from .._finished.statistics import JobStats, read_job_stats
 from .._jobs.backoff import seconds
 from .._jobs.options import Key, check_id, check_integer, check_queue_name
@@ -138,8 +139,8 @@ class Reports:
         """
         How many jobs wait: pending and delayed.
         """
-        jobs = self._database.tables.jobs.c
-        return self._count(jobs.queue == check_queue_name(queue), jobs.reserved_until.is_(None) | (jobs.available_at <= now()))
+        jobs = self._database.tables.jobs
+        return self._count(jobs.c.queue == check_queue_name(queue), ~has_lease(jobs) | (jobs.c.available_at <= now()))
 
     def wait_empty(self, timeout: float | timedelta, queue: str | None = None) -> bool:
         """

@@ -6,12 +6,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from datetime import datetime
-from typing import Any
 
 import sqlalchemy as sa
 
 from .._database import now
 from .._database.schema import FAR, Tables, built_once
+from .._driver.states import has_lease, is_parked, wait_mark, waits_for
 from .._finished.expiry import TOMBSTONE
 from .._jobs.steps import Kind
 from ..errors import OptionError
@@ -51,12 +51,12 @@ def check_state(state: object, allowed: Collection[str] = STATE_FILTERS) -> str:
     return state.lower()
 
 
-def backs_off(jobs: sa.ColumnCollection[str, Any]) -> sa.ColumnElement[bool]:
+def backs_off(jobs: sa.FromClause) -> sa.ColumnElement[bool]:
     """
     Whether a job that is due later waits for its next attempt. One that its handler has suspended does not, whatever it has used before.
     """
-    marks = [f"wait:{kind}" for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN)]
-    return sa.and_(jobs.attempts > 0, jobs.reserved_by.is_(None) | jobs.reserved_by.not_in(marks))
+    marks = [wait_mark(kind) for kind in (Kind.SIGNAL, Kind.SLEEP, Kind.JOIN)]
+    return sa.and_(jobs.c.attempts > 0, waits_for(jobs).is_(None) | waits_for(jobs).not_in(marks))
 
 
 @built_once
@@ -66,14 +66,14 @@ def in_state(tables: Tables, state: str) -> sa.ColumnElement[bool]:
     """
     jobs = tables.jobs.c
     is_due = jobs.available_at <= now()
-    is_held = jobs.reserved_until.is_not(None)
+    is_held = has_lease(tables.jobs)
     is_later = ~is_held & ~is_due & (jobs.available_at <= FAR)
     conditions: dict[str, sa.ColumnElement[bool]] = {
         "pending": is_due,
         "running": is_held & ~is_due,
-        "delayed": is_later & ~backs_off(jobs),
-        "retrying": is_later & backs_off(jobs),
-        "blocked": ~is_held & (jobs.available_at > FAR),
+        "delayed": is_later & ~backs_off(tables.jobs),
+        "retrying": is_later & backs_off(tables.jobs),
+        "blocked": ~is_held & is_parked(tables.jobs),
         "queued": sa.true(),
         "waiting": ~is_held,
         "abandoned": is_held & is_due,

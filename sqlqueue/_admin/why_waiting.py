@@ -11,6 +11,7 @@ import sqlalchemy as sa
 from .._arguments.serialization import HIDDEN
 from .._database.controls import list_controls, paused_queues
 from .._database.schema import Tables
+from .._driver.states import Reservation
 from .._waiting.gates import find_blockers
 from .._workflows.nesting import stopped_batches
 from .display import describe_wait
@@ -45,9 +46,12 @@ def explain(connection: sa.Connection, tables: Tables, row: sa.RowMapping, job: 
 
 
 def _own_reason(row: sa.RowMapping, job: JobRecord, *, is_blocked: bool) -> str | None:
+    reservation = Reservation.of(row)
     if job.state == "pending":
-        return None if row["reserved_until"] is None else f"its worker {job.worker} stopped renewing the lease, so it will be claimed again"
-    kind, _, what = str(row["reserved_by"]).partition(":")
+        if reservation.lease_end is None:
+            return None
+        return f"its worker {job.worker} stopped renewing the lease, so it will be claimed again"
+    kind, _, what = str(reservation.holder).partition(":")
     if job.available_at is None:
         return None if is_blocked else "it is parked, and waits for another job to end"
     until = f"{job.available_at:%Y-%m-%d %H:%M:%S} UTC"

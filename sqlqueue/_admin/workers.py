@@ -43,7 +43,7 @@ class WorkerInfo:
     """
 
     name: str
-    """Its host, its process id and a random part. Jobs that it holds have the same name in `reserved_by`."""
+    """Its host, its process id and a random part. The jobs that it holds show this name as their `worker`."""
     queues: tuple[str, ...]
     """The queues that it takes jobs from, in order of precedence; none for all queues."""
     version: str

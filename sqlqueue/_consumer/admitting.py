@@ -7,13 +7,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from .._driver.claim import undo_lease
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
 from .._unique.freeing import free_keys_at_start
 from .._waiting.gate import gated
 from .chunking import Chunker
 from .lanes import Lane
-from .leases import undo_lease
 from .requests import MAX_JOBS_PER_CLAIM, ClaimRequest
 from .screening import Candidate
 

@@ -11,8 +11,7 @@ from itertools import takewhile
 from operator import attrgetter
 
 from .._arguments.serialization import from_json
-from .._database import ClaimFilter
-from .._database.dialects.claim_filter import MAX_PREFETCH_BYTES
+from .._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
 from .._jobs.chunked import significant_headers
 from .._lifecycle.transition import Transition
 from .._waiting.gate import keys_of

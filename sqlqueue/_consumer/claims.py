@@ -2,7 +2,7 @@
 A claim has four stages:
 
 1. **find** (`finding/`) says which rows come next, as filters.
-2. **lease** (`leases.py`) takes the rows of a filter, with one statement where the database can.
+2. **lease** (`_driver/claim.py`) takes the rows of a filter, with one statement where the database can.
 3. **screen** (`screening.py`) fails, skips or puts back the rows that must not run.
 4. **admit** (`admitting.py`) parks the jobs that have to wait for others, and groups the rest into chunks.
 
@@ -14,13 +14,13 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Iterable
 
-from .._database import ClaimFilter
+from .._driver.claim import ClaimedRow, Lease, lease_due, undo_lease
+from .._driver.claim_filter import ClaimFilter
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
 from .admitting import Admitted, admit, admit_ungated
 from .finding.search import Search
 from .lanes import Lane
-from .leases import ClaimedRow, Lease, lease_due, undo_lease
 from .requests import ClaimRequest
 from .screening import Candidate, Screening
 from .series import lease_followers

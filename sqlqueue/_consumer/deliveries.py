@@ -9,11 +9,14 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from typing import TypeAlias
 
 from .._arguments.encryption import MissingKey, TamperedValue
 from .._database import database_of
 from .._database.queue_database import QueueDatabase
+from .._driver.claim import MAX_LEASE, MIN_LEASE
+from .._driver.renew import read_lease_end
 from .._jobs.backoff import seconds
 from .._jobs.delivery import Delivery
 from .._jobs.failure import NOT_RECORDED, Failure
@@ -27,8 +30,7 @@ from .._runs.report import NO_REPORT, RunReport
 from .._telemetry.event_bus import Listeners
 from ..errors import LockTimeout, OptionError, StaleDelivery
 from .consumer import Consumer, host_name
-from .held_leases import lease_end, renew_leases
-from .leases import MAX_LEASE, MIN_LEASE
+from .held_leases import renew_leases
 from .requests import ClaimRequest
 from .settlements import Settlement
 
@@ -150,7 +152,8 @@ class Deliveries:
         while True:
             renewed, lost = renew_leases(self._database, [(delivery.id, delivery.token)], length)
             if renewed:
-                end = self._database.read(lambda connection: lease_end(connection, self._database.tables, delivery.id, delivery.token))
+                read_end = partial(read_lease_end, tables=self._database.tables, id=delivery.id, token=delivery.token)
+                end = self._database.read(read_end)
                 return replace(delivery, lease_until=end or delivery.lease_until)
             if lost:
                 raise StaleDelivery("renew", delivery.id)

@@ -17,6 +17,7 @@ from .._database import ErrorKind, first_line, is_failover, kind_of
 from .._database.controls import list_controls, paused_queues
 from .._database.errors import may_be_of_one_row
 from .._database.queue_database import QueueDatabase
+from .._driver.claim import undo_lease
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import FollowUp, Transition
 from .._telemetry.event_bus import Listeners
@@ -27,7 +28,6 @@ from .finding.finder import Finder
 from .finding.search import Search
 from .judging import quarantine_of
 from .lanes import Lane, first_due
-from .leases import undo_lease
 from .outcome_writer import OutcomeWriter
 from .repairs import Repairs
 from .requests import ClaimRequest

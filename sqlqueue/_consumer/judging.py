@@ -12,14 +12,15 @@ from functools import lru_cache
 from typing import Any
 
 from .._arguments.serialization import from_json
-from .._database.dialects.claim_filter import ABANDONED, MAX_PREFETCH_BYTES
 from .._database.schema import in_utc
+from .._driver.claim import ClaimedRow, Lease
+from .._driver.claim_filter import MAX_PREFETCH_BYTES
+from .._driver.states import ABANDONED
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure, Reason
 from .._jobs.own_headers import take_own_headers
 from ..errors import ArgumentError
 from .lanes import Lane
-from .leases import ClaimedRow, Lease
 
 __all__ = ["Quarantine", "checked_headers", "judge", "quarantine_of"]
 
@@ -56,8 +57,8 @@ def judge(
     """
     Decide what becomes of a leased row: a delivery that runs, the reason why the job fails, or None if it has to wait.
     """
-    is_abandoned = row.reserved_until is not None or row.reserved_token == ABANDONED
-    is_ordinary = row[ORDINARY_COLUMNS] == ORDINARY and not is_abandoned and row.reserved_by is None
+    is_abandoned = row.lease_end is not None or row.token == ABANDONED
+    is_ordinary = row[ORDINARY_COLUMNS] == ORDINARY and not is_abandoned and row.holder is None
     id, name, text, attempts, max_attempts = row[:5]
     # SQLite stores any value in any column.
     has_types = type(attempts) is type(max_attempts) is type(lane.priority) is int and type(name) is type(text) is type(lane.queue) is str
@@ -91,9 +92,9 @@ def judge(
 
 def _find_failure(row: ClaimedRow, now: datetime, never_rerun: Collection[str]) -> Failure | None:
     used = row.attempts >= row.max_attempts
-    if row.reserved_until is not None and (used or row.name in never_rerun):
+    if row.lease_end is not None and (used or row.name in never_rerun):
         why = f" of {row.max_attempts}" if used else ", and this job is not to be repeated then"
-        return Failure(Reason.WORKER_LOST, None, f"worker {row.reserved_by} died or lost its lease during attempt {row.attempts}{why}")
+        return Failure(Reason.WORKER_LOST, None, f"worker {row.holder} died or lost its lease during attempt {row.attempts}{why}")
     if used:
         return Failure(Reason.MAX_ATTEMPTS_EXCEEDED, None, f"all {row.max_attempts} attempts are used")
     if row.deadline is not None and in_utc(row.deadline) <= now:
@@ -109,9 +110,9 @@ def _add_details(delivery: Delivery, row: ClaimedRow, now: datetime) -> None:
     if row.deadline is not None:
         delivery.deadline = in_utc(row.deadline)
         delivery.expires = delivery.claimed_at + (delivery.deadline - now).total_seconds()
-    if row.reserved_until is not None:
-        delivery.reclaimed_from, delivery.held_until = row.reserved_by or UNKNOWN_WORKER, in_utc(row.reserved_until)
-    elif row.reserved_token == ABANDONED:
+    if row.lease_end is not None:
+        delivery.reclaimed_from, delivery.held_until = row.holder or UNKNOWN_WORKER, in_utc(row.lease_end)
+    elif row.token == ABANDONED:
         delivery.reclaimed_from = UNKNOWN_WORKER
 
 
@@ -141,7 +142,7 @@ def _has_optional_types(row: ClaimedRow) -> bool:
         and (row.unique_key is None or type(row.unique_key) is str)
         and (row.ordered_by is None or type(row.ordered_by) is str)
         and (row.last_error is None or type(row.last_error) is str)
-        and (row.reserved_by is None or type(row.reserved_by) is str)
+        and (row.holder is None or type(row.holder) is str)
         and (row.deadline is None or isinstance(row.deadline, str | datetime))
     )
 

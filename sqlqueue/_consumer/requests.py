@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import NamedTuple
 
+from .._driver.claim import ClaimedRow
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure
 from .judging import Quarantine
-from .leases import ClaimedRow
 
 __all__ = ["MAX_JOBS_PER_CLAIM", "MAX_ROWS_PER_STATEMENT", "ClaimRequest", "KeyLoad"]
 

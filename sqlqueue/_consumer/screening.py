@@ -12,8 +12,9 @@ from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 from .._arguments.serialization import RESERVED
-from .._database import ClaimFilter
 from .._database.schema import in_utc
+from .._driver.claim import ClaimedRow, Lease, undo_lease
+from .._driver.claim_filter import ClaimFilter
 from .._finished.attempts import WORKER_LOST, append_errors
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
@@ -35,7 +36,6 @@ from ..errors import ArgumentError
 from ..events import JobFailed
 from .judging import Quarantine, checked_headers, judge, quarantine_of
 from .lanes import Lane
-from .leases import ClaimedRow, Lease, undo_lease
 from .requests import ClaimRequest
 
 __all__ = ["Candidate", "Screening"]
@@ -124,11 +124,11 @@ class Screening:
         """
         Renew the ended leases of jobs that this worker still runs.
         """
-        if not (abandoned := [row for row in rows if row.reserved_until is not None]):
+        if not (abandoned := [row for row in rows if row.lease_end is not None]):
             return rows
-        own = {row.id: row for row in abandoned if (row.id, row.reserved_token) in self._request.held}
+        own = {row.id: row for row in abandoned if (row.id, row.token) in self._request.held}
         lease_end = now + timedelta(seconds=self._request.lease)
-        self._postpone([row._replace(reserved_until=lease_end) for row in own.values()], lease_end)
+        self._postpone([row._replace(lease_end=lease_end) for row in own.values()], lease_end)
         return [row for row in rows if row.id not in own]
 
     def _skip_stopped(self, lane: Lane, rows: Sequence[ClaimedRow], now: datetime) -> Sequence[ClaimedRow]:
@@ -176,15 +176,15 @@ class Screening:
         if quarantined:
             undo_lease(self._connection, self._tables, quarantined)
         ids = {row.id for row in quarantined}
-        abandoned = (row for row in rows if row.reserved_until is not None and row.id not in ids)
-        intact = (row for row in abandoned if type(row.attempts) is int and type(row.reserved_by) is str)
-        append_errors(self._connection, self._tables, {row.id: (row.attempts, row.reserved_by, WORKER_LOST) for row in intact})
+        abandoned = (row for row in rows if row.lease_end is not None and row.id not in ids)
+        intact = (row for row in abandoned if type(row.attempts) is int and type(row.holder) is str)
+        append_errors(self._connection, self._tables, {row.id: (row.attempts, row.holder, WORKER_LOST) for row in intact})
         late = [(row, why) for row, why in failures if why.reason is Reason.DEADLINE_EXCEEDED and self._discards_if_late(row)]
         self._discard(lane, late, now)
         ids = {row.id for row, _ in late}
         failures = [(row, failure) for row, failure in failures if row.id not in ids]
         endings = [
-            ending_of(row, lane.priority, failure, row.reserved_by if failure.reason is Reason.WORKER_LOST else self._request.worker)
+            ending_of(row, lane.priority, failure, row.holder if failure.reason is Reason.WORKER_LOST else self._request.worker)
             for row, failure in failures
         ]
         staying = self._remove(endings, rows, now)

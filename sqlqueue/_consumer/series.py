@@ -15,13 +15,14 @@ import sqlalchemy as sa
 
 from .._database import database_of
 from .._database.schema import Tables
+from .._driver.claim import undo_lease
+from .._driver.settle import complete_one
 from .._jobs.delivery import Delivery
 from .._lifecycle.transition import Transition
 from .._waiting.gates import rivals_of
 from .._waiting.holds import start_hold
 from .._waiting.releases import WITHOUT_HOLDS, has_worker_of
 from .lanes import Lane
-from .leases import undo_lease
 from .requests import ClaimRequest
 from .screening import Candidate
 
@@ -85,7 +86,7 @@ def complete_member(connection: sa.Connection, tables: Tables, member: Delivery)
     Delete a done job with one statement, unless it is locked, is not ours any more, or has rivals. Returns whether it was deleted.
     """
     unless, values = rivals_of(connection, tables, member)
-    return database_of(connection.dialect).complete_one(connection, tables, {"id": member.id, "token": member.token, **values}, unless)
+    return complete_one(connection, tables, member, unless, values)
 
 
 def has_rivals(connection: sa.Connection, tables: Tables, member: Delivery) -> bool:

@@ -4,18 +4,17 @@ Checks of the server and the tables, which the start of a worker and `doctor` sh
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._database import ClaimFilter, ErrorKind, database_of, first_line, kind_of
+from .._database import ErrorKind, database_of, first_line, kind_of
 from .._database.dialects.access_rules import find_exposed_tables, find_hidden_tables
 from .._database.dialects.citus import find_managed_tables, find_missing_identity, find_unsafe_commits
 from .._database.id_counters import find_low_counters
 from .._database.schema import Tables
-from .leases import Lease, lease_due
+from .._driver.claim import probe_claim
 
 __all__ = ["find_obstacle", "find_risks"]
 
@@ -35,9 +34,7 @@ def find_obstacle(connection: sa.Connection, tables: Tables) -> tuple[str, str] 
     if not database.locks_rows:
         return None  # a trial would wait for the write lock
     try:
-        # A claim of no jobs skips its UPDATE on some servers, so one follows that changes nothing.
-        lease_due(connection, tables, Lease("", "", 0, time.monotonic()), ClaimFilter("", 0, 0))
-        connection.execute(sa.update(tables.jobs).where(tables.jobs.c.id == 0).values(attempts=tables.jobs.c.attempts))
+        probe_claim(connection, tables)
     except DBAPIError as error:
         if kind_of(error) not in (ErrorKind.UNSUPPORTED, ErrorKind.OTHER):
             raise

@@ -9,29 +9,27 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from .._database import after, database_of, now, wake_workers
-from .._database.expressions import microseconds
-from .._database.schema import Tables, built_once
+from .._database import wake_workers
+from .._database.schema import Tables
+from .._driver.failed import failed_tokens
+from .._driver.settle import ReleasedJob, release_jobs, return_jobs, set_marks
+from .._driver.states import held_ids, lock_leases, read_leases, returned_token
 from .._finished.attempts import append_errors
 from .._jobs.delivery import Delivery
 from .._jobs.endings import LEAVING, Ending
 from .._jobs.outcomes import Outcome, Status
-from .._lifecycle.failed_rows import failed_tokens
 from .._lifecycle.findings import store_findings
 from .._lifecycle.rewriting import rewrite_rows
-from .._lifecycle.start_marks import set_marks
 from .._lifecycle.suspensions import suspension_delays
 from .._lifecycle.transition import Transition, needs_row
 from .._runs.report import NO_REPORT, RunReport
 from .._waiting.admission import Admission
 from .._waiting.gate import keys_of
 from .._waiting.holds import end_holds
-from .._waiting.parking import old_position
-from .held_leases import lock_leases, look_at_leases
 
 __all__ = ["Results", "Settlement", "settle"]
 
@@ -112,8 +110,9 @@ def settle(
         else:
             others[delivery.id] = settlement
     results.settled |= transition.complete(done)
-    locked = lock_leases(connection, tables, others) if others else ()
-    ours = [others[id] for id, token, is_held in locked if is_held and token == others[id].delivery.token]
+    tokens = {id: settlement.delivery.token for id, settlement in others.items()}
+    held = held_ids(lock_leases(connection, tables, tokens), tokens) if tokens else []
+    ours = [others[id] for id in held]
     if marked := [delivery for delivery, _, _ in ours if delivery.is_marked]:
         set_marks(connection, tables, marked, marked=False)
     staying = [settlement for settlement in ours if settlement.outcome.status not in LEAVING]
@@ -137,7 +136,7 @@ def _end_leases(connection: sa.Connection, tables: Tables, staying: Sequence[Set
     """
     End the leases of jobs that stay in the table. Returns whether some are back at their old positions.
     """
-    released: list[dict[str, Any]] = []
+    released: list[ReleasedJob] = []
     returned: list[Delivery] = []
     errors: dict[int, tuple[int, str | None, str]] = {}
     waits = [(job, outcome.wait) for job, outcome, _ in staying if outcome.wait is not None]
@@ -146,23 +145,21 @@ def _end_leases(connection: sa.Connection, tables: Tables, staying: Sequence[Set
         if outcome.status is Status.RETURNED:
             returned.append(delivery)
             continue
-        values: dict[str, Any] = {"row": delivery.id, "delay": microseconds(delays.get(delivery.id, outcome.delay))}
-        if outcome.failure is None:  # it was no attempt
-            values |= {"unused": 1, "error": None, "reason": report.wait_reason and f"wait:{report.wait_reason}"}
+        delay = delays.get(delivery.id, outcome.delay)
+        if outcome.failure is None:
+            released.append(ReleasedJob(delivery.id, delay, wait_reason=report.wait_reason))
         else:
-            error = database_of(connection.dialect).storable(connection, outcome.failure.last_error)
-            values |= {"unused": 0, "error": error, "reason": None}
+            released.append(ReleasedJob(delivery.id, delay, error=outcome.failure.last_error))
             errors[delivery.id] = delivery.attempt, worker, outcome.failure.last_error
-        released.append(values)
     append_errors(connection, tables, errors)
     learned = {job.id: found for job, _, report in staying if (found := report.findings or job.findings) != job.stored_findings}
     store_findings(connection, tables, learned)
     if released:
-        connection.execute(_releasing(tables), released)
+        release_jobs(connection, tables, released)
     if rewrites := [(job, outcome.rewrite) for job, outcome, _ in staying if outcome.rewrite is not None]:
         rewrite_rows(connection, tables, rewrites)
     if returned:
-        connection.execute(_returning(tables), [{"row": job.id, "by": job.reclaimed_from, "proof": _proof(job)} for job in returned])
+        return_jobs(connection, tables, returned)
         wake_workers(connection, tables, {job.queue for job in returned})
     return bool(returned)
 
@@ -197,67 +194,21 @@ def _sort_out_rest(
     rest = set(by_id) - results.settled - results.blocked
     if not rest:
         return []
-    rows = {row.id: row for row in look_at_leases(connection, tables, rest)}
+    leases = read_leases(connection, tables, rest)
+    results.blocked.update(held_ids(leases, {id: by_id[id].delivery.token for id in rest}))
+    stored_tokens = {id: token for id, token, _ in leases}
     failed = failed_tokens(connection, tables, sorted(rest)) if repeated else {}
+    rest -= results.blocked
     for id in rest:
-        (delivery, outcome, _), row = by_id[id], rows.get(id)
-        mine = row is not None and row.reserved_token == delivery.token
-        if mine and row is not None and row.held:
-            results.blocked.add(id)
-            continue
+        delivery, outcome, _ = by_id[id]
         if outcome.status is Status.FAILED:
             applied = failed.get(id) == delivery.token
         elif outcome.status in LEAVING:
-            applied = row is None and id not in failed
+            applied = id not in stored_tokens and id not in failed
         else:
-            applied = mine or (row is not None and row.reserved_token == _proof(delivery))
-        (results.settled if id in repeated and applied else results.stale).add(id)
-    return [by_id[id].delivery for id in rest - results.blocked]
-
-
-def _proof(delivery: Delivery) -> str:
-    """
-    The token of a job that was returned. It proves that this delivery was settled, and no delivery has it.
-    """
-    return f"{delivery.token}-returned"
-
-
-@built_once
-def _releasing(tables: Tables) -> sa.Update:
-    """
-    The token stays. If the answer is lost, it proves that this delivery has released the job.
-    """
-    jobs = tables.jobs.c
-    unused = sa.bindparam("unused", type_=sa.Integer())
-    return (
-        sa.update(tables.jobs)
-        .where(jobs.id == sa.bindparam("row"))
-        .values(
-            reserved_until=None,
-            reserved_by=sa.bindparam("reason"),
-            available_at=after(sa.bindparam("delay")),
-            attempts=sa.case((jobs.attempts >= unused, jobs.attempts - unused), else_=jobs.attempts),
-            last_error=sa.func.coalesce(sa.bindparam("error", type_=sa.Text()), jobs.last_error),
-            progress=None,
-        )
-    )
-
-
-@built_once
-def _returning(tables: Tables) -> sa.Update:
-    """
-    Put a job back where it was, as if it had not been claimed. One whose last worker died stays marked as such: it may be what killed it.
-    """
-    jobs = tables.jobs.c
-    by = sa.bindparam("by", type_=tables.jobs.c.reserved_by.type)
-    return (
-        sa.update(tables.jobs)
-        .where(jobs.id == sa.bindparam("row"))
-        .values(
-            reserved_until=sa.case((by.is_(None), None), else_=now()),
-            reserved_by=by,
-            reserved_token=sa.bindparam("proof"),
-            available_at=old_position(tables),
-            attempts=sa.case((jobs.attempts > 0, jobs.attempts - 1), else_=jobs.attempts),
-        )
-    )
+            applied = stored_tokens.get(id) in (delivery.token, returned_token(delivery.token))
+        if id in repeated and applied:
+            results.settled.add(id)
+        else:
+            results.stale.add(id)
+    return [by_id[id].delivery for id in rest]

@@ -1,5 +1,5 @@
 """
-The schema, connections and transactions. Only `dialects/` tells one database from another, apart from the column types in the schema.
+The schema, connections and transactions. `dialects/` has what differs between databases, apart from the column types in the schema and the statements in `_driver/`.
 
 `database_of(dialect)` finds the class of a database. `now()` and `after()` are its clock. `kind_of(error)` says what an error means.
 """
@@ -9,11 +9,9 @@ from __future__ import annotations
 from .connections.connecting import SLOW_CONNECT
 from .connections.engines import consumer_engine, producer_engine
 from .dialects.base import MAX_IDS_PER_STATEMENT, CannotListen, Database, Listener, in_groups, schema_of, table_name
-from .dialects.claim_filter import ClaimFilter
 from .dialects.failover import failover_during, follow_failovers
 from .dialects.mysql import by_fair_index, by_ordered_index, by_primary_key, by_ready_index
 from .dialects.notifications import channel_of, queue_list, wake_row_of, wake_sleepers
-from .dialects.postgresql import insert_with_key
 from .dialects.sqlite import READS
 from .dialects.urls import OFFLINE_URLS, consumer_url, database_label, database_of, missing_file
 from .errors import DATABASE_ERRORS, ErrorKind, first_line, is_failover, is_temporary, kind_of
@@ -27,7 +25,6 @@ __all__ = [
     "READS",
     "SLOW_CONNECT",
     "CannotListen",
-    "ClaimFilter",
     "Database",
     "ErrorKind",
     "Listener",
@@ -47,7 +44,6 @@ __all__ = [
     "follow_failovers",
     "has_steps",
     "in_groups",
-    "insert_with_key",
     "is_failover",
     "is_temporary",
     "json_rows",

@@ -15,9 +15,9 @@ import sqlalchemy as sa
 from .._database import database_of, is_temporary
 from .._database.schema import Tables
 from .._database.versions import has_v2, require_v2
+from .._driver.states import fence
 from .._jobs.outcomes import NotStarted
 from .._jobs.own_headers import CHECKPOINT
-from .._lifecycle.in_handler import OURS
 from .._runs.handler_run import HandlerRun
 from ..errors import StaleDelivery
 from .run_writes import Halted, halt, halt_as_stale, halt_if_stopping, update_own_row, write_when_connected
@@ -34,8 +34,8 @@ def load_cursor(run: HandlerRun) -> None:
 
     def read(connection: sa.Connection, tables: Tables) -> sa.Row[Any] | None:
         cursor = tables.jobs.c.checkpoint if has_v2(connection, tables) else sa.null()  # the header may have been copied from elsewhere
-        lease = {"job": run.delivery.id, "token": run.delivery.token}
-        return connection.execute(sa.select(cursor).select_from(tables.jobs).where(sa.text(OURS)), lease).first()
+        is_ours = (tables.jobs.c.id == run.delivery.id) & fence(tables.jobs, run.delivery.token)
+        return connection.execute(sa.select(cursor).select_from(tables.jobs).where(is_ours)).first()
 
     try:
         row = run.host.store.read(read)

@@ -11,18 +11,13 @@ from typing import Any, NoReturn, TypeVar
 import sqlalchemy as sa
 from sqlalchemy.exc import DBAPIError
 
-from .._arguments.serialization import from_json, to_json
-from .._database import after, database_of
-from .._database.dialects.postgresql import PLACE
 from .._database.errors import is_lack_of_connection
-from .._database.expressions import microseconds
-from .._database.schema import Tables, built_once
+from .._database.schema import Tables
+from .._driver.own_row import update_row
 from .._jobs.failure import chain
 from .._jobs.faults import RETRY_DELAY
 from .._jobs.outcomes import Release
-from .._lifecycle.in_handler import OURS, OURS_BY_CTID, checked_ctid
 from .._runs.handler_run import HandlerRun
-from ..errors import StaleDelivery
 
 __all__ = ["Halted", "halt", "halt_as_stale", "halt_if_stopping", "raise_if_halted", "update_own_row", "write_when_connected"]
 
@@ -87,39 +82,8 @@ def update_own_row(
     Raises:
         StaleDelivery: it is not this run's any more. Roll back.
     """
-    delivery = run.delivery
-    database = database_of(connection.dialect)
-    ctid = checked_ctid(connection, tables, delivery)
-    lease = {"job": delivery.id, "token": delivery.token} | ({"ctid": ctid} if ctid else {})
-    ours = OURS_BY_CTID if ctid else OURS
-    values: dict[str, Any] = {**lease, **columns}
-    if renews := run.held.has_lock():
-        values["lease"] = microseconds(delivery.lease_seconds)
-    if new_headers:
-        stored = connection.scalar(sa.select(tables.jobs.c.headers).where(sa.text(ours)), lease)  # a delivery does not show all of them
-        values["headers"] = to_json({**from_json(stored or "{}"), **new_headers})
-    follows = database.remembers_reads(connection)
-    result = connection.execute(_saving(tables, ours, renews=renews, follows=follows), values)
-    if not (found := result.scalar() if follows else result.rowcount):
-        raise StaleDelivery("checkpoint", delivery.id)
-    if follows:
-        run.held.note(ctid=found)
-
-
-@built_once
-def _saving(tables: Tables, ours: str, *, renews: bool, follows: bool) -> sa.Update:
-    """
-    Sets the columns that the parameters name.
-
-    Args:
-        renews: renewals skip a row that its handler has locked, so the job could be claimed between two pages.
-        follows: return the row's new ctid.
-    """
-    jobs = tables.jobs.c
-    until = after(sa.bindparam("lease", type_=sa.BigInteger()))
-    statement = sa.update(tables.jobs).where(sa.text(ours))
-    if renews:
-        statement = statement.values(
-            {column.name: sa.case((column < until, until), else_=column) for column in (jobs.reserved_until, jobs.available_at)}
-        )
-    return statement.returning(sa.literal_column(PLACE)) if follows else statement
+    # Renewals skip a row that its handler has locked, so the job could be claimed between two of its transactions.
+    renews = run.held.has_lock()
+    ctid = update_row(connection, tables, run.delivery, columns, new_headers, renews=renews)
+    if ctid is not None:
+        run.held.note(ctid=ctid)

@@ -17,11 +17,11 @@ from .._arguments.serialization import read_value
 from .._database import database_of, is_temporary
 from .._database.schema import Tables
 from .._database.versions import require_v4
+from .._driver.own_row import lock_delivery
 from .._jobs.outcomes import Fail, NotStarted, Release
 from .._jobs.own_headers import STEPS
 from .._jobs.signature import Signature
 from .._jobs.steps import Kind
-from .._lifecycle.in_handler import lock_delivery
 from .._runs.handler_run import HandlerRun
 from .._steps.records import Step, delete_steps, find_namesakes, insert_finished_step, insert_step, load_steps
 from .._steps.signals import KeyIsLocked

@@ -25,10 +25,12 @@ from .._database.heartbeats import overdue_workers
 from .._database.queue_database import QueueDatabase
 from .._database.schema import Tables
 from .._database.shards import has_row, leads_elsewhere
+from .._driver.own_row import lock_deliveries, lock_delivery
+from .._driver.states import was_claimed_with
 from .._jobs.failure import chain
 from .._jobs.findings import Fault
 from .._jobs.outcomes import NotStarted
-from .._lifecycle.in_handler import lock_deliveries, lock_delivery, needs_lock
+from .._lifecycle.in_handler import needs_lock
 from .._runs.handler_run import HandlerRun, Store
 from .._runs.held_job import HeldJob
 from .._telemetry.logs import log
@@ -344,8 +346,9 @@ def _check_destination(connection: sa.Connection, database: QueueDatabase, run: 
     Raises:
         NotStarted: the job is not there.
     """
-    jobs = database.tables.jobs.c
-    if not has_row(connection, sa.select(jobs.id).where(jobs.id == run.delivery.id, jobs.reserved_token == run.delivery.token)):
+    jobs = database.tables.jobs
+    own_row = sa.select(jobs.c.id).where(jobs.c.id == run.delivery.id, was_claimed_with(jobs, run.delivery.token))
+    if not has_row(connection, own_row):
         raise NotStarted(f"{leads_elsewhere(database, connection)}, or the job's lease has ended")
     database.recognize(connection)
 

@@ -14,6 +14,7 @@ import sqlalchemy as sa
 from .._database import Database, by_primary_key, database_of, in_groups, now
 from .._database.schema import Query, Tables, built_once
 from .._database.versions import has_v2
+from .._driver.edit import store_json
 
 __all__ = ["WORKER_LOST", "AttemptError", "append_errors", "read_errors"]
 
@@ -54,7 +55,7 @@ def append_errors(connection: sa.Connection, tables: Tables, errors: Mapping[int
     """
     if not errors or not has_v2(connection, tables):
         return
-    changes = []
+    changes = {}
     for ids in in_groups(sorted(errors)):
         for row in connection.execute(_reading(tables, database_of(connection.dialect)), {"ids": ids}):
             attempt, worker, error = errors[row.id]
@@ -64,17 +65,11 @@ def append_errors(connection: sa.Connection, tables: Tables, errors: Mapping[int
             kept.append(AttemptError(attempt, row.now, worker, error[:MAX_ERROR_LENGTH]))
             del kept[FIRST_KEPT:-LAST_KEPT]
             entries = [{"attempt": err.attempt, "at": err.failed_at.isoformat(), "worker": err.worker, "error": err.error} for err in kept]
-            changes.append({"row": row.id, "text": json.dumps(entries, separators=(",", ":"))})
-    if changes:
-        connection.execute(_writing(tables), changes)
+            changes[row.id] = json.dumps(entries, separators=(",", ":"))
+    store_json(connection, tables, "errors", changes)
 
 
 @built_once
 def _reading(tables: Tables, database: Database) -> Query:
     jobs = tables.jobs.c
     return by_primary_key(sa.select(jobs.id, jobs.errors, now().label("now")).where(database.among(jobs.id)), tables.jobs)
-
-
-@built_once
-def _writing(tables: Tables) -> sa.Update:
-    return sa.update(tables.jobs).where(tables.jobs.c.id == sa.bindparam("row")).values(errors=sa.bindparam("text"))

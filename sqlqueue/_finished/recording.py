@@ -16,6 +16,7 @@ from .._arguments.serialization import HIDDEN, from_json, to_json, without_reser
 from .._database import Database, after, database_of, microseconds
 from .._database.schema import Tables, built_once
 from .._database.versions import HOW_TO_MIGRATE, has_v2, missing_job_columns
+from .._driver.states import leased_by
 from .._jobs.endings import Ending
 from .._jobs.outcomes import Status
 from .._jobs.registry import Registry
@@ -133,7 +134,7 @@ def _recording(tables: Tables, database: Database, plan_comment: str, by_ctid: b
         "state": sa.bindparam("state", type_=sa.String()),
         "result": listed.c.result,
         "result_error": listed.c.result_error,
-        "worker": sa.case((has_run, jobs.reserved_by)),
+        "worker": sa.case((has_run, leased_by(tables.jobs))),
         "started_at": sa.case((has_run, after(listed.c.started))),
         "finished_at": after(listed.c.ended),
         "expires_at": after(sa.bindparam("keep")),

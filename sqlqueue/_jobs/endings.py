@@ -35,7 +35,7 @@ class Ending(NamedTuple):
     """What to record instead of the row's own count, which a claim has raised."""
     ordered_by: str | None = None
     waited_for: str | None = None
-    """`reserved_by` of a row without a lease, which may name what it is parked for."""
+    """What a job without a lease has waited for, such as the key of a limit."""
     priority: int = 0
     report: RunReport = NO_REPORT
     is_task: bool = False

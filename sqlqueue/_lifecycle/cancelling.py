@@ -15,6 +15,7 @@ from .._arguments.task_payloads import PREFIX
 from .._database import database_of, has_steps, now
 from .._database.controls import CANCEL, set_control
 from .._database.schema import Query, Tables
+from .._driver.states import is_unstarted, reservation_columns
 from .._jobs.endings import Ending
 from .._jobs.failure import Failure, Reason
 from .._jobs.outcomes import Status
@@ -47,7 +48,7 @@ def ending_of(row: Any, priority: int, failure: Failure | None = None, worker: s
         worker=worker,
         attempts=row.attempts,
         ordered_by=row.ordered_by,
-        waited_for=row.reserved_by if row.reserved_until is None else None,
+        waited_for=row.holder if row.lease_end is None else None,
         priority=priority,
         is_task=type(row.payload) is str and row.payload.startswith(PREFIX),
         has_steps=STEPS.read(headers),
@@ -65,22 +66,22 @@ def cancel_job(transition: Transition, id: int) -> bool:
     connection = transition.connection
     tables = transition.tables
     jobs = tables.jobs.c
-    query = reading(tables).add_columns(jobs.reserved_token, jobs.available_at, now().label("now")).where(jobs.id == id)
+    query = reading(tables).add_columns(jobs.available_at, now().label("now")).where(jobs.id == id)
     row = connection.execute(database_of(connection.dialect).lock(query)).one_or_none()
     if row is None:
         if connection.execute(query).first() is None:
             return False
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its row")
-    is_leased = row.reserved_until is not None
-    ending = ending_of(row, row.priority, Failure(Reason.CANCELLED, None, CANCELLED), row.reserved_by if is_leased else None)
+    is_leased = row.lease_end is not None
+    ending = ending_of(row, row.priority, Failure(Reason.CANCELLED, None, CANCELLED), row.holder if is_leased else None)
     if transition.remove([ending]):
         raise LockTimeout(f"job {id} cannot be cancelled: another transaction holds its unique key")
     if ending.has_steps:
         mark_stopped(connection, tables, open_joins(connection, tables, [id]))
     if is_leased:
-        set_control(connection, tables, f"{CANCEL}{id}", row.reserved_token)
+        set_control(connection, tables, f"{CANCEL}{id}", row.token)
         if row.available_at > row.now:
-            start_hold(connection, tables, (id, row.reserved_token), (row.available_at - row.now).total_seconds())
+            start_hold(connection, tables, (id, row.token), (row.available_at - row.now).total_seconds())
     return True
 
 
@@ -90,7 +91,7 @@ def clear_jobs(transition: Transition, queue: str, ids: Sequence[int]) -> int:
     """
     connection = transition.connection
     tables = transition.tables
-    waiting = reading(tables).add_columns(tables.jobs.c.queue).where(tables.jobs.c.reserved_until.is_(None), ~has_steps(tables.jobs))
+    waiting = reading(tables).add_columns(tables.jobs.c.queue).where(is_unstarted(tables.jobs))
     rows = connection.execute(database_of(connection.dialect).lock_by_key(waiting, tables.jobs), {"ids": ids})
     endings = [ending_of(row, row.priority) for row in rows if row.queue == queue and row.name not in NOTICE_NAMES.values()]
     return len(endings) - len(transition.remove(endings))
@@ -100,8 +101,10 @@ def reading(tables: Tables) -> Query:
     """
     The columns that `ending_of` needs.
     """
-    names = ("id", "name", "priority", "attempts", "batch_id", "ordered_by", "unique_key", "reserved_by", "reserved_until")
-    beginning = sa.func.substr(tables.jobs.c.payload, sa.literal_column("1"), sa.literal_column(str(len(PREFIX))))
-    is_linked = has_steps(tables.jobs) | tables.jobs.c.headers.contains(CHILD.name)  # the driver cannot read every damaged text
-    headers = sa.case((is_linked, tables.jobs.c.headers))
-    return sa.select(*(tables.jobs.c[name] for name in names), beginning.label("payload"), headers.label("headers"))
+    jobs = tables.jobs
+    columns = jobs.c["id", "name", "priority", "attempts", "batch_id", "ordered_by", "unique_key"]
+    beginning = sa.func.substr(jobs.c.payload, sa.literal_column("1"), sa.literal_column(str(len(PREFIX))))
+    # Headers are read only where they are needed, because damaged text can make the read fail.
+    is_linked = has_steps(jobs) | jobs.c.headers.contains(CHILD.name)
+    headers = sa.case((is_linked, jobs.c.headers))
+    return sa.select(*columns, *reservation_columns(jobs), beginning.label("payload"), headers.label("headers"))

@@ -11,8 +11,9 @@ from collections.abc import Sequence
 
 import sqlalchemy as sa
 
-from .._database import database_of, has_steps
+from .._database import database_of
 from .._database.schema import Tables
+from .._driver.states import is_unstarted
 from .._jobs.endings import Ending
 from .._jobs.registry import Registry
 from .._unique.freeing import FreedKeys
@@ -37,7 +38,7 @@ def delete_job(connection: sa.Connection, tables: Tables, registry: Registry, wa
     jobs = tables.jobs.c
     keys = tables.keys.c
     database.lock_for_writing(connection, tables)
-    waiting = reading(tables).add_columns(jobs.created_at).where(jobs.reserved_until.is_(None), ~has_steps(tables.jobs))
+    waiting = reading(tables).add_columns(jobs.created_at).where(is_unstarted(tables.jobs))
     if isinstance(wanted, int):
         finding = waiting.where(jobs.id == wanted)
     else:

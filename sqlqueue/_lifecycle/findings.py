@@ -12,6 +12,7 @@ import sqlalchemy as sa
 from .._arguments.serialization import from_json, to_json
 from .._database import Database, by_primary_key, database_of
 from .._database.schema import Query, Tables, built_once
+from .._driver.edit import store_json
 from .._jobs.findings import NO_FINDINGS, Findings
 from .._jobs.own_headers import FINDINGS
 from ..errors import ArgumentError
@@ -26,23 +27,17 @@ def store_findings(connection: sa.Connection, tables: Tables, findings: Mapping[
     """
     if not findings:
         return
-    changes = []
+    changes = {}
     # A delivery does not show all headers, and a checkpoint may have added one.
     for id, text in connection.execute(_reading(tables, database_of(connection.dialect)), {"ids": sorted(findings)}).all():
         with suppress(ArgumentError):  # a damaged row stays as it is
             headers = from_json(text or "{}") | FINDINGS.entry(findings[id])
             if findings[id] == NO_FINDINGS:
                 del headers[FINDINGS.name]
-            changes.append({"row": id, "text": to_json(headers) if headers else None})
-    if changes:
-        connection.execute(_writing(tables), changes)
+            changes[id] = to_json(headers) if headers else None
+    store_json(connection, tables, "headers", changes)
 
 
 @built_once
 def _reading(tables: Tables, database: Database) -> Query:
     return by_primary_key(sa.select(tables.jobs.c.id, tables.jobs.c.headers).where(database.among(tables.jobs.c.id)), tables.jobs)
-
-
-@built_once
-def _writing(tables: Tables) -> sa.Update:
-    return sa.update(tables.jobs).where(tables.jobs.c.id == sa.bindparam("row")).values(headers=sa.bindparam("text"))

@@ -12,6 +12,7 @@ import sqlalchemy as sa
 from .._database import has_steps
 from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
 from .._database.schema import Tables
+from .._driver.states import has_lease
 
 __all__ = ["was_claimed_meanwhile"]
 
@@ -25,5 +26,5 @@ def was_claimed_meanwhile(connection: sa.Connection, tables: Tables, *is_job: sa
     """
     if not has_old_snapshot(connection):
         return False
-    query = sa.select(tables.jobs.c.id).where(*is_job, tables.jobs.c.reserved_until.is_not(None) | has_steps(tables.jobs))
+    query = sa.select(tables.jobs.c.id).where(*is_job, has_lease(tables.jobs) | has_steps(tables.jobs))
     return read_fresh(connection, lambda other: other.scalar(query)) is not None

@@ -13,6 +13,7 @@ import sqlalchemy as sa
 
 from .._database import Database, database_of, has_steps, now, wake_workers
 from .._database.schema import EARLIEST, LATEST, Query, Tables, built_once
+from .._driver.failed import HELD_KEY_UNTIL_STARTED, copy_from_failed, delete_failed
 from .._jobs.findings import NO_FINDINGS
 from .._jobs.own_headers import FINDINGS
 from .._steps.children import open_joins
@@ -22,7 +23,6 @@ from .._waiting.admission import Admission
 from .._workflows.batches import erase_success, lift_stop
 from .._workflows.nesting import RETRIED, with_ancestors
 from .batches import rejoin_batches
-from .failed_rows import HELD_KEY_UNTIL_STARTED, copy_from_failed
 from .findings import store_findings
 
 __all__ = ["forget_failed", "retry_failed"]
@@ -61,7 +61,7 @@ def retry_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) 
         connection.execute(sa.update(tables.steps).where(tables.steps.c.job_id == old).values(job_id=renumbered[old]))
         connection.execute(sa.update(tables.signals).where(tables.signals.c.job_id == old).values(job_id=renumbered[old]))
     store_findings(connection, tables, {renumbered.get(row.id, row.id): NO_FINDINGS for row in rows if row.has_findings})
-    connection.execute(database.delete_by_key(tables.failed), {"ids": [row.id for row in rows]})
+    delete_failed(connection, tables, [row.id for row in rows])
     admission = Admission(connection, tables)
     for row in rows:
         admission.retried(row)
@@ -79,7 +79,7 @@ def forget_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int])
     query = sa.select(failed.id, failed.batch_id, has_steps(tables.failed).label("has_steps"))
     rows = connection.execute(database.lock_by_key(query, tables.failed), {"ids": ids}).all()
     if rows:
-        connection.execute(database.delete_by_key(tables.failed), {"ids": [row.id for row in rows]})
+        delete_failed(connection, tables, [row.id for row in rows])
         delete_steps(connection, tables, [row.id for row in rows if row.has_steps])
         batches = {row.batch_id for row in rows if isinstance(row.batch_id, int)}
         erase_success(connection, tables, with_ancestors(connection, tables, batches))

@@ -10,7 +10,8 @@ import sqlalchemy as sa
 
 from .._arguments.serialization import from_json, to_json
 from .._database import wake_workers
-from .._database.schema import Tables, built_once
+from .._database.schema import Tables
+from .._driver.edit import rewrite_task
 from .._jobs.delivery import Delivery
 from .._jobs.outcomes import Rewrite
 from .._jobs.own_headers import TIMEOUT
@@ -25,17 +26,11 @@ def rewrite_rows(connection: sa.Connection, tables: Tables, rewrites: Sequence[t
         rewrites: of jobs that this transaction has locked.
     """
     for job, new in rewrites:
-        values = {"row": job.id, "payload": new.payload, "queue": new.queue, "priority": new.priority, "deadline": new.deadline}
+        values = {"payload": new.payload, "queue": new.queue, "priority": new.priority, "deadline": new.deadline}
         if job.fair_key:
             values["fair_key"] = f"{fair_prefix(new.queue, new.priority)}{fair_key_in(job.fair_key)}"
         if new.timeout != job.timeout:  # a delivery does not show all headers
             headers = from_json(connection.scalar(sa.select(tables.jobs.c.headers).where(tables.jobs.c.id == job.id)) or "{}")
             values["headers"] = to_json(headers | TIMEOUT.entry(new.timeout or 0.0))
-        connection.execute(_rewriting(tables), values)
+        rewrite_task(connection, tables, job.id, values)
     wake_workers(connection, tables, {new.queue for job, new in rewrites if (new.queue, new.priority) != (job.queue, job.priority)})
-
-
-@built_once
-def _rewriting(tables: Tables) -> sa.Update:
-    jobs = tables.jobs.c
-    return sa.update(tables.jobs).where(jobs.id == sa.bindparam("row")).values(max_attempts=jobs.max_attempts + 1)

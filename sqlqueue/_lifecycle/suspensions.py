@@ -11,9 +11,11 @@ from collections.abc import Sequence
 
 import sqlalchemy as sa
 
-from .._database import database_of, now, wake_workers
+from .._database import database_of
 from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
-from .._database.schema import Tables, built_once
+from .._database.schema import Tables
+from .._driver.states import has_lease
+from .._driver.wait import wake_suspended
 from .._jobs.delivery import Delivery
 from .._jobs.outcomes import Suspension
 from .._jobs.steps import Kind
@@ -54,11 +56,11 @@ def wake_receiver(connection: sa.Connection, tables: Tables, id: int) -> str | N
     """
     if has_old_snapshot(connection):
         # InnoDB would keep a lock on a running job, which could not be renewed, or for a missing one on the gap that all pushes go into.
-        query = sa.select(tables.jobs.c.reserved_until.is_(None)).where(tables.jobs.c.id == id)
+        query = sa.select(~has_lease(tables.jobs)).where(tables.jobs.c.id == id)
         fresh = read_fresh(connection, lambda other: other.scalars(query).all())
         if fresh is not None and not any(fresh or connection.scalars(query).all()):  # the caller may have written it
             return None
-    return _wake(connection, tables, id, Kind.SIGNAL)
+    return wake_suspended(connection, tables, id, Kind.SIGNAL)
 
 
 def wake_parents(connection: sa.Connection, tables: Tables, batches: Sequence[int]) -> None:
@@ -69,19 +71,4 @@ def wake_parents(connection: sa.Connection, tables: Tables, batches: Sequence[in
         # Also a running job is locked: its settlement then comes either before this transaction, or after it.
         locking = database_of(connection.dialect).lock_by_key(sa.select(tables.jobs.c.id), tables.jobs, wait=True)
         for id in connection.scalars(locking, {"ids": ids}).all():
-            _wake(connection, tables, id, Kind.JOIN)
-
-
-def _wake(connection: sa.Connection, tables: Tables, id: int, kind: Kind) -> str | None:
-    if not connection.execute(_waking(tables), {"row": id, "mark": f"wait:{kind}"}).rowcount:
-        return None
-    queue: str = connection.execute(sa.select(tables.jobs.c.queue).where(tables.jobs.c.id == id)).scalar_one()
-    wake_workers(connection, tables, [queue])
-    return queue
-
-
-@built_once
-def _waking(tables: Tables) -> sa.Update:
-    jobs = tables.jobs.c
-    is_suspended = jobs.reserved_until.is_(None), jobs.reserved_by == sa.bindparam("mark"), jobs.available_at > now()
-    return sa.update(tables.jobs).where(jobs.id == sa.bindparam("row"), *is_suspended).values(available_at=now())
+            wake_suspended(connection, tables, id, Kind.JOIN)

@@ -11,8 +11,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import database_of, in_groups
+from .._database import in_groups
 from .._database.schema import Tables
+from .._driver.failed import copy_to_failed
+from .._driver.settle import complete, delete_jobs
+from .._finished.attempts import append_errors
 from .._finished.recording import record_finished
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
@@ -30,7 +33,6 @@ from .._waiting.snapshots import SnapshotWatch
 from .._workflows.chains import read_chains
 from .._workflows.counts import count_endings
 from .enqueue import enqueue
-from .failed_rows import copy_to_failed
 from .notices import notice_jobs
 from .on_failure import failure_jobs
 
@@ -108,7 +110,8 @@ class Transition:
             if not leaving:
                 continue
             failed = [ending for ending in leaving if ending.status is Status.FAILED]
-            copy_to_failed(self.connection, self.tables, failed, keys.until_started)
+            if failed:
+                self._record_failures(failed, keys)
             following = failure_jobs(self.connection, self.tables, self.registry, failed)
             if following := following + notice_jobs(self.connection, self.tables, leaving):
                 enqueue(self.connection, self.tables, [(job, None) for job in following])
@@ -131,7 +134,7 @@ class Transition:
             by_token[delivery.token].append(delivery.id)
         deleted: set[int] = set()
         for token, ids in by_token.items():
-            deleted.update(database_of(self.connection.dialect).complete(self.connection, self.tables, token, sorted(ids)))
+            deleted.update(complete(self.connection, self.tables, token, sorted(ids)))
         entangled = {job.id: job for job in gated(deliveries) + [job for job in deliveries if job.batch is not None]}
         self._account_for([Ending.of(delivery, DONE) for id, delivery in entangled.items() if id in deleted], {})
         return deleted
@@ -147,6 +150,14 @@ class Transition:
     def finish(self) -> FollowUp:
         woken, keys = self.admission.flush()
         return FollowUp(self._batches, keys, bool(woken) or self._has_pushed, unparked=woken)
+
+    def _record_failures(self, failed: Sequence[Ending], keys: FreedKeys) -> None:
+        errors = {}
+        for ending in failed:
+            if ending.delivery is not None and ending.failure is not None:
+                errors[ending.id] = ending.delivery.attempt, ending.worker, ending.failure.last_error
+        append_errors(self.connection, self.tables, errors)
+        copy_to_failed(self.connection, self.tables, failed, keys.until_started)
 
     def _read_links(self, endings: list[Ending]) -> tuple[list[Ending], dict[int, Workflow]]:
         """
@@ -188,5 +199,4 @@ class Transition:
         record_children(self.connection, self.tables, endings)
 
     def _delete(self, endings: Sequence[Ending]) -> None:
-        statement = database_of(self.connection.dialect).delete_by_key(self.tables.jobs)
-        self.connection.execute(statement, {"ids": sorted(ending.id for ending in endings)})
+        delete_jobs(self.connection, self.tables, [ending.id for ending in endings])

@@ -6,15 +6,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import before, channel_of, database_of, has_steps, insert_with_key, microseconds, wake_row_of
-from .._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
-from .._database.versions import missing_job_columns
+from .._database import channel_of, database_of
+from .._database.schema import Tables, built_once
+from .._driver.insert import RowKind, insert_job, insert_with_key, lock_replaceable, replace_job, row_values
 from .._jobs.job import BoundJob, Pushed
-from .._jobs.stored_keys import Spellings
+from .._jobs.stored_keys import Spellings, stored_order
 from .._jobs.workflows import STANDALONE, Membership
 from .._unique.taking import (
     KeyOwner,
@@ -29,7 +28,6 @@ from .._unique.taking import (
 )
 from .._waiting.turns import note_moved
 from .late_claims import was_claimed_meanwhile
-from .rows import RowKind, insert_job, new_row, row_values
 
 __all__ = ["choose_keys", "insert_unique_job"]
 
@@ -114,18 +112,14 @@ def _replace(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bo
     """
     assert owner.job_id is not None
     policy = KeyPolicy.of(job.options)
-    if owner.waiting and (waiting := _lock_waiting(connection, tables, owner.job_id, owner.key)):
-        kind, values = row_values(connection, tables, job, owner.key, STANDALONE)
-        values |= {"waiting": owner.job_id, "channel": channel_of(connection, tables)}
-        if is_capped := job.options.max_delay is not None:
-            values["cap"] = -microseconds(job.options.max_delay or 0)
-        result = connection.execute(_update_waiting(tables, kind, wakes, missing_job_columns(connection, tables), is_capped), values)
-        if result.first() is not None if wakes else result.rowcount == 1:
-            if owner.mark != policy.mark:
-                transfer_key(connection, tables, owner, owner.job_id, policy)
-            if values.get("ordered_by") not in (None, *waiting):
-                note_moved(connection, tables, owner.job_id, values["ordered_by"])
-            return Pushed(owner.job_id, created=False)
+    old_order_keys = _lock_waiting(connection, tables, owner.job_id, owner.key) if owner.waiting else []
+    if old_order_keys and replace_job(connection, tables, job, wakes, id=owner.job_id, key=owner.key):
+        if owner.mark != policy.mark:
+            transfer_key(connection, tables, owner, owner.job_id, policy)
+        order_key = stored_order(job.options.ordered_by)
+        if order_key is not None and order_key not in old_order_keys:
+            note_moved(connection, tables, owner.job_id, order_key)
+        return Pushed(owner.job_id, created=False)
     id = insert_job(connection, tables, job, wakes, owner.key)
     transfer_key(connection, tables, owner, id, policy)
     return Pushed(id, created=True)
@@ -141,45 +135,9 @@ def _lock_waiting(connection: sa.Connection, tables: Tables, id: int, key: str) 
     """
     if was_claimed_meanwhile(connection, tables, tables.jobs.c.id == id, tables.jobs.c.unique_key == key):
         return []
-    database = database_of(connection.dialect)
-    return connection.scalars(_waiting(tables), {"waiting": id}).all() if database.locks_rows else [None]
+    return lock_replaceable(connection, tables, id)
 
 
 @built_once
-def _insert_keyed(tables: Tables, kind: RowKind, wakes: bool, keeps: bool) -> Any:
-    row = new_row(tables, kind)
-    statement = insert_with_key(tables.jobs, row, tables.keys, row["unique_key"], policy_columns(tables, keeps))
-    return statement.returning(wake_row_of(tables)) if wakes else statement
-
-
-@built_once
-def _waiting(tables: Tables) -> Query:
-    return sa.select(tables.jobs.c.ordered_by).where(*_replaceable(tables)).with_for_update(skip_locked=True)
-
-
-def _replaceable(tables: Tables) -> Sequence[sa.ColumnElement[bool]]:
-    """
-    The job `waiting` still waits, and nothing else does for it: a chain would lose its rest, and a batch a member.
-    """
-    jobs = tables.jobs.c
-    has_not_started = jobs.reserved_until.is_(None), ~has_steps(tables.jobs)
-    return jobs.id == sa.bindparam("waiting"), *has_not_started, jobs.chain.is_(None), jobs.batch_id.is_(None)
-
-
-@built_once
-def _update_waiting(tables: Tables, kind: RowKind, wakes: bool, missing: tuple[str, ...], is_capped: bool) -> Any:
-    """
-    Write all columns of a new row, except the token: it may prove that a release, whose answer was lost, was applied.
-
-    Args:
-        is_capped: the time of the first push stays, and the job is due at most `max_delay` after it.
-    """
-    jobs = tables.jobs.c
-    erased = ("ordered_by", "fair_key", "reserved_by", "last_error", "progress", *JOB_COLUMNS_SINCE_V2)
-    row = {name: sa.null() for name in erased if name not in missing} | new_row(tables, kind)
-    if is_capped:
-        latest = before(jobs.created_at, sa.bindparam("cap"))
-        row["due_at"] = row["available_at"] = sa.case((latest < row["due_at"], latest), else_=row["due_at"])
-        del row["created_at"]
-    statement = sa.update(tables.jobs).where(*_replaceable(tables)).values(row)
-    return statement.returning(jobs.id, wake_row_of(tables)) if wakes else statement
+def _insert_keyed(tables: Tables, kind: RowKind, wakes: bool, keeps: bool) -> sa.Executable:
+    return insert_with_key(tables, kind, wakes, policy_columns(tables, keeps))

@@ -13,9 +13,9 @@ import sqlalchemy as sa
 from .._arguments.serialization import to_json
 from .._database import after, database_of, has_steps, in_groups, microseconds, now, table_name
 from .._database.cursors import count_changed, fetch_all, for_driver
-from .._database.dialects.base import IS_OURS
 from .._database.schema import Query, Tables, built_once
 from .._database.versions import has_v4
+from .._driver.own_row import UPDATE_FOR_STEP
 from .._jobs.delivery import Delivery
 from .._jobs.own_headers import STEPS
 from .._jobs.steps import Kind
@@ -43,7 +43,7 @@ TIMED_OUT = "timed_out"
 
 ONLY_HEADER = to_json(STEPS.entry(True))
 FINISHING = f"""WITH job AS (
-UPDATE {{plan}}{{jobs}} SET attempts = :attempts, headers = COALESCE(headers, :header) WHERE {IS_OURS} AND (:has_steps OR headers IS NULL)
+{UPDATE_FOR_STEP}
 RETURNING id, statement_timestamp() AS at
 ) INSERT INTO {{steps}} (job_id, kind, name, state, result, started_at, ended_at)
 SELECT id, '{Kind.STEP}', CAST(:name AS text), '{DONE}', CAST(:result AS text), at - CAST(:took AS bigint) * interval '1 microsecond', at

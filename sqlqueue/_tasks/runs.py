@@ -12,9 +12,9 @@ from contextvars import ContextVar
 
 from .._arguments.task_payloads import StoredTask
 from .._database import DATABASE_ERRORS
+from .._driver.failed import failed_tokens
 from .._jobs.context import current_run
 from .._jobs.outcomes import Resent
-from .._lifecycle.failed_rows import failed_tokens
 from .._runs.handler_run import HandlerRun
 
 __all__ = ["Shared", "TaskRun", "current_task"]

@@ -12,6 +12,8 @@ import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, now
 from .._database.schema import Query, Tables, built_once
+from .._driver.edit import clear_unique_keys
+from .._driver.states import fence
 from .taking import ENDED, UNTIL_STARTED, is_unheld, kept
 
 __all__ = [
@@ -113,7 +115,7 @@ def free_keys_at_start(
         ours = [row for row in locked if row.job_id in ids]
         if starting and ours:
             _end_keys(connection, tables, ours)
-            connection.execute(_forget_key(tables, database), {"ids": sorted(row.job_id for row in ours)})
+            clear_unique_keys(connection, tables, [row.job_id for row in ours])
         found.update(row.job_id for row in ours)
         blocked |= set(holders.values()) - {row.job_id for row in locked}
     return found, blocked
@@ -167,8 +169,7 @@ def _locking_keys(tables: Tables, database: Database) -> Query:
 
 @built_once
 def _locking_own_key(tables: Tables, database: Database) -> Query:
-    jobs = tables.jobs.c
-    ours = sa.select(jobs.unique_key).where(jobs.reserved_token == sa.bindparam("token"), jobs.reserved_until.is_not(None))
+    ours = sa.select(tables.jobs.c.unique_key).where(fence(tables.jobs, sa.bindparam("token")))
     return database.lock_by_key(ours, tables.jobs)
 
 
@@ -186,11 +187,6 @@ def _keys_until_started(tables: Tables, database: Database) -> Query:
 @built_once
 def _mark_let_go(tables: Tables, database: Database) -> sa.Update:
     return sa.update(tables.keys).where(database.among(tables.keys.c.key)).values(owner=ENDED)
-
-
-@built_once
-def _forget_key(tables: Tables, database: Database) -> sa.Update:
-    return sa.update(tables.jobs).where(database.among(tables.jobs.c.id)).values(unique_key=None)
 
 
 @built_once

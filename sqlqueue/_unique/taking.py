@@ -13,9 +13,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import after, database_of, has_steps, in_groups, microseconds, now
+from .._database import after, database_of, in_groups, microseconds, now
 from .._database.connections.fresh_reads import has_old_snapshot, read_fresh
 from .._database.schema import Query, Tables, built_once
+from .._driver.states import is_unstarted
 from .._jobs.options import PushOptions
 from ..errors import LockTimeout
 
@@ -257,7 +258,7 @@ def _look(tables: Tables) -> Query:
     keys = tables.keys.c
     jobs = tables.jobs.c
     # NULL if the job is gone. Not a join, for which PostgreSQL reads all jobs if it last counted none.
-    has_not_started = jobs.reserved_until.is_(None) & ~has_steps(tables.jobs)
+    has_not_started = is_unstarted(tables.jobs)
     waiting = sa.select(has_not_started).where(jobs.id == keys.job_id, jobs.unique_key == keys.key).scalar_subquery()
     return (
         sa.select(keys.job_id, keys.owner, waiting.label("waiting"), kept(tables))

@@ -12,12 +12,12 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database.schema import Tables
+from .._driver.wait import mark_abandoned, park, unpark
 from .._jobs.delivery import Delivery, Limit
 from .._jobs.endings import Ending
 from .gate import Gate, Key, keys_of
 from .gates import GATES
 from .locked_keys import LockedKeys
-from .parking import mark_abandoned, park, unpark
 from .snapshots import SnapshotWatch
 
 __all__ = ["Admission"]

@@ -67,7 +67,7 @@ class Gate(ABC):
 
     def __init__(self, connection: sa.Connection, tables: Tables, watch: SnapshotWatch | None = None) -> None:
         self.blocked: defaultdict[str | None, list[int]] = defaultdict(list)
-        """The ids of the jobs to park, by what their rows will have in `reserved_by`."""
+        """The ids of the jobs to park, by the key of the limit that they wait for, or by None."""
         self._connection = connection
         self._tables = tables
         self._database = database_of(connection.dialect)

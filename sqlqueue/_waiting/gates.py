@@ -10,6 +10,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database.schema import Tables
+from .._driver.states import WAIT_PREFIX
 from .._jobs.delivery import Delivery
 from .gate import Blocker, Gate, Key, keys_of
 from .holds import current_holds
@@ -22,8 +23,8 @@ __all__ = ["GATES", "WAIT_MARKS", "find_blockers", "rivals_of", "stalled_keys"]
 
 GATES: dict[str, type[Gate]] = {Turns.kind: Turns, Limits.kind: Limits}
 """In the order in which they are locked."""
-WAIT_MARKS = (*PREFIXES, "wait:")
-"""While a job waits, `reserved_by` may say what for instead of naming a worker."""
+WAIT_MARKS = (*PREFIXES, WAIT_PREFIX)
+"""The prefixes that tell what a job waits for from the name of a worker. Both are stored in one column."""
 
 
 def stalled_keys(connection: sa.Connection, tables: Tables, watch: SnapshotWatch, in_use: Sequence[bool]) -> dict[Key, int]:

@@ -18,6 +18,7 @@ import sqlalchemy as sa
 
 from .._database import database_of, in_groups, json_rows, now, rows_as_json
 from .._database.schema import EARLIEST, Query, Tables, built_once
+from .._driver.states import fence
 from ..migrations._journal import DIGITS, FORWARDED, OWNER, prefix_of
 
 __all__ = ["FORWARDED", "IDLE_SECONDS", "ONE", "OWNER", "Entry", "Journal", "has_prefix", "lease_runs", "name_of", "prefix_of"]
@@ -120,7 +121,7 @@ def lease_runs(tables: Tables, slot: sa.FromClause) -> sa.Label[bool]:
     Whether the lease in a row of the table of keys has time left. NULL if its job has been settled or claimed again.
     """
     jobs = tables.jobs.c
-    is_holder = (jobs.id == slot.c.job_id, jobs.reserved_token == slot.c.owner, jobs.reserved_until.is_not(None))
+    is_holder = (jobs.id == slot.c.job_id, fence(tables.jobs, slot.c.owner))
     return sa.select(jobs.available_at > now()).where(*is_holder).scalar_subquery().label("lease_runs")
 
 

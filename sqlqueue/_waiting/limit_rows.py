@@ -19,9 +19,20 @@ import sqlalchemy as sa
 
 from .._database import Database, database_of, in_groups, now
 from .._database.schema import Query, Tables, built_once
+from .._driver.states import fence
 from .journal import lease_runs
 
-__all__ = ["HAS_WAITING", "LOCK", "PREFIXES", "SUFFIX_LENGTH", "has_lease", "has_lease_ended", "is_limit", "locking_limits", "read_slots"]
+__all__ = [
+    "HAS_WAITING",
+    "LOCK",
+    "PREFIXES",
+    "SUFFIX_LENGTH",
+    "has_lease_ended",
+    "has_live_lease",
+    "is_limit",
+    "locking_limits",
+    "read_slots",
+]
 
 LOCK = "/lock"
 HAS_WAITING = "has-waiting"
@@ -30,11 +41,11 @@ MAX_LISTED_SLOTS = 64
 PREFIXES = ("limit:", "overlap:")
 
 
-def is_limit(reserved_by: object) -> TypeGuard[str]:
+def is_limit(awaited: object) -> TypeGuard[str]:
     """
-    Whether a row without a lease is parked for a limit, or was woken for one. This is its key then.
+    Whether what a job waits for, or was woken for, is the key of a limit.
     """
-    return isinstance(reserved_by, str) and reserved_by.startswith(PREFIXES)
+    return isinstance(awaited, str) and awaited.startswith(PREFIXES)
 
 
 def read_slots(connection: sa.Connection, tables: Tables, sizes: Mapping[str, int], *, lock: bool) -> Iterator[sa.Row[Any]]:
@@ -56,9 +67,9 @@ def _slot_keys(connection: sa.Connection, tables: Tables, limit: str, size: int)
     return [slot for slot in found if slot.removeprefix(f"{limit}/").isdigit()]
 
 
-def has_lease(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
+def has_live_lease(connection: sa.Connection, tables: Tables, id: int, token: str) -> bool:
     jobs = tables.jobs.c
-    is_ours = (jobs.id == id, jobs.reserved_token == token, jobs.reserved_until.is_not(None), jobs.available_at > now())
+    is_ours = (jobs.id == id, fence(tables.jobs, token), jobs.available_at > now())
     return connection.execute(sa.select(jobs.id).where(*is_ours)).first() is not None
 
 

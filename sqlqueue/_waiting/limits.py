@@ -16,14 +16,14 @@ import sqlalchemy as sa
 
 from .._database import MAX_IDS_PER_STATEMENT, in_groups, lock_or_insert
 from .._database.schema import FAR, Query, Tables
+from .._driver.states import PARKED, Reservation
 from .._jobs.backoff import MAX_DELAY
 from .._jobs.delivery import Delivery, Limit
 from .._jobs.endings import Ending
 from .gate import LIMIT, Blocker, Gate
 from .holds import current_holds
 from .journal import FORWARDED, IDLE_SECONDS, OWNER, Entry
-from .limit_rows import HAS_WAITING, LOCK, has_lease, has_lease_ended, is_limit, locking_limits, read_slots
-from .parking import PARKED
+from .limit_rows import HAS_WAITING, LOCK, has_lease_ended, has_live_lease, is_limit, locking_limits, read_slots
 from .snapshots import SnapshotWatch
 from .waiters import rank_of, read_waiters, rival_queries, waiter_key, waiter_prefix, waiters_in_turn
 
@@ -159,7 +159,7 @@ class Limits(Gate):
         holders = self._usage[limit.key].holders
         lease = (delivery.id, delivery.token)
         # It holds one already if the answer to an earlier try was lost.
-        if lease not in holders.values() and len(holders) < limit.size and has_lease(self._connection, self._tables, *lease):
+        if lease not in holders.values() and len(holders) < limit.size and has_live_lease(self._connection, self._tables, *lease):
             self.admit(wanting)
         self.flush(set())
         return lease in holders.values()
@@ -302,7 +302,8 @@ class Limits(Gate):
         return found
 
     def explain(self, row: sa.RowMapping, *, is_parked: bool, shows_keys: bool) -> Blocker | None:
-        if not (is_parked and is_limit(limit := row["reserved_by"])):
+        limit = Reservation.of(row).holder
+        if not (is_parked and is_limit(limit)):
             return None
         size = self._connection.scalar(sa.select(self._tables.keys.c["count"]).where(self._tables.keys.c.key == limit + LOCK)) or 0
         holders = sorted(slot.job_id for slot in self._read_holders({limit: size}) if slot.lease_runs)

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from .._database import MAX_IDS_PER_STATEMENT, Database, by_ordered_index, database_of, in_groups, now
 from .._database.schema import Query, Tables, built_once
-from .parking import is_parked
+from .._driver.states import has_lease, is_parked
 
 __all__ = ["from_floor", "in_line", "lock_backlog", "read_line", "read_lines"]
 
@@ -24,7 +24,7 @@ def in_line(tables: Tables) -> sa.ColumnElement[bool]:
     """
     jobs = tables.jobs.c
     # What is parked or leased was due before. Without that a clock that steps back could let nobody follow.
-    return sa.or_(jobs.due_at <= now(), is_parked(tables), jobs.reserved_until.is_not(None))
+    return sa.or_(jobs.due_at <= now(), is_parked(tables.jobs), has_lease(tables.jobs))
 
 
 def from_floor(query: Query, tables: Tables, key: sa.ColumnElement[str], floor: sa.ColumnElement[int]) -> Query:
@@ -91,7 +91,7 @@ def _lines(tables: Tables, database: Database) -> Query:
 @built_once
 def _backlog(tables: Tables, database: Database) -> tuple[Query, Query]:
     jobs = tables.jobs.c
-    is_due = jobs.reserved_until.is_(None), jobs.available_at <= now()
+    is_due = ~has_lease(tables.jobs), jobs.available_at <= now()
     finding = sa.select(jobs.id).where(database.among(jobs.ordered_by), jobs.id >= sa.bindparam("first"), *is_due)
     finding = by_ordered_index(finding.order_by(jobs.ordered_by, jobs.id).limit(MAX_ROWS), tables)
     return finding, database.lock_by_key(sa.select(jobs.id, jobs.ordered_by).where(*is_due), tables.jobs)

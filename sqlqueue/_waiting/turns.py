@@ -22,15 +22,24 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from .._database import MAX_IDS_PER_STATEMENT, Database, after, by_ordered_index, database_of, in_groups, json_rows, lock_or_insert
+from .._database import (
+    MAX_IDS_PER_STATEMENT,
+    Database,
+    after,
+    by_ordered_index,
+    database_of,
+    in_groups,
+    json_rows,
+    lock_or_insert,
+)
 from .._database.schema import Query, Tables, built_once
+from .._driver.states import Reservation, has_lease, is_parked, waits_for
 from .._jobs.delivery import Delivery
 from .._jobs.endings import Ending
 from .gate import TURN, Blocker, Gate
 from .holds import current_holds
 from .journal import FORWARDED, ONE, Entry, has_prefix, name_of, prefix_of
 from .lines import from_floor, in_line, lock_backlog, read_line, read_lines
-from .parking import is_parked
 from .snapshots import SnapshotWatch
 
 __all__ = ["Turns", "note_moved"]
@@ -264,10 +273,10 @@ class Turns(Gate):
         if not first:  # no worker has given out the turn yet
             first = self._connection.scalar(lowest)
         elif self._connection.scalar(sa.select(jobs.id).where(jobs.id == abs(first))) is None:  # the lead of a series is done
-            first = self._connection.scalar(lowest.where(jobs.reserved_until.is_not(None))) or first
+            first = self._connection.scalar(lowest.where(has_lease(self._tables.jobs))) or first
         if first and abs(first) != row["id"]:
             return Blocker(f"it is behind job {abs(first)}, which has the same ordered_by key", abs(first))
-        is_next = is_parked and row["reserved_by"] is None
+        is_next = is_parked and Reservation.of(row).holder is None
         return Blocker("it waits for its turn among the jobs with the same ordered_by key", None) if is_next else None
 
 
@@ -290,7 +299,7 @@ def _holder_is_parked(tables: Tables, source: sa.FromClause) -> sa.ScalarSelect[
     """
     jobs = tables.jobs.c
     turns = source.c
-    parked = sa.case((is_parked(tables) & jobs.reserved_by.is_(None), 1), else_=0)
+    parked = sa.case((is_parked(tables.jobs) & waits_for(tables.jobs).is_(None), 1), else_=0)
     return sa.select(parked).where(jobs.id == turns.job_id, jobs.ordered_by == turns.key, in_line(tables)).scalar_subquery()
 
 

@@ -12,11 +12,11 @@ from typing import Any
 import sqlalchemy as sa
 
 from .._database import by_fair_index, database_of, table_name
-from .._database.dialects.claim_filter import key_range
 from .._database.schema import Query, Tables, built_once
 from .._database.versions import has_fair_keys
+from .._driver.claim_filter import key_range
+from .._driver.states import is_parked, waits_for
 from .._jobs.delivery import Delivery, Limit
-from .parking import is_parked
 
 __all__ = ["rank_of", "read_waiters", "rival_queries", "waiter_key", "waiter_prefix", "waiters_in_turn"]
 
@@ -101,12 +101,12 @@ def _waiters(tables: Tables, with_names: bool) -> Query:
     jobs = tables.jobs.c
     keys = tables.keys.c
     prefix: sa.BindParameter[str] = sa.bindparam("prefix", type_=sa.String())
-    waits_for = sa.select(jobs.reserved_by).where(jobs.id == keys.job_id, is_parked(tables)).scalar_subquery()
+    awaited = sa.select(waits_for(tables.jobs)).where(jobs.id == keys.job_id, is_parked(tables.jobs)).scalar_subquery()
     priority = sa.select(jobs.priority).where(jobs.id == keys.job_id).scalar_subquery()
     in_range = (keys.key > sa.bindparam("after"), keys.key <= sa.bindparam("last"))
     # Some collations sort other keys into the range, and so may a user's key that contains "/wait/".
     is_waiter = (sa.func.substr(keys.key, 1, sa.func.length(prefix)) == prefix, sa.func.length(keys.key) == sa.func.length(prefix) + 20)
-    query = sa.select(keys.key, keys.job_id, waits_for.label("waits_for"), priority.label("priority")).where(*in_range, *is_waiter)
+    query = sa.select(keys.key, keys.job_id, awaited.label("waits_for"), priority.label("priority")).where(*in_range, *is_waiter)
     if with_names:
         described = (
             sa.select(column).where(jobs.id == keys.job_id).scalar_subquery().label(column.name) for column in (jobs.name, jobs.queue)
@@ -121,8 +121,8 @@ def _first_after(tables: Tables) -> Query:
     query = sa.select(jobs.id, jobs.fair_key).where(
         jobs.fair_key > sa.bindparam("after"),
         jobs.fair_key < sa.bindparam("high"),
-        is_parked(tables),
-        jobs.reserved_by == sa.bindparam("limit"),
+        is_parked(tables.jobs),
+        waits_for(tables.jobs) == sa.bindparam("limit"),
         jobs.id.not_in(sa.bindparam("chosen", expanding=True)),
     )
     return by_fair_index(query.order_by(jobs.fair_key, jobs.available_at, jobs.id).limit(1), tables)

@@ -9,8 +9,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Set
 
 from .._consumer.judging import Quarantine, quarantine_of
-from .._consumer.leases import ClaimedRow
 from .._consumer.requests import KeyLoad
+from .._driver.claim import ClaimedRow
 from .._finished.statistics import Tally
 from .._jobs.outcomes import Outcome, Status
 from .._jobs.stored_keys import fair_prefix

@@ -18,6 +18,7 @@ from .._database import before, has_steps
 from .._database.expressions import microseconds
 from .._database.schema import Instant, Tables
 from .._database.versions import existing_columns
+from .._driver.edit import move_timestamps_back, update_by_key
 from .._jobs.backoff import seconds as duration
 from .._jobs.job import BoundJob
 from .._jobs.own_headers import CLOCK_OFFSET
@@ -106,8 +107,7 @@ def _move_back(connection: sa.Connection, tables: Tables, registry: Registry, se
     length = microseconds(seconds)
     existing = existing_columns(connection, tables)
     for table in existing:
-        if timestamps := [column for column in table.c if isinstance(column.type, Instant)]:
-            connection.execute(sa.update(table).values({column: before(column, length) for column in timestamps}))
+        move_timestamps_back(connection, table, length)
     # As the database has rounded it, or a rule would miss the due time in its row by a fraction, and fire for both.
     by = EPOCH - connection.execute(sa.select(before(sa.literal(EPOCH, Instant()), length))).scalar_one()
     shift_declared(connection, tables, by)
@@ -143,9 +143,9 @@ def _move_in_json(connection: sa.Connection, table: sa.Table, columns: Sequence[
         for column, text in zip(columns, texts, strict=True):
             with suppress(ArgumentError, LookupError, OverflowError, TypeError, ValueError):  # NULL, damaged or without a timestamp
                 if (moved := IN_JSON[column.name](text, by)) != text:
-                    changes[column] = moved
+                    changes[column.name] = moved
         if changes:
-            connection.execute(sa.update(table).where(table.c.id == id).values(changes))
+            update_by_key(connection, table, id, changes)
 
 
 def _move_workflow(text: str, by: timedelta) -> str:

@@ -19,9 +19,9 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from .._consumer.requests import ClaimRequest
-from .._database import has_steps, now
 from .._database.connections.addresses import is_same_database
 from .._database.connections.sessions import jobs_bind
+from .._driver.wait import make_new_jobs_due
 from .._execution.greenlets import await_only, can_await
 from .._jobs.endings import LEAVING
 from .._jobs.outcomes import Status
@@ -196,14 +196,11 @@ class _Inline:
         raise RuntimeError(f"{MAX_GENERATIONS:,} jobs in a row have each pushed the next: there seems to be no last one")
 
     def _drain(self, outer: sa.Connection | None) -> None:
-        jobs = self._tables.jobs
         on: Target = outer
         if outer is not None and not (self._session is not None and outer.in_transaction()):  # it has really committed
             on = None if is_same_database(self._database.source, outer.engine) else outer.engine
         with database_on(self._queue, on, "inline") as database:
-            is_new = jobs.c.reserved_until.is_(None) & (jobs.c.attempts == 0) & ~has_steps(jobs) & jobs.c.id.not_in(self._left_alone)
-            end_delays = sa.update(jobs).where(is_new, jobs.c.available_at > now()).values(available_at=now())
-            database.write(lambda connection: connection.execute(end_delays))
+            database.write(lambda connection: make_new_jobs_due(connection, database.tables, self._left_alone))
             with closing(_InlineWorker(self._queue, database, self._left_alone, self._session)) as worker:
                 runs = worker.drain()
         self._runs += runs

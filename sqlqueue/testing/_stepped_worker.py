@@ -15,8 +15,8 @@ from functools import partial
 from typing import cast
 
 from .._consumer.deliveries import Queues
-from .._consumer.leases import ClaimedRow
 from .._consumer.requests import ClaimRequest
+from .._driver.claim import ClaimedRow
 from .._jobs.delivery import Delivery
 from .._jobs.failure import Failure
 from .._jobs.outcomes import Status

@@ -28,12 +28,12 @@ FRESH = ClaimedRow(
     ordered_by=None,
     chained=False,
     due=NOW,
-    reserved_until=None,
-    reserved_by=None,
-    reserved_token=None,
+    lease_end=None,
+    holder=None,
+    token=None,
     now=NOW,
 )
-ABANDONED = FRESH._replace(attempts=1, reserved_until=NOW, reserved_by="dead:1", reserved_token="old")
+ABANDONED = FRESH._replace(attempts=1, lease_end=NOW, holder="dead:1", token="old")
 
 
 def judged(row: ClaimedRow, priority: Any = 0, **options: Any) -> Delivery | Failure | None:

@@ -15,13 +15,48 @@ ROOT = Path(__file__).parents[2]
 SOURCES = sorted((ROOT / "sqlqueue").rglob("*.py"))
 
 
-def test_only_dialects_and_migrations_tell_databases_apart() -> None:
+def sources_outside(*prefixes):
+    return [path for path in SOURCES if not path.relative_to(ROOT / "sqlqueue").as_posix().startswith(prefixes)]
+
+
+def matches(pattern, paths):
+    return [(path.name, found[0]) for path in paths for found in re.finditer(pattern, path.read_text())]
+
+
+def test_only_the_driver_the_schema_and_the_migrations_name_the_columns_of_a_lease():
+    column = r"reserved_(until|by|token)"
+    assert matches(column, SOURCES)
+    assert matches(column, sources_outside("_driver/", "_database/schema.py", "migrations/")) == []
+
+
+def test_only_the_driver_changes_queued_and_failed_jobs():
+    table = r"[\w.]*\b(jobs|failed)\b(?!\.c\b)"
+    helper = r"delete_by_key|replace_from|insert_all|insert_missing|insert_if_absent|insert_or_lock"
+    expression = rf"\b(sa\.(insert|update|delete)|{helper})\(\s*([\w.]*connection,\s*)?{table}"
+    method = r"tables\.(jobs|failed)\.(insert|update|delete)\("
+    text = r"\b(INSERT INTO|UPDATE|DELETE)\b[^\n]*\{[^}\n]*\b(jobs|failed)\b"
+    change = f"{expression}|{method}|{text}"
+    assert {"insert.py", "claim.py", "settle.py", "failed.py"} <= {name for name, _ in matches(change, SOURCES)}
+    # These two are never executed. They ask a session's router where it would send a write.
+    routing = [("sessions.py", "sa.update(tables.jobs"), ("pool_shares.py", "sa.update(tables.jobs")]
+    assert matches(change, sources_outside("_driver/", "migrations/")) == routing
+
+
+def test_the_table_of_transitions_names_functions_that_exist():
+    driver = ROOT / "sqlqueue/_driver"
+    named = re.findall(r"`(\w+)\.(?!py`)(\w+)`", (driver / "__init__.py").read_text().split("| from ")[1])
+    assert named
+    for module, function in named:
+        assert f"\ndef {function}(" in (driver / f"{module}.py").read_text()
+
+
+def test_only_dialects_migrations_and_the_driver_tell_databases_apart() -> None:
     """The schema may declare variants of its column types."""
     telling = re.compile(
         r"""["'](postgresql|mysql|mariadb|sqlite)["']|get_backend_name|is_mariadb|"""
         r"isinstance\([^#]*\b(PostgreSQL|MySQL|SQLite)\b|dialect\.name (==|!=|in|not in) |\[\w*\.?dialect\.name\]"
     )
-    others = [path for path in SOURCES if not {"dialects", "migrations"} & set(path.relative_to(ROOT).parts)]
+    others = sources_outside("_database/dialects/", "migrations/", "_driver/claim.py", "_driver/settle.py")
     assert others
     found = [(path.name, line.strip()) for path in others for line in path.read_text().splitlines() if telling.search(line)]
     assert [(name, line) for name, line in found if not (name == "schema.py" and re.search(r"with_variant|^INNODB = ", line))] == []

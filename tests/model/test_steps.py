@@ -10,7 +10,6 @@ from collections import Counter
 from contextlib import suppress
 
 import pytest
-import sqlalchemy as sa
 
 from sqlqueue.errors import StaleDelivery
 from tests.model.simulation.steps.world import FlowWorld
@@ -71,7 +70,7 @@ FAULTS = {
     "a suspension misses a signal": ("sqlqueue._lifecycle.suspensions.lock_waits", all_still_wait, "D2"),
     "a join wakes no job": ("sqlqueue._lifecycle.batches.wake_parents", lambda *arguments: None, "D2"),
     "a timeout passes for a signal": ("sqlqueue._steps.signals.TIMED_OUT", "sent", "D2"),
-    "clear removes started jobs": ("sqlqueue._lifecycle.cancelling.has_steps", lambda table: sa.false(), "I1"),
+    "clear removes started jobs": ("sqlqueue._lifecycle.cancelling.is_unstarted", lambda jobs: jobs.c.reserved_until.is_(None), "I1"),
     "steps outlive their job": ("sqlqueue._lifecycle.transition.delete_steps", lambda *arguments: None, "I6"),
     "steps outlive a forgotten job": ("sqlqueue._lifecycle.retries.delete_steps", lambda *arguments: None, "I6"),
     "a key stays waited for": ("sqlqueue._steps.records.forget_waits", lambda *arguments: None, "I6"),

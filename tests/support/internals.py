@@ -28,7 +28,7 @@ from sqlqueue._arguments.encryption import Keyring
 from sqlqueue._arguments.json_codecs import JSON
 from sqlqueue._arguments.serialization import encode_untyped, from_json, to_json
 from sqlqueue._arguments.task_payloads import StoredTask
-from sqlqueue._consumer import job_source, lanes, leases, outcome_writer
+from sqlqueue._consumer import job_source, lanes, outcome_writer
 from sqlqueue._consumer.budget import Budget
 from sqlqueue._consumer.consumer import Consumer
 from sqlqueue._consumer.finding import fairness, finder, search
@@ -38,7 +38,6 @@ from sqlqueue._consumer.held_leases import renew_leases
 from sqlqueue._consumer.job_source import JobSource
 from sqlqueue._consumer.judging import Quarantine, judge, quarantine_of
 from sqlqueue._consumer.lanes import Lane
-from sqlqueue._consumer.leases import ClaimedRow, Lease
 from sqlqueue._consumer.outcome_writer import OutcomeWriter
 from sqlqueue._consumer.repairs import Repairs
 from sqlqueue._consumer.requests import ClaimRequest
@@ -70,6 +69,9 @@ from sqlqueue._database.dialects.base import LOCK_WAIT
 from sqlqueue._database.queue_database import KeyStore, QueueDatabase
 from sqlqueue._database.schema import INNODB, Instant, Tables, build_tables
 from sqlqueue._database.versions import has_v2, has_v3, has_v4
+from sqlqueue._driver import insert as store_jobs
+from sqlqueue._driver.claim import ClaimedRow, Lease
+from sqlqueue._driver.own_row import lock_delivery
 from sqlqueue._execution import timeouts
 from sqlqueue._execution.blocking_calls import MAX_THREADS, BlockingCalls
 from sqlqueue._execution.checkpoints import save_checkpoint
@@ -88,8 +90,7 @@ from sqlqueue._jobs.outcomes import DONE, RETURNED, Outcome, Status
 from sqlqueue._jobs.registry import Registry
 from sqlqueue._jobs.signature import Signature
 from sqlqueue._jobs.tasks import Process, entering
-from sqlqueue._lifecycle import rows as store_jobs
-from sqlqueue._lifecycle.in_handler import complete_in_handler, lock_delivery
+from sqlqueue._lifecycle.in_handler import complete_in_handler
 from sqlqueue._lifecycle.revoking import revocation_key, revoke
 from sqlqueue._lifecycle.start_marks import mark_all
 from sqlqueue._patches import keeping, pools
@@ -266,7 +267,6 @@ __all__ = [
     "kind_of",
     "lanes",
     "lease_policy",
-    "leases",
     "listen",
     "listeners_of",
     "lock_delivery",

@@ -17,13 +17,13 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..._database import ClaimFilter, by_ready_index, database_of, now
-from ..._database.dialects.claim_filter import key_range
+from ..._database import by_ready_index, database_of, now
 from ..._database.schema import EARLIEST, Query, Tables, built_once, in_utc
+from ..._driver.claim import ClaimedRow
+from ..._driver.claim_filter import ClaimFilter, key_range
 from ..._jobs.stored_keys import fair_prefix
 from ..budget import FULL_SCAN, REGULAR, Budget
 from ..lanes import Lane
-from ..leases import ClaimedRow
 from ..requests import KeyLoad
 from ..screening import Screening
 from .known_lanes import LATE_COMMIT

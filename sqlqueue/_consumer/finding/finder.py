@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
-from ..._database import ClaimFilter, database_of
-from ..._database.dialects.claim_filter import MAX_PREFETCH_BYTES
+from ..._database import database_of
 from ..._database.queue_database import QueueDatabase
+from ..._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
 from ..._unique.freeing import LOCKED_KEY_PAUSE
 from ..admitting import Admitted
 from ..budget import CHEAP_SEARCH, FULL_SCAN, Budget

@@ -14,8 +14,8 @@ import sqlalchemy as sa
 from ..._database import after, by_ready_index, now
 from ..._database.expressions import microseconds
 from ..._database.schema import Instant, Query, Tables, built_once, in_utc
+from ..._driver.claim import MIN_LEASE
 from ..lanes import Lane
-from ..leases import MIN_LEASE
 
 __all__ = ["probe_lanes"]
 

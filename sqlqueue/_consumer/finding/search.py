@@ -14,12 +14,11 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from ..._database import ClaimFilter
-from ..._database.dialects.claim_filter import MAX_PREFETCH_BYTES
+from ..._driver.claim import ClaimedRow
+from ..._driver.claim_filter import MAX_PREFETCH_BYTES, ClaimFilter
 from ..budget import CHEAP_CLAIM, Budget
 from ..chunking import fill_filters
 from ..lanes import Lane
-from ..leases import ClaimedRow
 from ..requests import MAX_ROWS_PER_STATEMENT, ClaimRequest, KeyLoad
 from ..screening import Candidate, Screening
 from .fairness import Fairness
@@ -145,7 +144,9 @@ class Search:
         count = min((total if is_extra else min(total, request.limit)) - taken + ahead, MAX_ROWS_PER_STATEMENT)
         self.has_surplus |= ahead > 0
         mark = known.mark(lane, prefetch)
-        wanted = ClaimFilter(lane.queue, lane.priority, count, mark, prefetch=prefetch, max_bytes=MAX_PREFETCH_BYTES if looks_ahead else None)
+        wanted = ClaimFilter(
+            lane.queue, lane.priority, count, mark, prefetch=prefetch, max_bytes=MAX_PREFETCH_BYTES if looks_ahead else None
+        )
         plain = yield from self._fairly(lane, wanted)
         is_full = len(plain.rows) == plain.wanted.limit
         if prefetch:

@@ -8,9 +8,9 @@ from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias, TypeVar
 
-from ..._database import ClaimFilter
+from ..._driver.claim import ClaimedRow
+from ..._driver.claim_filter import ClaimFilter
 from ..lanes import Lane
-from ..leases import ClaimedRow
 
 __all__ = ["Step", "Steps"]
 

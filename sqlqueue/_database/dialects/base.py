@@ -17,16 +17,13 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Engine
 
 from ...errors import NotTransactional
-from ..cursors import count_changed, for_driver
 from ..expressions import json_rows, on_conflict, rows_as_json
-from ..schema import EARLIEST, Instant, Query, Tables, built_for, built_once
-from .claim_filter import ClaimFilter
+from ..schema import EARLIEST, Instant, Query, Tables, built_for
 from .failover import follow_failovers
 
 __all__ = [
     "AUTOCOMMIT",
     "CONNECT_TIMEOUT",
-    "IS_OURS",
     "LOCK_WAIT",
     "MAX_IDS_PER_STATEMENT",
     "CannotListen",
@@ -56,7 +53,6 @@ T = TypeVar("T")
 
 AUTOCOMMIT = "sqlqueue_autocommit"
 """The execution option of `use_autocommit`."""
-IS_OURS = "id = :id AND reserved_token = :token AND reserved_until IS NOT NULL"
 MAX_IDS_PER_STATEMENT = 500
 CONNECT_TIMEOUT = 10
 """Seconds that each host has for accepting a connection, unless the application has set a timeout."""
@@ -440,16 +436,7 @@ class Database(ABC):
         (key,) = table.primary_key.columns
         return sa.delete(table).where(self.among(key))
 
-    # --- claiming and completing ------------------------------------------------------------------------------------------
-
-    @abstractmethod
-    def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
-        """
-        Lease due jobs. Returns their rows as they were before, with the columns `LEASED`.
-
-        Args:
-            lease: the parameters `token`, `worker`, `lease` (microseconds) and `reach`, after which others may claim the job.
-        """
+    # --- finding due jobs -------------------------------------------------------------------------------------------------
 
     @abstractmethod
     def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
@@ -464,27 +451,6 @@ class Database(ABC):
         """
         Lock the first due jobs of each key, passing over locked ones. Returns their ids and keys.
         """
-
-    def complete(self, connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:
-        """
-        Delete the jobs that are held under this token, except for locked rows. Returns the ids of the deleted jobs.
-        """
-        count, lock, delete = _completion(tables, self)
-        lease = {"ids": ids, "token": token}
-        # Mostly all of them are ours. Then it takes less time to read their number.
-        locked = ids if connection.scalar(count, lease) == len(ids) else connection.scalars(lock, lease).all()
-        if locked:
-            connection.execute(delete, {"ids": locked})
-        return locked
-
-    def complete_one(self, connection: sa.Connection, tables: Tables, values: Mapping[str, Any], unless: Sequence[str]) -> bool:
-        """
-        `complete` in one statement, for the parameters `id` and `token`. Deletes nothing if one of these scalar queries finds a row.
-        """
-        jobs = table_name(connection, tables.jobs)
-        conditions = "".join(f" AND ({query}) IS NULL" for query in unless)
-        ours = f"SELECT id FROM {jobs} WHERE {IS_OURS}{conditions}{' FOR UPDATE SKIP LOCKED' if self.locks_rows else ''}"
-        return count_changed(connection, *for_driver(connection, tables, f"DELETE FROM {jobs} WHERE id = ({ours})", values)) == 1
 
     @abstractmethod
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
@@ -583,17 +549,6 @@ class Database(ABC):
         Whether a push on this connection can wake idle workers of other processes.
         """
         return False
-
-
-@built_once
-def _completion(tables: Tables, database: Database) -> tuple[Query, Query, sa.Executable]:
-    """
-    Statements that lock the rows of a claim and count them, that lock and read them, and that delete rows.
-    """
-    jobs = tables.jobs.c
-    ours = jobs.reserved_token == sa.bindparam("token"), jobs.reserved_until.is_not(None)
-    count, lock = (database.lock_by_key(sa.select(what).where(*ours), tables.jobs) for what in (sa.func.count(jobs.id), jobs.id))
-    return count, lock, database.delete_by_key(tables.jobs)
 
 
 def find_lanes_by_recursion(

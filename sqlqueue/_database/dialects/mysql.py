@@ -11,8 +11,6 @@ import ssl
 import weakref
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
-from dataclasses import replace
-from operator import itemgetter
 from typing import Any
 
 import sqlalchemy as sa
@@ -27,7 +25,6 @@ from sqlalchemy.types import TypeDecorator
 from ..._patches.dialects import skip_commits_in_autocommit
 from ..._patches.listeners import listen_once
 from ...errors import UnusableDatabase
-from ..cursors import count_changed, for_driver
 from ..errors import ErrorKind, kind_of
 from ..expressions import JsonRows, after, before, now, render_as
 from ..schema import INNODB, Query, Tables, built_for
@@ -35,7 +32,6 @@ from ..sockets import SILENCE, enable_keepalive
 from .base import (
     AUTOCOMMIT,
     CONNECT_TIMEOUT,
-    IS_OURS,
     LOCK_WAIT,
     Connect,
     Database,
@@ -44,7 +40,6 @@ from .base import (
     table_name,
     text,
 )
-from .claim_filter import CLAIMED, ClaimFilter
 from .failover import follow_failovers
 from .pymysql_arguments import for_pymysql, query_for_pymysql
 from .snapshot_isolation import has_snapshot_isolation, without_snapshot_isolation
@@ -55,7 +50,6 @@ __all__ = ["MySQL", "by_fair_index", "by_ordered_index", "by_primary_key", "by_r
 UNDOING = (1213, 1020, 1206, 3101)
 LOCK_TIMEOUT = 1205
 HOPS = 50
-ROUNDS_BY_ID = 2
 GUARDED = "sqlqueue_guarded"
 NOWAIT = "sqlqueue_nowait"
 
@@ -207,47 +201,6 @@ class MySQL(Database):
             ):
                 yield f"a transaction has been open for {minutes} min: old rows cannot be removed", f"end it: KILL {thread}"
 
-    def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
-        """
-        Lock the rows with a SELECT, then change exactly those.
-        """
-        jobs = table_name(connection, tables.jobs)
-        # PyMySQL parses each column of each row in Python, which is much slower than reading them from JSON.
-        columns = f"""payload, JSON_ARRAY(
-            id, name, NULL, attempts, max_attempts, headers, CAST(deadline AS CHAR), unique_key, last_error, batch_id, ordered_by,
-            chain IS NOT NULL, CAST({wanted.due_column} AS CHAR), CAST(reserved_until AS CHAR), reserved_by, reserved_token,
-            CAST(UTC_TIMESTAMP(6) AS CHAR), CASE WHEN created_at <> {wanted.due_column} THEN CAST(created_at AS CHAR) END, NULL,
-            {wanted.fair_key("fair_key", f"{jobs} AS keyed FORCE INDEX (`{tables.fair_index}`)")}
-        ) AS others"""
-        by_id = getattr(connection.dialect, "is_mariadb", False) and not wanted.ids
-        found = (_lock_due_by_id if by_id else _lock_due)(connection, tables, columns, wanted)
-        rows: list[list[Any]] = json.loads(f"[{','.join(others for _, others in found)}]", strict=False)
-        for row, (payload, _) in zip(rows, found, strict=True):
-            row[CLAIMED.index("payload")] = payload
-        if not rows:
-            return rows
-        ids = ", ".join(str(row[0]) for row in rows)
-        update = f"""UPDATE {jobs} SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts END,
-                reserved_until = UTC_TIMESTAMP(6) + INTERVAL %(lease)s MICROSECOND,
-                available_at = UTC_TIMESTAMP(6) + INTERVAL %(reach)s MICROSECOND,
-                reserved_by = %(worker)s, reserved_token = %(token)s
-            WHERE id IN ({ids}) AND {wanted.is_due("%(selected_at)s")}"""
-        if connection.exec_driver_sql(update, {**lease, "selected_at": rows[0][len(CLAIMED)]}).rowcount == len(rows):
-            return rows
-        query = f"SELECT id FROM {jobs} WHERE id IN ({ids}) AND reserved_token = %(token)s"
-        ours = set(connection.exec_driver_sql(query, dict(lease)).scalars())
-        return [row for row in rows if row[0] in ours]
-
-    def complete_one(self, connection: sa.Connection, tables: Tables, values: Mapping[str, Any], unless: Sequence[str]) -> bool:
-        """
-        A DELETE cannot pass over locked rows, but a derived table can. Within a DELETE every subquery locks what it reads.
-        """
-        jobs = table_name(connection, tables.jobs)
-        conditions = "".join(f" AND ({query} FOR UPDATE SKIP LOCKED) IS NULL" for query in unless)
-        ours = f"SELECT id FROM {jobs} FORCE INDEX (PRIMARY) WHERE {IS_OURS}{conditions} LIMIT 1 FOR UPDATE SKIP LOCKED"
-        statement = f"DELETE job FROM ({ours}) AS ours STRAIGHT_JOIN {jobs} AS job FORCE INDEX (PRIMARY) ON job.id = ours.id"
-        return count_changed(connection, *for_driver(connection, tables, statement, values)) == 1
-
     def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
         statement = f"""
             SELECT fair_key, CAST(MIN(available_at) AS CHAR) FROM {table_name(connection, tables.jobs)} FORCE INDEX (`{tables.fair_index}`)
@@ -356,48 +309,6 @@ class MySQL(Database):
         _try_lock(connection, table, values, shared=False)
         connection.execute(mysql.insert(table).values(dict(values)).on_duplicate_key_update({key.name: key}))
         return False
-
-
-def _due_rows(connection: sa.Connection, tables: Tables, wanted: ClaimFilter) -> str:
-    """
-    A claim's query from its FROM on.
-    """
-    conditions = [wanted.is_due("UTC_TIMESTAMP(6)"), *wanted.conditions("length")]
-    if wanted.after is not None:
-        # Spelled out: InnoDB finds no range in a comparison of tuples. The id matters because bulk pushes share one due time.
-        conditions.append("(available_at > :after OR (available_at = :after AND id >= :after_id))")
-    return f"""
-        FROM {table_name(connection, tables.jobs)} FORCE INDEX (`{"PRIMARY" if wanted.ids else tables.ready_index}`)
-        WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit"""
-
-
-def _lock_due(connection: sa.Connection, tables: Tables, columns: str, wanted: ClaimFilter) -> list[Any]:
-    statement = f"SELECT {columns} {_due_rows(connection, tables, wanted)} FOR UPDATE SKIP LOCKED"
-    return list(connection.execute(text(statement, "payload", "others"), wanted.values))
-
-
-def _lock_due_by_id(connection: sa.Connection, tables: Tables, columns: str, wanted: ClaimFilter) -> list[Any]:
-    """
-    Find due rows without a lock, and lock them through the primary key in the same statement. Those that others hold come back empty.
-
-    MariaDB keeps the lock on every entry that it reads in another index, also on the one after the range. That is a running job's, which
-    could be neither renewed nor settled for as long as a worker that was cut off keeps its claim open.
-    """
-    found: list[Any] = []
-    for _ in range(ROUNDS_BY_ID):
-        statement = f"""
-            SELECT {columns}, CAST(due_time AS CHAR) AS due_time, due_id
-            FROM (SELECT id AS due_id, available_at AS due_time {_due_rows(connection, tables, wanted)}) AS due
-            LEFT JOIN {table_name(connection, tables.jobs)} FORCE INDEX (PRIMARY)
-                ON id = due_id AND available_at = due_time AND {" AND ".join(wanted.conditions("length"))}
-            FOR UPDATE SKIP LOCKED"""
-        rows = connection.execute(text(statement, "payload", "others", "due_time", "due_id"), wanted.values)
-        due = sorted(rows, key=itemgetter(2, 3))
-        found += (locked := [row[:2] for row in due if row[0] is not None])
-        if len(due) < wanted.limit or len(locked) == len(due):
-            return found
-        wanted = replace(wanted, limit=wanted.limit - len(locked), after=(due[-1].due_time, due[-1].due_id + 1))
-    return found + _lock_due(connection, tables, columns, wanted)  # only this gets past a long run of locked rows in one statement
 
 
 def _try_lock(connection: sa.Connection, table: sa.Table, values: Mapping[str, Any], *, shared: bool) -> None:

@@ -10,9 +10,7 @@ import socket
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
-from datetime import datetime, timedelta
-from functools import lru_cache
-from operator import itemgetter
+from datetime import datetime
 from typing import Any, ClassVar
 
 import sqlalchemy as sa
@@ -21,12 +19,10 @@ from sqlalchemy.dialects import postgresql
 from sqlalchemy.engine import Engine
 from sqlalchemy.engine.base import TwoPhaseTransaction
 from sqlalchemy.ext.compiler import compiles
-from sqlalchemy.sql.dml import ReturningInsert
 from sqlalchemy.sql.functions import FunctionElement
 
 from ...migrations._create_all import POSTGRESQL_STORAGE
 from ...migrations.v3 import LANES
-from ..cursors import fetch_all, for_driver
 from ..expressions import JsonRows, after, before, now, now_read, render_as
 from ..schema import EARLIEST, LATEST, Query, Readable, Tables
 from ..sockets import SILENCE, enable_keepalive
@@ -44,12 +40,11 @@ from .base import (
     table_name,
     text,
 )
-from .claim_filter import CLAIMED, ClaimFilter
 from .failover import follow_failovers
 from .libpq_arguments import for_libpq, query_for_libpq
 from .notifications import NotificationListener
 
-__all__ = ["BY_CTID", "PLACE", "PostgreSQL", "insert_with_key", "prepare_nothing_behind_a_pooler"]
+__all__ = ["AMONG_IDS", "BY_CTID", "CTID", "PostgreSQL", "id_array", "insert_key", "prepare_nothing_behind_a_pooler", "readable"]
 
 SETTINGS = {
     "lock_timeout": f"{LOCK_WAIT}s",
@@ -70,8 +65,8 @@ POOLED = "sqlqueue_pooled"
 OLD_SNAPSHOT = 10_000  # transactions since
 # The subquery hides the number of ids. If the planner sees that there are few, it plans each execution anew, which doubles its time.
 AMONG_IDS = "id = ANY(CAST((SELECT CAST(CAST(:ids AS text) AS bigint[])) AS bigint[]))"
-# Finds a row without an index. Each UPDATE moves it, and another row may get its place.
-PLACE = "CAST(ctid AS text)"
+# A ctid finds a row without an index. Each UPDATE changes it, and another row may then get the old one.
+CTID = "CAST(ctid AS text)"
 BY_CTID = "ctid = CAST(CAST(:ctid AS text) AS tid)"
 
 
@@ -272,23 +267,6 @@ class PostgreSQL(Database):
         names = {"jobs": tables.jobs.name, "workers": tables.workers.name, "own": table_name(connection, tables.jobs)}
         return connection.scalars(text(statement), names).all()
 
-    def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
-        conditions = [wanted.is_due("statement_timestamp()"), *wanted.conditions("octet_length", AMONG_IDS)]
-        if wanted.after is not None:
-            conditions.append("(available_at, id) >= (:after, :after_id)")
-        statement = _leasing(
-            table_name(connection, tables.jobs),
-            " AND ".join(conditions),
-            still_due=wanted.is_due("statement_timestamp()", "job.available_at"),
-            due_column=wanted.due_column,
-            limit="ALL" if wanted.ids else ":limit",
-            fair_key=wanted.fair_key("job.fair_key", table_name(connection, tables.jobs)),
-        )
-        lengths = {name: timedelta(microseconds=lease[name]) for name in ("lease", "reach")}
-        values = {**wanted.values, **lease, **lengths, "ids": _id_array(wanted.ids)}
-        rows = fetch_all(connection, *for_driver(connection, tables, statement, values))
-        return sorted(rows, key=itemgetter(CLAIMED.index("due"), CLAIMED.index("id")))
-
     def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
         statement = f"""
             WITH RECURSIVE hop (fair_key, first, number) AS (
@@ -315,21 +293,8 @@ class PostgreSQL(Database):
                 ORDER BY available_at, id LIMIT share.count FOR UPDATE SKIP LOCKED
             ) AS due"""
         listed = json.dumps([{"key": key, "first": first.isoformat(), "count": count} for key, first, count in shares])
-        values = {"shares": listed, "queue": lane[0], "priority": lane[1], "skip": _id_array(skip)}
+        values = {"shares": listed, "queue": lane[0], "priority": lane[1], "skip": id_array(skip)}
         return connection.execute(text(statement, "id", "key"), values).all()
-
-    def complete(self, connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:
-        jobs = table_name(connection, tables.jobs)
-        statement = f"""
-            WITH ours AS MATERIALIZED (
-                SELECT id, ctid AS place FROM {jobs}
-                WHERE {AMONG_IDS} AND reserved_token = :token AND reserved_until IS NOT NULL
-                ORDER BY id FOR UPDATE SKIP LOCKED
-            ), deleted AS (
-                DELETE FROM {jobs} AS job USING ours WHERE job.id = ours.id AND job.ctid = ours.place RETURNING job.id
-            )
-            SELECT array_agg(id) AS ids FROM deleted"""  # one row is read much faster than 500
-        return connection.scalar(text(statement, "ids"), {"ids": _id_array(ids), "token": token}) or []
 
     def oldest_snapshot(self, connection: sa.Connection) -> tuple[int, int]:
         # Every role may read these columns. Our own snapshot reaches back to the oldest open write, also a prepared one.
@@ -351,7 +316,7 @@ class PostgreSQL(Database):
 
     def find_lanes(self, connection: sa.Connection, tables: Tables, queues: Sequence[str]) -> Sequence[Any]:
         jobs = table_name(connection, tables.jobs)
-        return find_lanes_by_recursion(connection, jobs, queues, now="statement_timestamp()", next_at=_readable("first.available_at"))
+        return find_lanes_by_recursion(connection, jobs, queues, now="statement_timestamp()", next_at=readable("first.available_at"))
 
     def insert_all(self, connection: sa.Connection, table: sa.Table, rows: Sequence[Mapping[str, Any]]) -> None:
         self._insert_rows(connection, table, rows, None)
@@ -413,37 +378,7 @@ def _without_streaming(connection: sa.Connection) -> Iterator[None]:
         connection.execution_options(**theirs)
 
 
-@lru_cache(maxsize=128)
-def _leasing(jobs: str, conditions: str, *, still_due: str, due_column: str, limit: str, fair_key: str) -> str:
-    """
-    Find, lock and lease rows in one statement.
-
-    A row is found again by its place (`ctid`) and its key: by the key alone the server may come to read the whole table.
-    """
-    old = ("attempts", due_column, "reserved_until", "reserved_by", "reserved_token")  # what the UPDATE overwrites
-    read = {name: f"due.{name}" if name in old else f"job.{name}" for name in CLAIMED} | {
-        "due": _readable(f"due.{due_column}"),
-        "reserved_until": _readable("due.reserved_until"),
-        "deadline": _readable("job.deadline"),
-        "chained": "job.chain IS NOT NULL",
-    }
-    return f"""
-        WITH due AS MATERIALIZED (
-            SELECT id, ctid AS place, {", ".join(old)} FROM {jobs}
-            WHERE {conditions}
-            ORDER BY available_at, id LIMIT {limit} FOR UPDATE SKIP LOCKED
-        )
-        UPDATE {jobs} AS job SET
-            attempts = CASE WHEN job.attempts < 2147483647 THEN job.attempts + 1 ELSE job.attempts END,
-            reserved_until = statement_timestamp() + :lease, available_at = statement_timestamp() + :reach,
-            reserved_by = :worker, reserved_token = :token
-        FROM due WHERE job.id = due.id AND job.ctid = due.place AND {still_due}
-        RETURNING {", ".join(f"{value} AS {name}" for name, value in read.items())}, statement_timestamp() AS now,
-            CASE WHEN job.created_at <> due.{due_column} THEN {_readable("job.created_at")} END AS created,
-            CAST(job.ctid AS text) AS place, {fair_key} AS fair_key"""
-
-
-def _id_array(ids: Iterable[int]) -> str:
+def id_array(ids: Iterable[int]) -> str:
     """
     As a literal: psycopg takes a microsecond for each element of a list.
     """
@@ -455,10 +390,10 @@ class _IdArray(sa.TypeDecorator[Iterable[int]]):
     cache_ok = True
 
     def process_bind_param(self, value: Iterable[int] | None, dialect: sa.Dialect) -> str:
-        return _id_array(value or ())
+        return id_array(value or ())
 
 
-def _readable(timestamp: str) -> str:
+def readable(timestamp: str) -> str:
     """
     A timestamp, or the nearest that a datetime can hold: for `infinity` the driver would raise, and one such row would stop all readers.
     """
@@ -519,27 +454,20 @@ def _setting(*, is_local: bool) -> str:
 # --- a job together with its unique key ----------------------------------------------------------------------------------
 
 
-def insert_with_key(
-    table: sa.Table,
-    row: Mapping[str, sa.ColumnElement[Any]],
-    keys: sa.Table,
-    key: sa.ColumnElement[str],
-    hold: Mapping[str, sa.ColumnElement[Any]],
-) -> ReturningInsert[Any]:
+def insert_key(tables: Tables, key: sa.ColumnElement[str], columns: Mapping[str, sa.ColumnElement[Any]]) -> sa.CTE:
     """
-    INSERT of a row together with the key that it holds, or of neither if the key is taken. Returns the new row's id.
+    A CTE that inserts a unique key for a new job, and returns the `id` for that job. It is empty if the key is taken.
 
     Args:
-        hold: what else the row of the key says, by column.
+        columns: the other values of the key's row.
     """
-    (id,) = table.primary_key.columns
-    drawn = sa.cast(sa.func.nextval(_sequence_of(id)), id.type)
+    keys = tables.keys
+    id = tables.jobs.c.id
+    new_id = sa.cast(sa.func.nextval(_sequence_of(id)), id.type)
     # A key that is seen to be taken uses up no id. One that is too new to be seen shows as a conflict.
-    free = sa.select(key, drawn, *hold.values()).where(~sa.exists().where(keys.c.key == key))
-    claim = postgresql.insert(keys).from_select([keys.c.key, keys.c.job_id, *(keys.c[name] for name in hold)], free)
-    taken = claim.on_conflict_do_nothing().returning(keys.c.job_id.label("id")).cte("taken")
-    source = sa.select(taken.c.id, *(value.label(name) for name, value in row.items()))
-    return sa.insert(table).from_select([id.name, *row], source).returning(id)
+    free = sa.select(key, new_id, *columns.values()).where(~sa.exists().where(keys.c.key == key))
+    insert = postgresql.insert(keys).from_select(["key", "job_id", *columns], free)
+    return insert.on_conflict_do_nothing().returning(keys.c.job_id.label("id")).cte("taken")
 
 
 class _sequence_of(FunctionElement[Any]):
@@ -567,7 +495,7 @@ render_as(after, "(statement_timestamp() + {0} * interval '1 microsecond')", "po
 render_as(before, "({0} - {1} * interval '1 microsecond')", "postgresql")
 # The driver reads timestamps in one DateStyle only.
 render_as(now_read, "to_char(statement_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')", "postgresql")
-render_as(Readable, _readable("{0}"), "postgresql")
+render_as(Readable, readable("{0}"), "postgresql")
 
 
 @compiles(JsonRows, "postgresql")

@@ -9,7 +9,7 @@ import selectors
 import socket
 import sqlite3
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 from weakref import WeakSet
@@ -36,9 +36,8 @@ from .base import (
     table_name,
     text,
 )
-from .claim_filter import LEASED, ClaimFilter
 
-__all__ = ["READS", "TEST_SAVEPOINTS", "SQLite"]
+__all__ = ["NOW", "READS", "TEST_SAVEPOINTS", "SQLite", "later"]
 
 READS = "sqlqueue_reads"
 """The execution option of a connection whose transaction only reads."""
@@ -129,33 +128,6 @@ class SQLite(Database):
                 f"run once: sqlite3 {connection.engine.url.database} 'PRAGMA journal_mode=WAL'",
             )
 
-    def lease_due(self, connection: sa.Connection, tables: Tables, lease: Mapping[str, Any], wanted: ClaimFilter) -> Sequence[Any]:
-        jobs = table_name(connection, tables.jobs)
-        conditions = [wanted.is_due(NOW), *wanted.conditions("length")]
-        if wanted.after is not None:
-            conditions.append("(available_at, id) >= (:after, :after_id)")
-        statement = f"""
-                SELECT id, name, payload, attempts, max_attempts, headers, deadline, unique_key, last_error,
-                    batch_id, ordered_by, chain IS NOT NULL AS chained,
-                    CAST({wanted.due_column} AS TEXT) AS due, reserved_until, reserved_by, reserved_token, {NOW} AS now,
-                    CAST(NULLIF(created_at, {wanted.due_column}) AS TEXT) AS created, NULL AS place,
-                    {wanted.fair_key("CAST(fair_key AS TEXT)", jobs)} AS fair_key
-                FROM {jobs} WHERE {" AND ".join(conditions)} ORDER BY available_at, id LIMIT :limit"""
-        rows = connection.execute(text(statement, *LEASED), wanted.values).all()
-        if not rows:
-            return rows
-        found = ", ".join(str(row.id) for row in rows)
-        update = f"""
-            UPDATE {jobs} SET attempts = CASE WHEN attempts < 2147483647 THEN attempts + 1 ELSE attempts END,
-                reserved_until = {_later(":lease")}, available_at = {_later(":reach")}, reserved_by = :worker, reserved_token = :token
-            WHERE id IN ({found}) AND {wanted.is_due(":selected_at")}"""
-        if connection.exec_driver_sql(update, {**lease, "selected_at": max(row.now for row in rows)}).rowcount == len(rows):
-            return rows
-        # The connection of a test may have begun no transaction before the SELECT, and another claim came between the two statements.
-        ours = connection.exec_driver_sql(f"SELECT id FROM {jobs} WHERE id IN ({found}) AND reserved_token = :token", dict(lease))
-        ids = set(ours.scalars())
-        return [row for row in rows if row.id in ids]
-
     def find_fair_keys(self, connection: sa.Connection, tables: Tables, after: str, before: str, limit: int) -> Sequence[Any]:
         jobs = table_name(connection, tables.jobs)
         statement = f"""
@@ -214,7 +186,7 @@ def _autocommit_mode(connection: sa.Connection) -> Any:
     return connection.connection.run_async(lambda wrapper: wrapper._execute(getattr, driver, "autocommit"))  # noqa: SLF001  # see above
 
 
-def _later(microseconds: str) -> str:
+def later(microseconds: str) -> str:
     """
     The clock so many microseconds from now. SQLite counts milliseconds, so they are rounded up: a lease is not too short.
     """
@@ -228,7 +200,7 @@ def _earlier(timestamp: str, microseconds: str) -> str:
 
 
 render_as(now, f"({NOW})", "sqlite")
-render_as(after, f"({_later('{0}')})", "sqlite")
+render_as(after, f"({later('{0}')})", "sqlite")
 render_as(before, f"({_earlier('{0}', '{1}')})", "sqlite")
 
 

@@ -1,5 +1,5 @@
 """
-Which rows a claim takes, and what it reads of them.
+Which rows a claim takes.
 """
 
 from __future__ import annotations
@@ -8,33 +8,19 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from ..._jobs.stored_keys import fair_prefix
-from ..schema import FAR
+from .._database.schema import FAR
+from .._jobs.stored_keys import fair_prefix
+from .states import ABANDONED
 
-__all__ = ["ABANDONED", "CLAIMED", "LEASED", "MAX_PREFETCH_BYTES", "ClaimFilter", "key_range"]
+__all__ = ["MAX_PREFETCH_BYTES", "ClaimFilter", "key_range"]
 
-
-ABANDONED = "abandoned"
-"""The token of a job that was parked after its worker died. Otherwise its ended lease shows that, but a parked row has none."""
 MAX_PREFETCH_BYTES = 16 * 1024
-"""Bytes of a payload that may wait in a worker's memory."""
-CLAIMED = (
-    *("id", "name", "payload", "attempts", "max_attempts", "headers", "deadline", "unique_key", "last_error"),
-    *("batch_id", "ordered_by", "chained", "due", "reserved_until", "reserved_by", "reserved_token"),
-)
-"""
-What a claim reads of a row. `chained` is whether other links of a chain follow, and `due` is `available_at` as it was before the claim. The
-clock follows as `now`, and then `created`: the time of the push, or NULL if it equals `due`, as it does for most jobs. Last come
-the row's new `place`, which only PostgreSQL has, and its `fair_key`.
-"""
-
-LEASED = (*CLAIMED, "now", "created", "place", "fair_key")
-"""All columns of a leased row."""
+"""The largest payload that may wait in a worker's memory."""
 
 
 def key_range(queue: str, priority: int) -> tuple[str, str]:
     """
-    The fair keys of a lane lie between these.
+    The lower and the upper bound of the fair keys of a lane.
     """
     prefix = fair_prefix(queue, priority)
     return prefix, prefix[:-1] + chr(ord(prefix[-1]) + 1)
@@ -68,10 +54,11 @@ class ClaimFilter:
     max_bytes: int | None = None
     """No larger payloads."""
     only_due: bool = False
-    """Of `ids`, take those that a claim of the lane could take."""
+    """Leave the parked jobs among `ids`."""
     reads_keys: bool = False
     """The tables have fair keys."""
     asks_for_keys: bool = True
+    """Also find out whether the lane has any fair key."""
 
     @property
     def unparks(self) -> bool:
@@ -80,7 +67,7 @@ class ClaimFilter:
     @property
     def due_column(self) -> str:
         """
-        The position of a row in its lane.
+        The column that holds a row's position in its lane.
         """
         return "due_at" if self.unparks else "available_at"
 
@@ -98,12 +85,18 @@ class ClaimFilter:
 
     def fair_key(self, column: str, jobs: str) -> str:
         """
-        The row's key. With `asks_for_keys`, an empty string instead of none if its lane has keys, which saves a statement.
+        The SQL for a row's fair key.
+
+        With `asks_for_keys`, a row without one has an empty string if its lane has keys. That saves a statement.
         """
+        if not self.reads_keys:
+            return "NULL"
+        if not self.asks_for_keys:
+            return column
+        if self.only_due:  # the keys take turns already
+            return f"COALESCE({column}, '')"
         any_key = f"(SELECT '' FROM {jobs} WHERE fair_key > :low AND fair_key < :high ORDER BY fair_key LIMIT 1)"
-        if not (self.reads_keys and self.asks_for_keys):
-            return column if self.reads_keys else "NULL"
-        return f"COALESCE({column}, {repr('') if self.only_due else any_key})"  # with `only_due`, keys take turns already
+        return f"COALESCE({column}, {any_key})"
 
     def conditions(self, length_in_bytes: str, among_ids: str = "") -> Iterator[str]:
         """
@@ -111,7 +104,8 @@ class ClaimFilter:
         """
         if self.ids:
             yield among_ids or f"id IN ({', '.join(map(str, self.ids))})"
-            yield "COALESCE(queue, '') = :queue AND priority + 0 = :priority"  # so that no planner reads the lane's index instead
+            # The expressions keep planners from reading the lane's index instead.
+            yield "COALESCE(queue, '') = :queue AND priority + 0 = :priority"
         else:
             yield "queue = :queue AND priority = :priority"
         if self.name is not None:

@@ -1,5 +1,8 @@
 """
-The statements that insert jobs. `enqueue` chooses among them.
+The way into the jobs table. `_lifecycle/enqueue.py` chooses among these statements.
+
+For a push, the connection is the caller's. Nothing here commits, opens a savepoint or retries, so the job commits or
+rolls back with the caller's other writes.
 """
 
 from __future__ import annotations
@@ -12,21 +15,41 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from .._arguments.serialization import to_json
-from .._database import after, channel_of, json_rows, microseconds, now, now_read, rows_as_json, wake_row_of, wake_sleepers
-from .._database.schema import Query, Tables, built_once
-from .._database.versions import has_v3
+from .._database import (
+    after,
+    before,
+    channel_of,
+    database_of,
+    json_rows,
+    microseconds,
+    now,
+    now_read,
+    rows_as_json,
+    wake_row_of,
+    wake_sleepers,
+)
+from .._database.dialects.postgresql import insert_key
+from .._database.schema import JOB_COLUMNS_SINCE_V2, Query, Tables, built_once
+from .._database.versions import has_v3, missing_job_columns
 from .._jobs.job import BoundJob
 from .._jobs.stored_keys import stored_fair_key, stored_order
 from .._jobs.workflows import STANDALONE, Membership
+from .states import is_unstarted
 
-__all__ = ["RowKind", "insert_job", "insert_jobs", "new_row", "row_values"]
+__all__ = ["RowKind", "insert_job", "insert_jobs", "insert_with_key", "lock_replaceable", "replace_job", "row_values"]
 
 MAX_ROWS = 500
 MAX_BYTES = 1024 * 1024
 
 
 def insert_job(
-    connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, key: str | None = None, *, membership: Membership = STANDALONE
+    connection: sa.Connection,
+    tables: Tables,
+    job: BoundJob,
+    wakes: bool,
+    key: str | None = None,
+    *,
+    membership: Membership = STANDALONE,
 ) -> int:
     """
     Write one job. Returns its id.
@@ -36,7 +59,8 @@ def insert_job(
     """
     kind, values = row_values(connection, tables, job, key, membership)
     if wakes:
-        return int(connection.execute(_insert(tables, kind, wakes), values | {"channel": channel_of(connection, tables)}).scalar_one())
+        values["channel"] = channel_of(connection, tables)
+        return int(connection.execute(_insert(tables, kind, wakes), values).scalar_one())
     result = connection.execute(_insert(tables, kind, wakes), values)
     assert result.inserted_primary_key is not None
     return int(result.inserted_primary_key[0])
@@ -55,9 +79,12 @@ def insert_jobs(
     """
     if not jobs:
         return
-    queues = {"queues": sorted({str(job.options.queue) for job in jobs}), "channel": channel_of(connection, tables)} if wakes else {}
-    pushed_at = connection.execute(_clock(tables, wakes), queues).scalar_one()
-    # One dict for all jobs that share their name and options. By identity: to compare them takes longer than to write a row.
+    wakeup: dict[str, Any] = {}
+    if wakes:
+        wakeup["queues"] = sorted({str(job.options.queue) for job in jobs})
+        wakeup["channel"] = channel_of(connection, tables)
+    pushed_at = connection.execute(_clock(tables, wakes), wakeup).scalar_one()
+    # Jobs with the same name and options share one dict. Options are compared by identity, which is much faster.
     shared = {(job.name, id(job.options)): job for job in jobs}
     columns = {kind: _columns(job, pushed_at) for kind, job in shared.items()}
     if any(job.options.fair_by for job in shared.values()) and has_v3(connection, tables):
@@ -66,7 +93,7 @@ def insert_jobs(
     for begin, end in _chunks(jobs, memberships):
         chunk = jobs[begin:end]
         members = memberships[begin:end]
-        if len(members[0].chain or "") > MAX_BYTES:  # alone in its portion, and JSON would escape it once more
+        if len(members[0].chain or "") > MAX_BYTES:  # it is alone in its chunk, and JSON would escape it once more
             insert_job(connection, tables, chunk[0], wakes, membership=members[0])
             continue
         rows = [columns[job.name, id(job.options)] for job in chunk]
@@ -75,7 +102,9 @@ def insert_jobs(
         alike = {name: value for name, value in rows[0].items() if name not in varying}
         lists = {name: [row[name] for row in rows] for name in varying}
         lists["payload"] = [job.payload for job in chunk]
-        for name, values in (("chain", [member.chain for member in members]), ("batch_id", [member.batch for member in members])):
+        chains = [member.chain for member in members]
+        batches = [member.batch for member in members]
+        for name, values in (("chain", chains), ("batch_id", batches)):
             if len(set(values)) == 1:
                 alike[name] = values[0]
             else:
@@ -83,16 +112,18 @@ def insert_jobs(
         _insert_rows(connection, tables, alike, lists)
 
 
-def _insert_rows(connection: sa.Connection, tables: Tables, shared: Mapping[str, Any], listed: Mapping[str, Sequence[Any]]) -> None:
+def _insert_rows(
+    connection: sa.Connection, tables: Tables, shared: Mapping[str, Any], listed: Mapping[str, Sequence[Any]]
+) -> None:
     """
     Insert many jobs with one statement. Their ids follow the order of the rows.
 
-    One parameter for each value would take SQLAlchemy and the driver longer than the server needs for the row. So values that all rows
-    have in common are bound once, and the rest is one parameter: a JSON array of rows.
+    One parameter for each value would take SQLAlchemy and the driver longer than the server needs for the row. So
+    values that all rows have in common are bound once, and the rest is one parameter: a JSON array of rows.
 
     Args:
-        shared: values by the names of the columns in which all rows have the same.
-        listed: of the other columns the values, row by row. All lists have one length, at least 1.
+        shared: the values that are the same in all rows, by column.
+        listed: the values of the other columns, row by row. All lists have the same length, at least 1.
     """
     text = rows_as_json(connection.dialect, tables.jobs, listed)
     connection.execute(_insert_from_rows(tables, tuple(shared), tuple(listed)), {**shared, "rows": text})
@@ -108,7 +139,7 @@ def _insert_from_rows(tables: Tables, shared: tuple[str, ...], listed: tuple[str
 
 def _chunks(jobs: Sequence[BoundJob], memberships: Sequence[Membership]) -> Iterator[tuple[int, int]]:
     """
-    Where each portion begins and ends that one statement may carry.
+    The start and end index of each chunk of jobs that fits into one statement.
     """
     begin = size = 0
     for number, job in enumerate(jobs):
@@ -123,7 +154,7 @@ def _chunks(jobs: Sequence[BoundJob], memberships: Sequence[Membership]) -> Iter
 
 class RowKind(NamedTuple):
     """
-    What a statement has to know of the job that it writes.
+    The properties of a job that decide which statement writes it.
     """
 
     due: type
@@ -158,8 +189,12 @@ def row_values(
     }
     has_extras = membership is not STANDALONE or bool(key or options.headers or options.ordered_by or options.timeout)
     if has_extras:  # most jobs have none, and each parameter takes time
-        values |= {"unique_key": key, "headers": to_json(headers) if (headers := options.stored_headers) else None}
-        values |= {"ordered_by": stored_order(options.ordered_by), "chain": membership.chain, "batch_id": membership.batch}
+        headers = options.stored_headers
+        values["headers"] = to_json(headers) if headers else None
+        values["unique_key"] = key
+        values["ordered_by"] = stored_order(options.ordered_by)
+        values["chain"] = membership.chain
+        values["batch_id"] = membership.batch
     # A push has refused older tables. What a worker writes there, such as an `on_failure` job, goes without its key.
     if options.fair_by and has_v3(connection, tables):
         values["fair_key"] = _fair_key(job)
@@ -177,7 +212,10 @@ def _columns(job: BoundJob, pushed_at: datetime) -> dict[str, Any]:
     """
     options = job.options
     due = options.available_at or pushed_at + timedelta(seconds=options.delay or 0)
-    deadline = pushed_at + timedelta(seconds=options.deadline) if isinstance(options.deadline, float) else options.deadline
+    deadline = options.deadline
+    if isinstance(deadline, float):
+        deadline = pushed_at + timedelta(seconds=deadline)
+    headers = options.stored_headers
     return {
         "queue": options.queue,
         "name": job.name,
@@ -185,7 +223,7 @@ def _columns(job: BoundJob, pushed_at: datetime) -> dict[str, Any]:
         "attempts": 0,
         "max_attempts": options.max_attempts,
         "unique_key": None,
-        "headers": to_json(headers) if (headers := options.stored_headers) else None,
+        "headers": to_json(headers) if headers else None,
         "due_at": due,
         "available_at": due,
         "deadline": deadline,
@@ -194,7 +232,7 @@ def _columns(job: BoundJob, pushed_at: datetime) -> dict[str, Any]:
     }
 
 
-def new_row(tables: Tables, kind: RowKind) -> dict[str, sa.ColumnElement[Any]]:
+def _new_row(tables: Tables, kind: RowKind) -> dict[str, sa.ColumnElement[Any]]:
     jobs = tables.jobs.c
 
     def time(name: str, kind: type, default: sa.ColumnElement[Any]) -> sa.ColumnElement[Any]:
@@ -209,13 +247,14 @@ def new_row(tables: Tables, kind: RowKind) -> dict[str, sa.ColumnElement[Any]]:
     if kind.has_fair_key:
         given.append("fair_key")
     row: dict[str, sa.ColumnElement[Any]] = {name: sa.bindparam(name, type_=jobs[name].type) for name in given}
-    times = {"due_at": due_at, "available_at": due_at, "deadline": time("until", kind.deadline, sa.null()), "created_at": now()}
+    deadline = time("until", kind.deadline, sa.null())
+    times = {"due_at": due_at, "available_at": due_at, "deadline": deadline, "created_at": now()}
     return row | {"attempts": sa.literal_column("0", sa.Integer())} | times
 
 
 @built_once
 def _insert(tables: Tables, kind: RowKind, wakes: bool) -> Any:
-    statement = sa.insert(tables.jobs).values(new_row(tables, kind))
+    statement = sa.insert(tables.jobs).values(_new_row(tables, kind))
     return statement.returning(tables.jobs.c.id, wake_row_of(tables)) if wakes else statement
 
 
@@ -223,3 +262,81 @@ def _insert(tables: Tables, kind: RowKind, wakes: bool) -> Any:
 def _clock(tables: Tables, wakes: bool) -> Query:
     clock: Query = sa.select(now_read())
     return clock.add_columns(wake_sleepers(tables)) if wakes else clock
+
+
+# --- unique jobs ------------------------------------------------------------------------------------------------------
+
+
+def insert_with_key(
+    tables: Tables, kind: RowKind, wakes: bool, key_columns: Mapping[str, sa.ColumnElement[Any]]
+) -> sa.Executable:
+    """
+    Build the INSERT of a job and its unique key, where the database `writes_two_tables`.
+
+    It returns the job's id, or writes nothing if the key is taken.
+
+    Args:
+        key_columns: the other values of the key's row.
+    """
+    jobs = tables.jobs
+    row = _new_row(tables, kind)
+    taken = insert_key(tables, row["unique_key"], key_columns)
+    source = sa.select(taken.c.id, *(value.label(name) for name, value in row.items()))
+    statement = sa.insert(jobs).from_select(["id", *row], source).returning(jobs.c.id)
+    return statement.returning(wake_row_of(tables)) if wakes else statement
+
+
+def lock_replaceable(connection: sa.Connection, tables: Tables, id: int) -> Sequence[str | None]:
+    """
+    Lock a job for `replace_job`. Returns a list with its order key, or an empty one if it is locked or not replaceable.
+
+    Where rows cannot be locked, nothing is read and the list holds None.
+    """
+    if not database_of(connection.dialect).locks_rows:
+        return [None]
+    return connection.scalars(_locking_replaceable(tables), {"waiting": id}).all()
+
+
+def replace_job(connection: sa.Connection, tables: Tables, job: BoundJob, wakes: bool, *, id: int, key: str) -> bool:
+    """
+    Overwrite the row with this id by a new job. Returns False if the old job is not replaceable.
+    """
+    kind, values = row_values(connection, tables, job, key, STANDALONE)
+    values |= {"waiting": id, "channel": channel_of(connection, tables)}
+    max_delay = job.options.max_delay
+    if max_delay is not None:
+        values["cap"] = -microseconds(max_delay)
+    statement = _replacing(tables, kind, wakes, missing_job_columns(connection, tables), max_delay is not None)
+    result = connection.execute(statement, values)
+    return result.first() is not None if wakes else result.rowcount == 1
+
+
+def _is_replaceable(tables: Tables) -> sa.ColumnElement[bool]:
+    jobs = tables.jobs.c
+    # Otherwise a chain would lose its remaining links, and a batch a member.
+    is_standalone = jobs.chain.is_(None) & jobs.batch_id.is_(None)
+    return sa.and_(jobs.id == sa.bindparam("waiting"), is_unstarted(tables.jobs), is_standalone)
+
+
+@built_once
+def _locking_replaceable(tables: Tables) -> Query:
+    return sa.select(tables.jobs.c.ordered_by).where(_is_replaceable(tables)).with_for_update(skip_locked=True)
+
+
+@built_once
+def _replacing(tables: Tables, kind: RowKind, wakes: bool, missing: tuple[str, ...], is_capped: bool) -> sa.Update:
+    """
+    Write all columns of a new row, except the token: it may prove that a release, whose answer was lost, was applied.
+
+    Args:
+        is_capped: the time of the first push stays, and the job is due at most `max_delay` after it.
+    """
+    jobs = tables.jobs.c
+    erased = ("ordered_by", "fair_key", "reserved_by", "last_error", "progress", *JOB_COLUMNS_SINCE_V2)
+    row = {name: sa.null() for name in erased if name not in missing} | _new_row(tables, kind)
+    if is_capped:
+        latest = before(jobs.created_at, sa.bindparam("cap"))
+        row["due_at"] = row["available_at"] = sa.case((latest < row["due_at"], latest), else_=row["due_at"])
+        del row["created_at"]
+    statement = sa.update(tables.jobs).where(_is_replaceable(tables)).values(row)
+    return statement.returning(jobs.id, wake_row_of(tables)) if wakes else statement

@@ -1,5 +1,7 @@
 """
-Copies rows between the jobs table and the failed table. The server does it, so that a damaged payload arrives byte for byte.
+Moves rows between the jobs table and the failed table: a copy and a DELETE, in one transaction.
+
+The server makes the copy, so that a damaged payload arrives byte for byte.
 
 Ids start over when the jobs table is truncated. A row whose id is taken in the other table gets a new one.
 """
@@ -15,18 +17,21 @@ import sqlalchemy as sa
 from .._database import Database, database_of, now, rows_as_json
 from .._database.schema import Tables, built_once
 from .._database.versions import missing_job_columns
-from .._finished.attempts import append_errors
 from .._jobs.endings import Ending
 from .._jobs.failure import CLASS_LENGTH
 
-__all__ = ["HELD_KEY_UNTIL_STARTED", "copy_from_failed", "copy_to_failed", "failed_tokens"]
+__all__ = ["HELD_KEY_UNTIL_STARTED", "copy_from_failed", "copy_to_failed", "delete_failed", "failed_tokens"]
 
 HELD_KEY_UNTIL_STARTED = ":until-started"
-"""Appended to the token of a failed job, so that a retry restores `unique_until`. Version 1 of the tables has no other place for it."""
+"""Appended to the token of a failed job, so that a retry restores `unique_until`. No column stores that option."""
 
 
-def copy_to_failed(connection: sa.Connection, tables: Tables, endings: Sequence[Ending], until_started: Container[int]) -> None:
+def copy_to_failed(
+    connection: sa.Connection, tables: Tables, endings: Sequence[Ending], until_started: Container[int]
+) -> None:
     """
+    Copy locked jobs into the failed table, with their errors.
+
     Args:
         until_started: the ids of the jobs that held their unique key until their start.
     """
@@ -35,11 +40,8 @@ def copy_to_failed(connection: sa.Connection, tables: Tables, endings: Sequence[
         return text and database_of(connection.dialect).storable(connection, text)
 
     rows = []
-    errors = {}
     for ending in endings:
         assert ending.failure is not None
-        if ending.delivery is not None:
-            errors[ending.id] = ending.delivery.attempt, ending.worker, ending.failure.last_error
         rows.append(
             {
                 "row": ending.id,
@@ -52,9 +54,7 @@ def copy_to_failed(connection: sa.Connection, tables: Tables, endings: Sequence[
                 "suffix": HELD_KEY_UNTIL_STARTED if ending.id in until_started else None,
             }
         )
-    if rows:
-        append_errors(connection, tables, errors)
-        connection.execute(_to_failed(tables, missing_job_columns(connection, tables)), rows)
+    connection.execute(_to_failed(tables, missing_job_columns(connection, tables)), rows)
 
 
 def failed_tokens(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> dict[int, str]:
@@ -65,9 +65,11 @@ def failed_tokens(connection: sa.Connection, tables: Tables, ids: Sequence[int])
     return {row.id: str(row.token).removesuffix(HELD_KEY_UNTIL_STARTED) for row in rows}
 
 
-def copy_from_failed(connection: sa.Connection, tables: Tables, changes: Sequence[Mapping[str, Any]], due: datetime) -> dict[int, int]:
+def copy_from_failed(
+    connection: sa.Connection, tables: Tables, changes: Sequence[Mapping[str, Any]], due: datetime
+) -> dict[int, int]:
     """
-    Returns the new ids of the jobs that could not keep theirs.
+    Copy locked failed jobs back into the jobs table. Returns the new ids of those that could not keep theirs.
 
     Args:
         changes: for each job its id, and the columns that differ from the failed row.
@@ -81,14 +83,24 @@ def copy_from_failed(connection: sa.Connection, tables: Tables, changes: Sequenc
         return connection.execute(statement, {"rows": listed, "ids": [row["id"] for row in rows], "due": due})
 
     database = database_of(connection.dialect)
-    taken = set(connection.scalars(sa.select(jobs.id).where(database.among(jobs.id)), {"ids": [row["id"] for row in changes]}))
+    ids = [row["id"] for row in changes]
+    taken = set(connection.scalars(sa.select(jobs.id).where(database.among(jobs.id)), {"ids": ids}))
     copy(_from_failed(tables, database, names, missing), [row for row in changes if row["id"] not in taken])
     renumbered = {}
     for row in (row for row in changes if row["id"] in taken):
         insert = _from_failed(tables, database, names, ("id", *missing))
-        returns = connection.dialect.insert_returning
-        renumbered[row["id"]] = copy(insert.returning(jobs.id), [row]).scalar_one() if returns else copy(insert, [row]).lastrowid
+        if connection.dialect.insert_returning:
+            renumbered[row["id"]] = copy(insert.returning(jobs.id), [row]).scalar_one()
+        else:
+            renumbered[row["id"]] = copy(insert, [row]).lastrowid
     return renumbered
+
+
+def delete_failed(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> None:
+    """
+    Delete up to 500 failed jobs that this transaction has locked.
+    """
+    connection.execute(database_of(connection.dialect).delete_by_key(tables.failed), {"ids": ids})
 
 
 @built_once
@@ -97,7 +109,8 @@ def _to_failed(tables: Tables, without: tuple[str, ...]) -> sa.Insert:
     there = tables.failed.alias("there")
     next_free = sa.select(sa.func.max(there.c.id) + 1).scalar_subquery()
     suffixed = sa.func.coalesce(jobs.reserved_token, "") + sa.bindparam("suffix", type_=sa.String())
-    values: dict[str, sa.ColumnElement[Any]] = {col.name: col for col in jobs if col.name in there.c and col.name not in without}
+    copied = [column for column in jobs if column.name in there.c and column.name not in without]
+    values: dict[str, sa.ColumnElement[Any]] = {column.name: column for column in copied}
     values |= {
         "id": sa.case((sa.exists().where(there.c.id == jobs.id), next_free), else_=jobs.id),
         "attempts": sa.func.coalesce(sa.bindparam("attempts", type_=sa.Integer()), jobs.attempts),
@@ -118,7 +131,8 @@ def _from_failed(tables: Tables, database: Database, changed: tuple[str, ...], w
     jobs = tables.jobs.c
     due = sa.bindparam("due", type_=tables.jobs.c.due_at.type)
     joined, listed = database.joined_by_id(tables.failed, {name: jobs[name].type for name in changed})
-    values: dict[str, sa.ColumnElement[Any]] = {column.name: column for column in (*tables.failed.c, *listed.c) if column.name in jobs}
+    sources = (*tables.failed.c, *listed.c)
+    values: dict[str, sa.ColumnElement[Any]] = {column.name: column for column in sources if column.name in jobs}
     # The time of the push stays, unless it has to tell the next retry how far away the deadline was.
     created_at = sa.case((tables.failed.c.deadline.is_(None), tables.failed.c.created_at), else_=due)
     values |= {"attempts": sa.literal(0), "due_at": due, "available_at": due, "created_at": created_at}

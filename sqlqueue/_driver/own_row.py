@@ -1,0 +1,181 @@
+"""
+The statements of a running job about its own row. All are fenced.
+
+They may be sent in the handler's transaction, so they work with any driver and at any isolation level.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from .._arguments.serialization import from_json, to_json
+from .._database import Database, after, database_of, in_groups, microseconds, table_name
+from .._database.cursors import count_changed, for_driver
+from .._database.dialects.postgresql import BY_CTID, CTID
+from .._database.schema import Query, Tables, built_once
+from .._jobs.delivery import Delivery
+from ..errors import StaleDelivery
+from .states import FENCE, has_lease, held_ids
+
+__all__ = [
+    "UPDATE_FOR_STEP",
+    "checked_ctid",
+    "delete_row",
+    "lock_deliveries",
+    "lock_delivery",
+    "read_unique_key",
+    "update_row",
+]
+
+_OURS = f"id = :job AND {FENCE}"
+_OURS_BY_CTID = f"{BY_CTID} AND 0 + {_OURS}"  # the sum keeps the planner from using the index
+
+UPDATE_FOR_STEP = (
+    "UPDATE {plan}{jobs} SET attempts = :attempts, headers = COALESCE(headers, :header) "
+    f"WHERE id = :id AND {FENCE} AND (:has_steps OR headers IS NULL)"
+)
+"""The job's part of the statement that stores a step on PostgreSQL. It cannot add a header to existing ones."""
+
+
+def checked_ctid(connection: sa.Connection, tables: Tables, delivery: Delivery) -> str | None:
+    """
+    The ctid of a delivery's row, if this transaction should find the row by it and not by its id.
+
+    At SERIALIZABLE, PostgreSQL counts a search in an index as a read of the whole page. Every push and checkpoint of
+    another handler writes to that page, so they would all conflict.
+    """
+    if delivery.ctid is None or not database_of(connection.dialect).remembers_reads(connection):
+        return None
+    template = "SELECT {plan} id FROM {jobs} WHERE {ours}"
+    query = _render(connection, tables, template, delivery.id, delivery.token, ctid=delivery.ctid)
+    return None if connection.exec_driver_sql(*query).first() is None else delivery.ctid
+
+
+def lock_delivery(connection: sa.Connection, tables: Tables, id: int, token: str, ctid: str | None = None) -> bool:
+    """
+    Lock the row until the transaction ends. Returns False if it is not this delivery's any more.
+
+    Claims and renewals skip a locked row, so no other worker can take the job, however long it runs.
+    """
+    database = database_of(connection.dialect)
+    if not database.locks_rows:
+        # A write that changes nothing locks the whole database.
+        update = _render(connection, tables, "UPDATE {jobs} SET reserved_token = :token WHERE {ours}", id, token)
+        return connection.exec_driver_sql(*update).rowcount == 1
+    template = "SELECT {plan} id FROM {jobs} WHERE {ours} FOR UPDATE"
+    with database.avoiding_scans(connection):
+        if ctid and database.remembers_reads(connection):
+            by_ctid = _render(connection, tables, template, id, token, ctid=ctid)
+            if connection.exec_driver_sql(*by_ctid).first() is not None:
+                return True
+        by_id = _render(connection, tables, template, id, token)
+        return connection.exec_driver_sql(*by_id).first() is not None
+
+
+def lock_deliveries(connection: sa.Connection, tables: Tables, deliveries: Sequence[Delivery]) -> None:
+    """
+    Lock the rows of a chunk until the transaction ends.
+
+    Raises:
+        StaleDelivery: a row is not its delivery's any more.
+    """
+    database = database_of(connection.dialect)
+    tokens = {job.id: job.token for job in deliveries}
+    for ids in in_groups(sorted(tokens)):
+        rows = connection.execute(_locking_leased(tables, database, database.plan_comment()), {"ids": ids})
+        held = held_ids([(id, token, True) for id, token in rows], tokens)
+        if stale := set(ids) - set(held):
+            raise StaleDelivery("complete", min(stale))
+
+
+def read_unique_key(connection: sa.Connection, tables: Tables, delivery: Delivery, ctid: str | None) -> str | None:
+    template = "SELECT {plan} unique_key FROM {jobs} WHERE {ours}"
+    query = _render(connection, tables, template, delivery.id, delivery.token, ctid=ctid)
+    key: str | None = connection.exec_driver_sql(*query).scalar()
+    return key
+
+
+def update_row(
+    connection: sa.Connection,
+    tables: Tables,
+    delivery: Delivery,
+    columns: Mapping[str, Any],
+    new_headers: Mapping[str, str] | None,
+    *,
+    renews: bool,
+) -> str | None:
+    """
+    Change columns and add headers, which locks the row. Returns its new ctid, if the transaction finds rows by that.
+
+    Args:
+        renews: also extend the lease.
+
+    Raises:
+        StaleDelivery: the row is not this delivery's any more. Roll back.
+    """
+    ours = _OURS
+    row_key = {"job": delivery.id, "token": delivery.token}
+    if ctid := checked_ctid(connection, tables, delivery):
+        ours = _OURS_BY_CTID
+        row_key["ctid"] = ctid
+    values = {**row_key, **columns}
+    if renews:
+        values["lease"] = microseconds(delivery.lease_seconds)
+    if new_headers:
+        # A delivery does not show all headers.
+        stored = connection.scalar(sa.select(tables.jobs.c.headers).where(sa.text(ours)), row_key)
+        values["headers"] = to_json({**from_json(stored or "{}"), **new_headers})
+    returns_ctid = database_of(connection.dialect).remembers_reads(connection)
+    result = connection.execute(_updating(tables, ours, renews=renews, returns_ctid=returns_ctid), values)
+    found = result.scalar() if returns_ctid else result.rowcount
+    if not found:
+        raise StaleDelivery("checkpoint", delivery.id)
+    return str(found) if returns_ctid else None
+
+
+def delete_row(connection: sa.Connection, tables: Tables, delivery: Delivery, ctid: str | None) -> None:
+    """
+    Complete a job in its handler's transaction.
+
+    Raises:
+        StaleDelivery: the row is not this delivery's any more. Roll back.
+    """
+    template = "DELETE {plan} FROM {jobs} WHERE {ours}"
+    delete = _render(connection, tables, template, delivery.id, delivery.token, ctid=ctid)
+    if count_changed(connection, *delete) != 1:
+        raise StaleDelivery("complete", delivery.id)
+
+
+def _render(
+    connection: sa.Connection, tables: Tables, template: str, id: int, token: str, *, ctid: str | None = None
+) -> tuple[str, Any]:
+    """
+    A fenced statement and its parameters for the DBAPI. That takes a third of the time of a SQLAlchemy expression.
+    """
+    jobs = table_name(connection, tables.jobs)
+    plan = database_of(connection.dialect).plan_comment()
+    statement = template.format(jobs=jobs, plan=plan, ours=_OURS_BY_CTID if ctid else _OURS)
+    return for_driver(connection, tables, statement, {"job": id, "token": token, "ctid": ctid})
+
+
+@built_once
+def _locking_leased(tables: Tables, database: Database, plan_comment: str) -> Query:
+    jobs = tables.jobs
+    query = sa.select(jobs.c.id, jobs.c.reserved_token).where(has_lease(jobs)).prefix_with(plan_comment)
+    return database.lock_by_key(query, jobs, wait=True)
+
+
+@built_once
+def _updating(tables: Tables, ours: str, *, renews: bool, returns_ctid: bool) -> sa.Update:
+    """
+    An UPDATE of the columns that its parameters name.
+    """
+    statement = sa.update(tables.jobs).where(sa.text(ours))
+    if renews:
+        new_end = after(sa.bindparam("lease", type_=sa.BigInteger()))
+        for column in tables.jobs.c["reserved_until", "available_at"]:
+            statement = statement.values({column.name: sa.case((column < new_end, new_end), else_=column)})
+    return statement.returning(sa.literal_column(CTID)) if returns_ctid else statement

@@ -1,0 +1,228 @@
+"""
+Ends leases: completes, retries, releases and returns jobs. Also sets and removes start marks.
+
+`complete`, `complete_one` and `mark_started` have the fence in their SQL. The other functions are for rows that the
+transaction has locked, and that a worker has checked with `held_ids`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+
+from .._database import Database, after, database_of, microseconds, now, table_name
+from .._database.cursors import count_changed, for_driver
+from .._database.dialects.base import text
+from .._database.dialects.mysql import MySQL
+from .._database.dialects.postgresql import AMONG_IDS, PostgreSQL, id_array
+from .._database.schema import Query, Tables, built_once
+from .._jobs.delivery import Delivery
+from .states import FENCE, fence, old_position, returned_token, wait_mark
+
+__all__ = [
+    "ReleasedJob",
+    "complete",
+    "complete_one",
+    "delete_jobs",
+    "mark_started",
+    "release_jobs",
+    "return_jobs",
+    "set_marks",
+]
+
+
+# --- jobs that leave the table ----------------------------------------------------------------------------------------
+
+
+def complete(connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:
+    """
+    Delete the jobs that are held under this token, except for locked rows. Returns the ids of the deleted jobs.
+    """
+    database = database_of(connection.dialect)
+    if isinstance(database, PostgreSQL):
+        return _complete_on_postgresql(connection, tables, token, ids)
+    count, lock, delete = _completion(tables, database)
+    values = {"ids": ids, "token": token}
+    # Usually all rows pass the fence, and a count is read faster than their ids.
+    are_all_held = connection.scalar(count, values) == len(ids)
+    held = ids if are_all_held else connection.scalars(lock, values).all()
+    if held:
+        connection.execute(delete, {"ids": held})
+    return held
+
+
+def _complete_on_postgresql(connection: sa.Connection, tables: Tables, token: str, ids: list[int]) -> Sequence[int]:
+    jobs = table_name(connection, tables.jobs)
+    statement = f"""
+            WITH ours AS MATERIALIZED (
+                SELECT id, ctid AS place FROM {jobs}
+                WHERE {AMONG_IDS} AND {FENCE}
+                ORDER BY id FOR UPDATE SKIP LOCKED
+            ), deleted AS (
+                DELETE FROM {jobs} AS job USING ours WHERE job.id = ours.id AND job.ctid = ours.place RETURNING job.id
+            )
+            SELECT array_agg(id) AS ids FROM deleted"""  # one row is read much faster than 500
+    return connection.scalar(text(statement, "ids"), {"ids": id_array(ids), "token": token}) or []
+
+
+@built_once
+def _completion(tables: Tables, database: Database) -> tuple[Query, Query, sa.Executable]:
+    """
+    Three statements: lock and count the rows of a claim, lock and read them, and delete rows.
+    """
+    jobs = tables.jobs
+    is_held = fence(jobs, sa.bindparam("token"))
+    count = database.lock_by_key(sa.select(sa.func.count(jobs.c.id)).where(is_held), jobs)
+    lock = database.lock_by_key(sa.select(jobs.c.id).where(is_held), jobs)
+    return count, lock, database.delete_by_key(jobs)
+
+
+def complete_one(
+    connection: sa.Connection, tables: Tables, job: Delivery, unless: Sequence[str], parameters: Mapping[str, Any]
+) -> bool:
+    """
+    Complete one job with one statement, which needs no transaction. Returns whether the job was deleted.
+
+    Args:
+        unless: scalar queries. The job stays if one of them finds a row.
+        parameters: the values for those queries.
+    """
+    database = database_of(connection.dialect)
+    jobs = table_name(connection, tables.jobs)
+    lock = " FOR UPDATE SKIP LOCKED" if database.locks_rows else ""
+    if isinstance(database, MySQL):
+        # A DELETE cannot skip locked rows, but a derived table can. Within a DELETE every subquery locks what it reads.
+        conditions = "".join(f" AND ({query}{lock}) IS NULL" for query in unless)
+        ours = f"SELECT id FROM {jobs} FORCE INDEX (PRIMARY) WHERE id = :id AND {FENCE}{conditions} LIMIT 1{lock}"
+        join = f"STRAIGHT_JOIN {jobs} AS job FORCE INDEX (PRIMARY) ON job.id = ours.id"
+        statement = f"DELETE job FROM ({ours}) AS ours {join}"
+    else:
+        conditions = "".join(f" AND ({query}) IS NULL" for query in unless)
+        ours = f"SELECT id FROM {jobs} WHERE id = :id AND {FENCE}{conditions}{lock}"
+        statement = f"DELETE FROM {jobs} WHERE id = ({ours})"
+    values = {"id": job.id, "token": job.token, **parameters}
+    return count_changed(connection, *for_driver(connection, tables, statement, values)) == 1
+
+
+def delete_jobs(connection: sa.Connection, tables: Tables, ids: Sequence[int]) -> None:
+    """
+    Delete up to 500 jobs, in whatever state.
+    """
+    connection.execute(database_of(connection.dialect).delete_by_key(tables.jobs), {"ids": sorted(ids)})
+
+
+# --- jobs that stay ---------------------------------------------------------------------------------------------------
+
+
+class ReleasedJob(NamedTuple):
+    """
+    A job that has run and is going to run again.
+    """
+
+    id: int
+    delay: float
+    """Seconds until it is due."""
+    error: str | None = None
+    """With an error this is a retry. Without one the job gets its attempt back."""
+    wait_reason: str | None = None
+    """What a suspended or throttled job waits for."""
+
+
+def release_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[ReleasedJob]) -> None:
+    """
+    End the leases of jobs that are retried, released or suspended.
+    """
+    database = database_of(connection.dialect)
+    rows = [
+        {
+            "row": job.id,
+            "delay": microseconds(job.delay),
+            "unused": int(job.error is None),
+            "error": job.error and database.storable(connection, job.error),
+            "reason": job.wait_reason and wait_mark(job.wait_reason),
+        }
+        for job in jobs
+    ]
+    connection.execute(_releasing(tables), rows)
+
+
+@built_once
+def _releasing(tables: Tables) -> sa.Update:
+    jobs = tables.jobs.c
+    unused = sa.bindparam("unused", type_=sa.Integer())
+    statement = sa.update(tables.jobs).where(jobs.id == sa.bindparam("row"))
+    # The token stays. If the answer is lost, it proves that this delivery has released the job.
+    return statement.values(
+        reserved_until=None,
+        reserved_by=sa.bindparam("reason"),
+        available_at=after(sa.bindparam("delay")),
+        attempts=sa.case((jobs.attempts >= unused, jobs.attempts - unused), else_=jobs.attempts),
+        last_error=sa.func.coalesce(sa.bindparam("error", type_=sa.Text()), jobs.last_error),
+        progress=None,
+    )
+
+
+def return_jobs(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery]) -> None:
+    """
+    Put jobs back as if they had not been claimed. An abandoned job is abandoned again: it may have killed its worker.
+    """
+    rows = [{"row": job.id, "by": job.reclaimed_from, "proof": returned_token(job.token)} for job in jobs]
+    connection.execute(_returning(tables), rows)
+
+
+@built_once
+def _returning(tables: Tables) -> sa.Update:
+    jobs = tables.jobs.c
+    dead_worker = sa.bindparam("by", type_=jobs.reserved_by.type)
+    statement = sa.update(tables.jobs).where(jobs.id == sa.bindparam("row"))
+    return statement.values(
+        reserved_until=sa.case((dead_worker.is_(None), None), else_=now()),
+        reserved_by=dead_worker,
+        reserved_token=sa.bindparam("proof"),
+        available_at=old_position(tables.jobs),
+        attempts=sa.case((jobs.attempts > 0, jobs.attempts - 1), else_=jobs.attempts),
+    )
+
+
+# --- start marks ------------------------------------------------------------------------------------------------------
+
+
+def mark_started(
+    connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery], unless_keys: Sequence[str] = ()
+) -> int:
+    """
+    Make the current attempt the last one, for jobs of one claim. Returns how many were marked.
+
+    Args:
+        unless_keys: no job is marked if one of these is in the table of keys.
+    """
+    # Written as text, which is faster, because a slot waits for this statement.
+    ids = {f"id{n}": job.id for n, job in enumerate(jobs)}
+    keys = {f"key{n}": key for n, key in enumerate(unless_keys)}
+    database = database_of(connection.dialect)
+    statement = (
+        f"UPDATE {database.plan_comment()}{table_name(connection, tables.jobs)} SET max_attempts = attempts "
+        f"WHERE id IN (:{', :'.join(ids)}) AND {FENCE} AND {database.commit_without_flush()}"
+    )
+    if keys:
+        column = connection.dialect.identifier_preparer.quote("key")
+        any_key = f"SELECT 1 FROM {table_name(connection, tables.keys)} WHERE {column} IN (:{', :'.join(keys)})"
+        statement += f" AND NOT EXISTS ({any_key})"
+    values = {**ids, **keys, "token": jobs[0].token}
+    return count_changed(connection, *for_driver(connection, tables, statement, values))
+
+
+def set_marks(connection: sa.Connection, tables: Tables, jobs: Sequence[Delivery], *, marked: bool) -> None:
+    """
+    Set or remove start marks during a settlement.
+    """
+    if jobs:
+        rows = [{"row": job.id, "max_attempts": job.attempt if marked else job.max_attempts} for job in jobs]
+        connection.execute(_setting_marks(tables), rows)
+
+
+@built_once
+def _setting_marks(tables: Tables) -> sa.Update:
+    return sa.update(tables.jobs).where(tables.jobs.c.id == sa.bindparam("row"))
