@@ -70,7 +70,7 @@ def integration(session: nox.Session) -> None:
 
 @nox.session
 def compatibility(session: nox.Session) -> None:
-    """Whether programs and databases of the releases in tests/compatibility/releases.py still work."""
+    """Whether programs and databases of the releases in tests/support/releases.py still work."""
     install(session, "test")
     session.run("pytest", "tests/compatibility", "-m", "compatibility and not nightly", *IN_PARALLEL, *session.posargs)
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.compatibility.releases import RELEASES, TODAY, Release, build
+from tests.support.releases import RELEASES, TODAY, Release, build
 from tests.support.servers import NAMES
 
 from .sections import medians, parse_arguments

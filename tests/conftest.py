@@ -36,6 +36,10 @@ if TYPE_CHECKING:
     from sqlqueue import Queue
     from tests.support.reuse import Reuse
 
+# Failed assertions of helpers show their values too. A module that is already imported can no longer be rewritten.
+HELPERS = {f"tests.support.{path.stem}" for path in Path(__file__).with_name("support").glob("*.py")}
+pytest.register_assert_rewrite(*HELPERS.difference(sys.modules))
+
 INTEGRATION_FIXTURES = {"browser", "host", "site"}
 """They start processes."""
 

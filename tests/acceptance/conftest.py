@@ -11,8 +11,8 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
-from tests.acceptance.processes import Site, site_on
 from tests.support.servers import Database
+from tests.support.sites import Site, site_on
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import signal
 
 import pytest
 
-from tests.acceptance.processes import Site
+from tests.support.sites import Site
 from tests.support.workers import eventually, failures, jobs
 
 

@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from tests.acceptance.processes import EXIT_PATIENCE, Process, Site
 from tests.support.internals import JobSource, after, tables_of
+from tests.support.sites import EXIT_PATIENCE, Process, Site
 from tests.support.workers import PATIENCE, Gate, change, eventually, expire, failures, working
 
 Kind = tuple[str, int, int, int]

@@ -9,9 +9,9 @@ from datetime import timedelta
 
 import pytest
 
-from tests.acceptance.processes import Site
 from tests.support.internals import database_of, own_database
 from tests.support.rows import moment_of
+from tests.support.sites import Site
 from tests.support.workers import eventually, failures, jobs
 
 LEASE = 1

@@ -10,11 +10,11 @@ from datetime import timedelta
 
 import pytest
 
-from tests.acceptance.app import ROWS
-from tests.acceptance.processes import EXIT_PATIENCE, Process, Site
+from tests.support.apps.site_app import ROWS
 from tests.support.internals import GROUP, database_of, own_database
 from tests.support.rows import moment_of
 from tests.support.servers import find_faketime, needed
+from tests.support.sites import EXIT_PATIENCE, Process, Site
 from tests.support.workers import eventually, failures, jobs
 
 JOBS = 5000

@@ -14,14 +14,13 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Fail, Queue, batch, chain
-from tests.cli.test_cli import done, refused
-from tests.cli.test_cli_work import environment
-from tests.migrations.test_install import run_script
-from tests.migrations.test_version_2 import create_version_1
-from tests.migrations.test_version_4 import create_version, store_step_and_signal
+from tests.support.cli import done, refused
+from tests.support.cli_process import environment
+from tests.support.installing import run_script
 from tests.support.internals import tables_of
 from tests.support.servers import Database
 from tests.support.startup.preloaded import start_python
+from tests.support.table_versions import create_version, create_version_1, store_step_and_signal
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.integration

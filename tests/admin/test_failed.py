@@ -16,10 +16,10 @@ from sqlalchemy import Engine, create_engine
 
 from sqlqueue import Fixed, Queue, Reason
 from sqlqueue.errors import OptionError
-from tests.cli.test_cli import done
-from tests.consumer.test_plans import BOUND, Crowd, metering
+from tests.support.cli import done
 from tests.support.internals import INNODB, after, own_database, tables_of
 from tests.support.internals import failed_jobs as driver
+from tests.support.plans import BOUND, Crowd, metering
 from tests.support.rows import (
     PATIENCE,
     can_lock_rows,

@@ -13,7 +13,7 @@ from cryptography.fernet import Fernet
 
 from sqlqueue import Queue, Sensitive, chain
 from sqlqueue.prometheus import Metrics
-from tests.cli.test_cli import run
+from tests.support.cli import run
 
 OLD, NEW = Fernet.generate_key(), Fernet.generate_key()
 

@@ -14,8 +14,8 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import JobContext, Key, OptionError, Queue, Reason, Worker, batch
-from tests.cli.test_cli import done, refused
-from tests.cli.test_cli_work import environment, program
+from tests.support.cli import done, refused
+from tests.support.cli_process import environment, program
 from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, held_at, push, run_beside, working

@@ -15,8 +15,8 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
-from tests.acceptance.processes import EXIT_PATIENCE, Site, site_on
 from tests.support.servers import Database
+from tests.support.sites import EXIT_PATIENCE, Site, site_on
 from tests.support.workers import failures, jobs
 
 pytestmark = pytest.mark.chaos

@@ -18,22 +18,14 @@ import sqlalchemy as sa
 from sqlqueue import Queue
 from tests.chaos.harness import arena_of
 from tests.chaos.long_jobs import JOBS, PAGES, pages
-from tests.processes.programs import Host, await_death
+from tests.chaos.long_runs import MINUTES, children_of
+from tests.support.hosts import Host, await_death
 from tests.support.servers import Server
 
 pytestmark = pytest.mark.chaos
 
-MINUTES = float(os.environ.get("SQLQUEUE_CHAOS_MINUTES", "1"))
 OPTIONS = "--app tests.chaos.long_jobs:queue --processes 2 --concurrency 2 --lease 3"
 BACKLOG = 15
-
-
-def children_of(*parents: int) -> list[int]:
-    found: list[int] = []
-    for parent in parents:
-        with suppress(OSError):
-            found += [int(pid) for path in Path(f"/proc/{parent}/task").glob("*/children") for pid in path.read_text().split()]
-    return found
 
 
 def test_every_page_is_written_once_and_no_process_is_left(server: Server, tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ import sqlalchemy as sa
 
 from sqlqueue import Queue
 from tests.chaos.order_checker import Checker
-from tests.processes.programs import Host
+from tests.support.hosts import Host
 from tests.support.workers import PATIENCE, jobs
 
 OPTIONS = "--app tests.chaos.orders:queue --concurrency 4 --lease 3"

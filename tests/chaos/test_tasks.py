@@ -21,10 +21,10 @@ import sqlalchemy as sa
 from celery import states
 from dramatiq.results import ResultFailure, ResultMissing
 
+from tests.chaos.long_runs import MINUTES, children_of
 from tests.chaos.tasks import CALM, JOURNAL, SLOW, Shop, orders
-from tests.chaos.test_long_jobs import MINUTES, children_of
-from tests.processes.programs import Host
 from tests.support.brokers import Redis
+from tests.support.hosts import Host
 from tests.support.workers import PATIENCE, failures, jobs
 
 POOLS = ("prefork", "threads")

@@ -19,20 +19,22 @@ import click
 import pytest
 from alembic import command
 from alembic.config import Config
-from click.testing import CliRunner, Result
+from click.testing import Result
 from sqlalchemy import Engine, create_engine, make_url
 
 import sqlqueue
 from sqlqueue import Queue
-from sqlqueue.cli import main
 from sqlqueue.cli.app import WrongUsage
 from sqlqueue.cli.output import cut, first_line_of, format_age, printable, table
 from sqlqueue.install import render_sql
+from tests.support.cli import directory, done, refused, run
 from tests.support.extras import hint_for
 from tests.support.internals import OFFLINE_URLS, database_engines, tables_of
 from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, held_at, push
+
+__all__ = ["directory"]  # a fixture
 
 pytestmark = pytest.mark.any_database
 
@@ -59,42 +61,6 @@ SHOP = """
     @queue.job(name="hello")
     def hello(name: str) -> None: ...
 """
-
-
-def run(*arguments: str, input: str | None = None, env: dict[str, str] | None = None) -> Result:
-    old_click = {"mix_stderr": False} if "mix_stderr" in inspect.signature(CliRunner).parameters else {}
-    runner = CliRunner(**old_click)  # type: ignore[arg-type,unused-ignore]
-    return runner.invoke(main, list(arguments), input=input, env=env, catch_exceptions=False)
-
-
-def refused(code: int, *arguments: str, **options: Any) -> str:
-    """The one line that a command ends with when it does not do what it was asked."""
-    result = run(*arguments, **options)
-    assert result.exit_code == code, result.output + result.stderr
-    lines = result.stderr.splitlines()
-    assert len(lines) == 1
-    return lines[0].removeprefix("Error: ")
-
-
-def done(*arguments: str, **options: Any) -> str:
-    result = run(*arguments, **options)
-    assert result.exit_code == 0, result.output + result.stderr
-    assert result.stderr == ""
-    return result.stdout
-
-
-@pytest.fixture
-def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """The current directory, empty; what is imported from it is forgotten afterwards."""
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(sys, "path", sys.path.copy())
-    for name in ("SQLQUEUE_APP", "SQLQUEUE_URL"):
-        monkeypatch.delenv(name, raising=False)
-    before = set(sys.modules)
-    yield tmp_path
-    for name in set(sys.modules) - before:
-        if str(getattr(sys.modules[name], "__file__", "")).startswith(str(tmp_path)):
-            del sys.modules[name]
 
 
 @pytest.fixture

@@ -10,7 +10,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import sysconfig
 import textwrap
 import time
 from collections.abc import Callable, Iterator
@@ -21,12 +20,10 @@ import pytest
 from sqlalchemy import Engine, select
 
 from sqlqueue import Queue
+from tests.support.cli_process import Process, environment, program
 from tests.support.internals import tables_of
 from tests.support.servers import Database
-from tests.support.startup import python_path
 from tests.support.workers import PATIENCE
-
-ROOT = Path(__file__).parents[2]
 
 SHOP = """
     import time
@@ -82,38 +79,6 @@ LOGGED = """
     )
 """
 OWN_LOGGER = '"sqlqueue": {"handlers": ["mine"], "level": "INFO", "propagate": False}'
-
-
-class Process:
-    """The program, in a directory of its own."""
-
-    def __init__(self, directory: Path, *arguments: str) -> None:
-        self.process = subprocess.Popen(
-            [*program(), *arguments], cwd=directory, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
-        )
-
-    def send(self, number: signal.Signals) -> None:
-        self.process.send_signal(number)
-
-    def await_words(self, words: str) -> None:
-        """Consume stderr up to the line with these words."""
-        assert any(words in line for line in self.process.stderr)
-
-    def wait(self, timeout: float = PATIENCE) -> tuple[int, list[str]]:
-        """Exit code and lines on stderr. On stdout a worker prints nothing."""
-        stdout, stderr = self.process.communicate(timeout=timeout)
-        assert stdout == ""
-        return self.process.returncode, stderr.splitlines()
-
-
-def program() -> list[str]:
-    script = Path(sysconfig.get_path("scripts")) / "sqlqueue"
-    return [str(script)] if script.exists() else [sys.executable, "-P", "-c", "from sqlqueue.__main__ import main; main()"]
-
-
-def environment() -> dict[str, str]:
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("SQLQUEUE_")}
-    return kept | {"PYTHONPATH": python_path(ROOT)}
 
 
 def wait_for(condition: Callable[[], bool]) -> None:
@@ -336,7 +301,7 @@ def test_child_processes_prefer_the_current_directory_but_not_to_our_libraries(
         (tmp_path / name).write_text(f"raise ImportError('{name}')")
     (tmp_path / "shop.py").write_text(f"import csv, alembic.config{textwrap.dedent(SHOP)}")
     launcher = "import sys; sys.path.append('site-packages'); from sqlqueue.__main__ import main; main()"
-    monkeypatch.setitem(globals(), "program", lambda: [sys.executable, "-P", "-c", launcher])
+    monkeypatch.setattr("tests.support.cli_process.program", lambda: [sys.executable, "-P", "-c", launcher])
     with queue.begin() as session:
         queue.push_named(session, "note", {"text": "here"})
     worker = start("work", "--app", "shop:queue", "--url", database.url, "--stop-when-empty", *options.split())

@@ -13,7 +13,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import demo
 from sqlqueue.cli import main
-from tests.cli.test_cli_work import environment, program
+from tests.support.cli_process import environment, program
 from tests.support.workers import PATIENCE, eventually
 
 

@@ -20,8 +20,8 @@ from sqlqueue import Queue
 from sqlqueue.cli import doctor
 from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
-from tests.cli.test_cli import done, run
-from tests.migrations.test_install import describe, run_script
+from tests.support.cli import done, run
+from tests.support.installing import describe, run_script
 from tests.support.internals import tables_of
 from tests.support.rows import put
 from tests.support.servers import Database

@@ -10,7 +10,7 @@ import click
 import pytest
 
 from sqlqueue import JobContext
-from tests.cli.test_cli import done
+from tests.support.cli import done
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import Gate, eventually, held_at, push
 

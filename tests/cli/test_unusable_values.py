@@ -7,7 +7,7 @@ from __future__ import annotations
 import pytest
 
 from sqlqueue import Key, OptionError
-from tests.cli.test_cli import refused
+from tests.support.cli import refused
 from tests.support.workers import push
 
 pytestmark = pytest.mark.databases("sqlite")

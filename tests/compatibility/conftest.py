@@ -1,9 +1,7 @@
 import pytest
 
-from tests.compatibility.releases import RELEASES, build_once
-
-CASES = [pytest.param(name, marks=[pytest.mark.any_database] if name in list(RELEASES)[1:-1] else []) for name in RELEASES]
-"""The first release goes through every migration, and the last is the one that runs beside today's code: both stay on all databases."""
+from tests.compatibility.cases import CASES
+from tests.support.releases import build_once
 
 
 @pytest.fixture(scope="session")

@@ -13,7 +13,7 @@ from sqlalchemy.orm import sessionmaker
 
 from sqlqueue import JobContext, Queue, install
 from sqlqueue.cli import main
-from tests.migrations.test_install import Project
+from tests.support.installing import Project
 from tests.support.workers import push
 
 pytestmark = pytest.mark.databases("sqlite")

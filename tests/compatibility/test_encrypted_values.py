@@ -7,7 +7,7 @@ from typing import Annotated
 import pytest
 
 from sqlqueue import Queue, Sensitive, chain
-from tests.compatibility.test_typed_values import make_due
+from tests.compatibility.stored import make_due
 from tests.support.encryption import key
 
 pytestmark = [pytest.mark.compatibility, pytest.mark.databases("sqlite")]

@@ -5,7 +5,7 @@ Release 0.3 meets jobs with fair keys. It runs them all, and drops the key of a 
 import pytest
 
 from sqlqueue import Queue, batch, chain
-from tests.compatibility.releases import TODAY
+from tests.support.releases import TODAY
 
 pytestmark = pytest.mark.compatibility
 

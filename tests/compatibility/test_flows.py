@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.compatibility.releases import RELEASES, TODAY
+from tests.support.releases import RELEASES, TODAY
 
 pytestmark = pytest.mark.compatibility
 
@@ -22,6 +22,7 @@ FINISHED = {
         "declined: code 51, 51",
         "dramatiq 5 + 6",
         "dramatiq retry 1",
+        "failure names its error: True",
         "join failed [None, Decimal('3')]",
         "joined [Decimal('2.50'), Decimal('1')]",
         "never sent: timeout",

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.compatibility.releases import TODAY
+from tests.support.releases import ROOT, TODAY
 
 pytestmark = [pytest.mark.compatibility, pytest.mark.databases("postgresql")]
 
@@ -19,5 +19,5 @@ def test_the_statements_of_the_last_release_read_a_few_rows(fresh_database, buil
     url, old = fresh_database.url, built("0.3")
     old.sqlqueue("migrate", url=url)
     TODAY.sqlqueue("migrate", url=url)
-    costly = json.loads(old.python("backlog.py", history, url=url))
+    costly = json.loads(old.python(ROOT / "tests/support/backlog.py", history, url=url))
     assert {statement: buffers for statement, buffers in costly.items() if not any(part in statement for part in BEYOND_HELP)} == {}

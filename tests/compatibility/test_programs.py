@@ -8,7 +8,7 @@ import shutil
 import griffe
 import pytest
 
-from tests.compatibility.releases import ROOT, TODAY, Release
+from tests.support.releases import ROOT, TODAY, Release
 
 pytestmark = pytest.mark.compatibility
 

@@ -10,8 +10,8 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.compatibility.conftest import CASES
-from tests.compatibility.releases import TODAY
+from tests.compatibility.cases import CASES
+from tests.support.releases import TODAY
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.compatibility

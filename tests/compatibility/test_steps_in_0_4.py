@@ -6,9 +6,9 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Fixed, JobContext, Queue
-from tests.compatibility.releases import TODAY
-from tests.steps.support import count, send, statuses
+from tests.support.releases import TODAY
 from tests.support.stepped import SteppedWorker
+from tests.support.steps import count, send, statuses
 
 pytestmark = pytest.mark.compatibility
 

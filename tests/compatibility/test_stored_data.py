@@ -14,14 +14,13 @@ from alembic.config import Config
 from sqlqueue import Queue, UnusableDatabase, Worker, migrations
 from sqlqueue.install import migrate
 from sqlqueue.migrations import recorded_version
-from tests.compatibility.conftest import CASES
-from tests.compatibility.releases import RELEASES, ROOT, TODAY
-from tests.migrations.test_install import Project, connect, difference, table_names, tables_of
+from tests.compatibility.cases import CASES
+from tests.compatibility.stored import PROBED
+from tests.support.installing import Project, connect, difference, table_names, tables_of
+from tests.support.releases import RELEASES, ROOT, TODAY
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.compatibility
-
-PROBED = {"first_times": ["only-slash"], "duplicates": [], "limits": ["released", "released"], "error": "for good"}
 
 
 def create_and_fill(release, url):

@@ -6,10 +6,10 @@ from decimal import Decimal
 from uuid import UUID
 
 import pytest
-import sqlalchemy as sa
 
 from sqlqueue import JobContext, Queue
-from tests.compatibility.releases import TODAY
+from tests.compatibility.stored import make_due
+from tests.support.releases import TODAY
 
 pytestmark = [pytest.mark.compatibility, pytest.mark.databases("sqlite")]
 
@@ -60,11 +60,6 @@ def test_a_worker_of_0_3_retries_what_it_cannot_restore(fresh_database, built):
         make_due(queue)
         queue.drain()
     assert got == [(Decimal(1), ID), ID]
-
-
-def make_due(queue):
-    with queue.begin() as session:
-        session.execute(sa.text("UPDATE sqlqueue_jobs SET available_at = created_at"))
 
 
 def test_plain_json_has_the_payload_and_key_that_it_had(built):

@@ -4,11 +4,10 @@ Release 0.4 on version 4 of the tables, which it does not know.
 
 import pytest
 
-from tests.compatibility.releases import TODAY
-from tests.compatibility.test_stored_data import PROBED
-from tests.migrations.test_install import describe, run_script
-from tests.migrations.test_version_3 import ask, version_of
-from tests.migrations.test_version_4 import NEW_TABLES, store_step_and_signal
+from tests.compatibility.stored import PROBED
+from tests.support.installing import describe, run_script
+from tests.support.releases import TODAY
+from tests.support.table_versions import NEW_TABLES, ask, store_step_and_signal, version_of
 
 pytestmark = pytest.mark.compatibility
 

@@ -8,7 +8,7 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import Queue, Worker
-from tests.middleware.test_middleware_builtin import register
+from tests.support.limits import register
 from tests.support.rows import jobs_in, put, put_each
 from tests.support.workers import PATIENCE, push, work_off, working
 

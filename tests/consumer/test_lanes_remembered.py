@@ -6,7 +6,6 @@ Time passes here when the test says so.
 
 from __future__ import annotations
 
-import itertools
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -30,6 +29,7 @@ from tests.support.internals import (
     remembered_lanes,
     tables_of,
 )
+from tests.support.plans import pages_read, plans_of
 from tests.support.rows import (
     Trap,
     at_commit,
@@ -38,7 +38,6 @@ from tests.support.rows import (
     failed_in,
     holding,
     jobs_in,
-    listening,
     lock_of,
     lose,
     moment_of,
@@ -382,28 +381,3 @@ def nodes_of(plan: dict[str, Any]) -> Iterator[dict[str, Any]]:
     yield plan
     for part in plan.get("Plans", []):
         yield from nodes_of(part)
-
-
-def pages_read(queue: Queue, operation: Callable[[], object], kind: str = "UPDATE") -> int:
-    return sum(plan["Shared Hit Blocks"] + plan["Shared Read Blocks"] for plan in plans_of(queue, operation, kind))
-
-
-def plans_of(queue: Queue, operation: Callable[[], object], kind: str = "UPDATE") -> list[dict[str, Any]]:
-    """Of the statements with this word. Explained for real, and undone."""
-    found: list[dict[str, Any]] = []
-    names = itertools.count()
-
-    def explain(connection: Connection, cursor: object, statement: str, parameters: Any, *rest: object) -> None:
-        if kind not in statement or "FROM" not in statement:
-            return
-        driver: Any = connection.connection.dbapi_connection
-        point = f"measured_{next(names)}"
-        driver.execute(f"SAVEPOINT {point}")
-        (plans,) = driver.execute("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + statement, parameters).fetchone()
-        driver.execute(f"ROLLBACK TO SAVEPOINT {point}")
-        found.append((json.loads(plans) if isinstance(plans, str) else plans)[0]["Plan"])
-
-    with listening(own_database(queue).engine, "before_cursor_execute", explain):
-        operation()
-    assert found
-    return found

@@ -8,9 +8,9 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.consumer.test_lanes_remembered import pages_read
 from tests.support.clocks import ManualClock, slow_statements
 from tests.support.internals import claim_as_worker, consumer_of, finder, lanes, tables_of
+from tests.support.plans import pages_read
 from tests.support.rows import put, put_each
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")

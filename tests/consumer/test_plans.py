@@ -8,12 +8,11 @@ EXPLAIN ANALYZE on PostgreSQL, the query plan on SQLite.
 from __future__ import annotations
 
 import functools
-import json
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass, field, replace
+from contextlib import nullcontext
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -25,8 +24,8 @@ from sqlalchemy.pool import NullPool
 from sqlqueue import Delivery, Queue, Reason
 from sqlqueue.install import migrate
 from sqlqueue.migrations.v3 import LANES
-from tests.compatibility.backlog import HISTORIES, costly_statements
 from tests.support import large_tables
+from tests.support.backlog import HISTORIES, costly_statements
 from tests.support.internals import (
     DONE,
     UNTIL_STARTED,
@@ -50,25 +49,14 @@ from tests.support.internals import (
     sweep_keys,
     tables_of,
 )
+from tests.support.plans import BOUND, Crowd, Reading, analyze, metering
 from tests.support.rows import PATIENCE, Trap, at_commit, can_lock_rows, listening, put, put_each, put_key, statements_of
 from tests.support.servers import Database, Server
 from tests.support.workers import work_off
 
 SCHEDULED, HELD, OTHER_QUEUES, READY = 200_000, 10_000, 1_000, 600
 KEYS = 10_000
-BOUND = 100
-"""Rows that a statement may read for a handful of jobs."""
 DAY = 86_400_000_000
-PREPARING = ("SET ", "BEGIN", "PRAGMA", "SELECT set_config")
-
-
-@dataclass
-class Crowd:
-    """A database with many jobs that are not due, and a few that are."""
-
-    queue: Queue
-    observer: Engine
-    server: Server
 
 
 @pytest.fixture(scope="module")
@@ -120,94 +108,7 @@ def fill(queue: Queue, observer: Engine) -> None:
             connection.execute(sa.insert(tables_of(queue).keys).from_select(["key", "expires_at"], source.select_from(numbers)))
 
 
-def analyze(crowd: Crowd, table: str = "sqlqueue_jobs") -> None:
-    statement = f"ANALYZE TABLE {table}" if crowd.server.name in ("mysql", "mariadb") else "ANALYZE"
-    with crowd.observer.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-        connection.exec_driver_sql(statement)
-
-
 # --- meters -----------------------------------------------------------------------------------------------------------
-
-
-@dataclass
-class Reading:
-    statement: str
-    rows: int = 0
-    sorted_rows: int = 0
-    scans: list[str] = field(default_factory=list)
-    compared_rows: int = 0
-    """What PostgreSQL's joins reject, and what its functions return."""
-
-
-@contextmanager
-def metering(crowd: Crowd) -> Iterator[list[Reading]]:
-    """What each statement of the queue's own connections reads."""
-    readings: list[Reading] = []
-    engine = own_database(crowd.queue).engine
-    meter = {"postgresql": explain_analyze, "sqlite": explain_plan}.get(engine.dialect.name)
-
-    def before(connection: Connection, cursor: object, statement: str, parameters: Any, *rest: object) -> None:
-        if not statement.startswith(PREPARING):
-            driver: Any = connection.connection.dbapi_connection
-            if meter is None:
-                driver.cursor().execute("FLUSH STATUS")
-            else:
-                # What is sent for many rows is the same for each of them.
-                readings.append(meter(driver, statement, parameters[0] if isinstance(parameters, list) else parameters))
-
-    def afterwards(connection: Connection, cursor: object, statement: str, *rest: object) -> None:
-        if meter is None and not statement.startswith(PREPARING):
-            readings.append(count_reads(connection.connection.dbapi_connection, statement))
-
-    event.listen(engine, "before_cursor_execute", before)
-    event.listen(engine, "after_cursor_execute", afterwards)
-    try:
-        yield readings
-    finally:
-        event.remove(engine, "before_cursor_execute", before)
-        event.remove(engine, "after_cursor_execute", afterwards)
-
-
-def count_reads(driver: Any, statement: str) -> Reading:
-    cursor = driver.cursor()
-    cursor.execute("SHOW SESSION STATUS WHERE Variable_name LIKE 'Handler_read%' OR Variable_name = 'Sort_rows'")
-    counters = {name: int(value) for name, value in cursor.fetchall()}
-    sorted_rows = counters.pop("Sort_rows")
-    return Reading(statement, sum(counters.values()), sorted_rows)
-
-
-def explain_analyze(driver: Any, statement: str, parameters: Any) -> Reading:
-    cursor = driver.cursor()
-    cursor.execute("SAVEPOINT measured")
-    cursor.execute("EXPLAIN (ANALYZE, FORMAT JSON) " + statement, parameters)
-    (plans,) = cursor.fetchone()
-    cursor.execute("ROLLBACK TO SAVEPOINT measured")
-    reading = Reading(statement)
-
-    def walk(node: dict[str, Any]) -> None:
-        rows = (node["Actual Rows"] + node.get("Rows Removed by Filter", 0)) * node["Actual Loops"]
-        if "Relation Name" in node and "Scan" in node["Node Type"]:
-            reading.rows += int(rows)
-            if node["Node Type"] == "Seq Scan" and node["Relation Name"] == "sqlqueue_jobs":
-                reading.scans.append(node["Relation Name"])
-        listed = node["Actual Rows"] if node["Node Type"] == "Function Scan" else 0
-        reading.compared_rows += int((listed + node.get("Rows Removed by Join Filter", 0)) * node["Actual Loops"])
-        if node["Node Type"] == "Sort":
-            reading.sorted_rows += int(rows)
-        for child in node.get("Plans", ()):
-            walk(child)
-
-    walk((json.loads(plans) if isinstance(plans, str) else plans)[0]["Plan"])
-    return reading
-
-
-def explain_plan(driver: Any, statement: str, parameters: Any) -> Reading:
-    steps = [row[3] for row in driver.execute("EXPLAIN QUERY PLAN " + statement, parameters)]
-    reading = Reading(statement)
-    if statement.startswith("SELECT EXISTS"):  # whether these tables have any row ends at the first
-        steps = [step for step in steps if not step.startswith(("SCAN sqlqueue_turns", "SCAN sqlqueue_batch_changes"))]
-    reading.scans = [step for step in steps if step.startswith("SCAN sqlqueue") or "TEMP B-TREE" in step]
-    return reading
 
 
 def assert_bounded(what: str, readings: list[Reading]) -> None:

@@ -21,8 +21,8 @@ from sqlalchemy.pool import NullPool
 
 from sqlqueue import Fixed, JobContext, Queue, UnusableDatabase, batch, chain, migrations
 from sqlqueue.install import migrate
-from tests.cli.test_cli import done, run
 from tests.support.citus import NOT_FOUND, citus_cluster, find_citus
+from tests.support.cli import done, run
 from tests.support.servers import ASYNC_DRIVERS, PASSWORD, SYNC_DRIVERS
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, eventually, work_off, working

@@ -3,7 +3,7 @@ After a failover, pooled connections still lead to the old primary, which is rea
 """
 
 import asyncio
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 
 import pytest
 import sqlalchemy as sa
@@ -12,22 +12,13 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import JobContext, Queue, Worker
+from tests.support.failover import WRITE, demote, work_off_without_delays
 from tests.support.internals import own_database
-from tests.support.workers import PATIENCE, eventually, failures, jobs, make_due, push, work_off, working
+from tests.support.workers import PATIENCE, eventually, failures, jobs, push, working
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 
 ASYNC_DRIVERS = {"postgresql": ("asyncpg", "psycopg"), "mysql": ("asyncmy", "aiomysql")}
-
-
-def demote(engine):
-    """Fill the pool with read-only connections."""
-    statement = "SET default_transaction_read_only = on" if engine.dialect.name == "postgresql" else "SET SESSION TRANSACTION READ ONLY"
-    with ExitStack() as stack:
-        for _ in range(5):
-            connection = stack.enter_context(engine.connect())
-            connection.exec_driver_sql(statement)
-            connection.commit()
 
 
 @pytest.fixture(params=["engine", "url", "session_factory"])
@@ -77,19 +68,6 @@ def test_a_connection_that_is_read_only_on_purpose_is_kept(queue, engine):
         with pytest.raises(DBAPIError, match="read-only"), session.begin_nested():
             session.execute(sa.text("DELETE FROM sqlqueue_keys"))
         assert session.scalar(sa.text("SELECT 1")) == 1
-
-
-WRITE = sa.text("DELETE FROM sqlqueue_keys")
-
-
-def work_off_without_delays(queue, observer):
-    """A job that got no transaction is due again after a second."""
-    for _ in range(20):
-        work_off(queue)
-        if not jobs(observer, queue):
-            return
-        make_due(observer, queue)
-    pytest.fail("its jobs come back for ever")
 
 
 @pytest.mark.parametrize("handler", ["writes", "swallows the error", "only reads"])

@@ -8,12 +8,10 @@ import gc
 import multiprocessing
 import os
 import select
-import signal
 import subprocess
 import sys
 import threading
 import time
-import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -26,6 +24,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, event
 
 from sqlqueue import Queue, UnusableDatabase, Worker
+from tests.support.forks import Child
 from tests.support.internals import forks, own_database, registry_of, tables_of
 from tests.support.rows import in_threads, jobs_in, lock_of
 from tests.support.servers import Database
@@ -36,32 +35,6 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning"),
     pytest.mark.skipif(not hasattr(os, "fork"), reason="this system cannot fork"),
 ]
-
-
-class Child:
-    """A fork of this process that does one thing and ends."""
-
-    def __init__(self, work: Callable[[], Any], folder: Path) -> None:
-        self.said = folder / f"child-{len(list(folder.iterdir()))}"
-        self.said.touch()
-        self.pid = os.fork()
-        if self.pid:
-            return
-        signal.signal(signal.SIGALRM, signal.SIG_DFL)
-        signal.alarm(60)  # one that hangs is seen to hang
-        code = 1
-        try:
-            work()
-            code = 0
-        except BaseException:
-            self.said.write_text(traceback.format_exc())
-        finally:
-            os._exit(code)
-
-    def join(self) -> None:
-        _, status = os.waitpid(self.pid, 0)
-        code = os.waitstatus_to_exitcode(status)
-        assert code == 0, "it hangs" if code == -signal.SIGALRM else self.said.read_text() or f"exit code {code}"
 
 
 Fork = Callable[[Callable[[], Any]], Child]

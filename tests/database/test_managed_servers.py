@@ -11,8 +11,8 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue, UnusableDatabase, batch
-from tests.cli.test_cli import done, run
-from tests.migrations.test_version_4 import store_step_and_signal
+from tests.support.cli import done, run
+from tests.support.table_versions import store_step_and_signal
 from tests.support.workers import work_off
 
 ROLE = f"sqlqueue_restricted_{os.getpid()}"

@@ -26,21 +26,15 @@ from sqlalchemy.pool import NullPool
 
 from sqlqueue import JobContext, Queue
 from sqlqueue.cli import main
-from tests.cli.test_cli import run
+from tests.support.cli import run
 from tests.support.internals import own_database, tables_of
+from tests.support.pgbouncer import block_of_manual, state_left
 from tests.support.producers import Order, job_ids, make_orders, order_ids
 from tests.support.rows import moment_of
 from tests.support.servers import Database, PgBouncer, Server, find_pgbouncer, needed, pooler_before
 from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, push, work_off_in_threads, working
 
-MANUAL = (Path(__file__).parents[2] / "docs/operations/postgresql.md").read_text()
-
 pytestmark = pytest.mark.databases("postgresql")
-
-
-def block_of_manual(language: str, word: str) -> str:
-    (found,) = (code for code in re.findall(rf"^```{language}\n(.*?)^```$", MANUAL, re.MULTILINE | re.DOTALL) if word in code)
-    return str(found)
 
 
 @pytest.fixture(scope="module")
@@ -101,17 +95,6 @@ def through(one: Database) -> Iterator[Callable[[], Queue]]:
     yield make
     for queue in queues:
         queue.close()
-
-
-def state_left(database: Database) -> dict[str, Any]:
-    """All that a session of the server remembers after a transaction."""
-    with create_engine(database.url, poolclass=NullPool).connect() as connection:
-        state = {row.name: row.setting for row in connection.execute(sa.text("SELECT name, setting FROM pg_settings"))}
-        state["statements"] = connection.scalar(sa.text("SELECT count(*) FROM pg_prepared_statements"))
-        state["locks"] = connection.scalar(sa.text("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()"))
-        state["channels"] = connection.scalar(sa.text("SELECT count(*) FROM pg_listening_channels()"))
-        state["session"] = connection.scalar(sa.text("SELECT pg_backend_pid()"))
-    return state
 
 
 def operations(queue: Queue) -> Iterator[Callable[[], Any]]:

@@ -13,7 +13,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue, UnusableDatabase, Worker, batch
-from tests.cli.test_cli import run
+from tests.support.cli import run
 from tests.support.configured_servers import server_with
 from tests.support.internals import own_database
 from tests.support.workers import PATIENCE, push, run_beside, work_off

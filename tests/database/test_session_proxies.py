@@ -10,11 +10,11 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.database.test_pgbouncer import state_left
 from tests.support.internals import own_database
 from tests.support.network import Network
+from tests.support.pgbouncer import state_left
 from tests.support.servers import find_pgbouncer, needed, pooler_before
-from tests.worker.test_waking import Runs, asleep, from_elsewhere
+from tests.support.waking import Runs, asleep, from_elsewhere
 
 pytestmark = pytest.mark.databases("postgresql")
 

@@ -31,15 +31,11 @@ from sqlqueue import demo, events
 from sqlqueue.cli import main
 from tests.docs import command_line
 from tests.support.encryption import dump, key
-from tests.testing.test_testing_plugin import run_pytest
+from tests.support.manual import blocks, parse, uses_an_adapter
+from tests.support.nested_pytest import run_pytest
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 PAGES = ["README.md", "CONTRIBUTING.md", *sorted(str(path.relative_to(ROOT)) for path in (ROOT / "docs").rglob("*.md"))]
-
-
-def blocks(page: str, language: str) -> list[str]:
-    """The code blocks of a page in one language."""
-    return re.findall(rf"^```{language}\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
 
 
 def lines(code: str) -> list[str]:
@@ -61,20 +57,6 @@ def calls_of_sqlqueue(page: str) -> list[list[str]]:
     ]
     calls += [shlex.split(line.split("&&")[1]) for code in blocks(page, "crontab") for line in lines(code)]
     return [call[1:] for call in calls if Path(call[0]).name == "sqlqueue"]
-
-
-def parse(arguments: list[str]) -> None:
-    """Read a command line as the program does, without running anything."""
-    group: click.Command = main
-    name, context = "sqlqueue", None
-    while isinstance(group, click.Group) and not arguments[0].startswith("-"):
-        context = click.Context(group, info_name=name, parent=context)
-        found, subcommand, arguments = group.resolve_command(context, arguments)
-        assert found is not None
-        assert subcommand is not None
-        name, group = found, subcommand
-    if not isinstance(group, click.Group):
-        group.make_context(name, list(arguments), parent=context).find_root().close()  # which undoes --log-format
 
 
 def run(*arguments: str) -> Result:
@@ -225,11 +207,6 @@ def expect(lines: str, printed: str) -> None:
 def is_file(code: str) -> bool:
     """It goes into a file whose name stands in its first line."""
     return re.match(r"# [\w/]+\.py\n", code) is not None
-
-
-def uses_an_adapter(code: str) -> bool:
-    """It changes the global state of Celery or Dramatiq, so test_recipes.py runs it in a process of its own."""
-    return "from sqlqueue.celery import" in code
 
 
 def run_page(page: str, shop: Any, directory: Path) -> None:

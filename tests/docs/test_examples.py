@@ -21,11 +21,11 @@ from fastapi.testclient import TestClient
 from prometheus_client import REGISTRY
 
 from sqlqueue.testing import Clock
-from tests.cli.test_cli_work import environment, program
-from tests.docs.test_documentation import parse
+from tests.support.cli_process import environment, program
+from tests.support.manual import parse
+from tests.support.nested_pytest import run_pytest
 from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database
 from tests.support.workers import eventually
-from tests.testing.test_testing_plugin import run_pytest
 
 pytestmark = pytest.mark.slow
 

@@ -12,6 +12,7 @@ import pytest
 from tests.support.private_names import modules, private_names_of_others
 
 ROOT = Path(__file__).parents[2]
+TEST_FOLDERS = {path.name for path in (ROOT / "tests").iterdir() if path.is_dir()}
 SOURCES = sorted((ROOT / "sqlqueue").rglob("*.py"))
 
 
@@ -60,6 +61,28 @@ def test_only_dialects_migrations_and_the_driver_tell_databases_apart() -> None:
     assert others
     found = [(path.name, line.strip()) for path in others for line in path.read_text().splitlines() if telling.search(line)]
     assert [(name, line) for name, line in found if not (name == "schema.py" and re.search(r"with_variant|^INNODB = ", line))] == []
+
+
+def misplaced_imports(folder, source):
+    """The modules that a file in this folder of tests/ must not use. Searches the text, to include the code of subprocesses."""
+    used = re.findall(r"(?<![\w.])tests\.([\w.]+)", source)
+    for package, names in re.findall(r"from tests\b\.?([\w.]*) import (\([^)]*|[\w, ]+)", source):
+        used += [f"{package}.{name}".lstrip(".") for name in re.findall(r"(\w+)(?: as \w+)?", names)]
+    others = TEST_FOLDERS - {folder, "support"}
+    return [name for name in used if name.split(".")[0] in others or re.search(r"\b(test_|conftest\b)", name)]
+
+
+def test_tests_import_helpers_only_from_support_and_their_own_folder() -> None:
+    tests = ROOT / "tests"
+    paths = [path.relative_to(tests) for path in tests.rglob("*.py")]
+    assert [(str(path), name) for path in paths for name in misplaced_imports(path.parts[0], (tests / path).read_text())] == []
+
+
+@pytest.mark.parametrize(
+    "line", ["from {}.cli.test_cli import run", "from {}.cli import a, conftest", "import {}.model.plans", "from {} import web"]
+)
+def test_a_misplaced_import_is_noticed(line) -> None:
+    assert misplaced_imports("cli", line.format("tests"))
 
 
 def test_the_migrations_folder_does_not_shadow_the_library() -> None:

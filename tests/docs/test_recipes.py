@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from tests.docs.test_documentation import blocks, uses_an_adapter
+from tests.support.manual import blocks, uses_an_adapter
 from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, free_port
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import run_python, start_python
@@ -221,7 +221,7 @@ def test_sentry_gets_the_failed_job_with_its_name(follow: Callable[[str], Recipe
     sentry.run("from shop import *\nwith queue.begin() as session: place_order(session, 'nowhere')")
     [[work]] = sentry.lines()
     setup = (sentry.folder / "monitoring.py").read_text()
-    collecting = "from tests.telemetry.sentry_transport import Collecting\n"
+    collecting = "from tests.support.sentry_transport import Collecting\n"
     sentry.write("monitoring.py", collecting + setup.replace("integrations=", "transport=Collecting, integrations="))
     sentry.environment["SENTRY_DSN"] = "http://key@sentry.invalid/1"
     sentry.type(f"{work} --max-jobs 2")

@@ -21,10 +21,10 @@ from sqlalchemy import Engine
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, OptionError, Queue, RegistrationError, Release, Worker, current_job
 from sqlqueue.events import JobAttempted
-from tests.acceptance.processes import Site, site_on
-from tests.execution.test_executor import error_of, run, run_named
+from tests.support.executor import error_of, run, run_named
 from tests.support.internals import Status, tables_of
 from tests.support.servers import Database
+from tests.support.sites import Site, site_on
 from tests.support.workers import Gate, ends, eventually, expire, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
 pytestmark = pytest.mark.any_database

@@ -16,91 +16,22 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import Discard, Fail, Fixed, JobContext, NotConfigured, Queue, Release, Worker, batch, chain, current_job
+from sqlqueue import Discard, Fail, Fixed, JobContext, NotConfigured, Release, Worker, batch, chain, current_job
 from sqlqueue.prometheus import Metrics
 from sqlqueue.testing import Clock, worker_dies
-from tests.support.workers import PATIENCE, Gate, change, ends, eventually, jobs
+from tests.support.async_shop import DRIVERS, WRITES, both_kinds, open_shop, until, wait
+from tests.support.workers import Gate, change, eventually, jobs
+
+__all__ = ["open_shop"]  # a fixture
 
 pytestmark = pytest.mark.integration
 
-DRIVERS = {
-    "sqlite": ["sqlite+aiosqlite"],
-    "postgresql": ["postgresql+asyncpg", "postgresql+psycopg"],
-    "mysql": ["mysql+aiomysql"],
-    "mariadb": ["mariadb+asyncmy"],
-}
-WRITES = sa.Table("async_writes", sa.MetaData(), sa.Column("kind", sa.String(20)), sa.Column("number", sa.Integer))
 
-both_kinds = pytest.mark.parametrize("kind", [AsyncSession, AsyncConnection])
 on_sqlite = pytest.mark.databases("sqlite")
 
 
 def write(kind, number=0):
     return WRITES.insert().values(kind=kind, number=number)
-
-
-async def until(condition):
-    return await asyncio.to_thread(eventually, condition)
-
-
-async def wait(event):
-    await asyncio.wait_for(event.wait(), PATIENCE)
-
-
-class Shop:
-    def __init__(self, url, observer, **options):
-        if url.get_backend_name() == "sqlite":
-            options |= {"connect_args": {"timeout": PATIENCE}}
-        self.engine = create_async_engine(url, poolclass=sa.AsyncAdaptedQueuePool, **options)
-        self.sessions = async_sessionmaker(self.engine)
-        self.lifespan_log = []
-        self.queue = Queue(self.engine, lifespan=self._lifespan)
-        self.observer = observer
-
-    @asynccontextmanager
-    async def _lifespan(self):
-        self.lifespan_log.append("opened")
-        yield
-        await asyncio.sleep(0)
-        self.lifespan_log.append("closed")
-
-    def job(self, kind=None, **options):
-        def register(function):
-            if kind is not None:
-                function.__annotations__["session"] = kind
-            return self.queue.job(name=function.__name__, **options)(function)
-
-        return register
-
-    async def push(self, *bound):
-        async with self.queue.begin_async() as session:
-            return [(await one.push_async(session)).id for one in bound]
-
-    async def work(self, **options):
-        async with Worker(self.queue, stop_when_empty=True, **options) as worker:
-            await until(lambda: worker.summary)
-        return ends(worker.summary)
-
-    def stored(self, kind):
-        with self.observer.connect() as connection:
-            return sorted(connection.scalars(sa.select(WRITES.c.number).where(WRITES.c.kind == kind)))
-
-
-@pytest.fixture
-async def open_shop(queue, database, observer):
-    WRITES.create(observer)
-    shops = []
-
-    def open_shop(driver=DRIVERS[database.name][0], **options):
-        shops.append(Shop(sa.make_url(database.url).set(drivername=driver), observer, **options))
-        return shops[-1]
-
-    yield open_shop
-    for shop in shops:
-        assert shop.engine.pool.checkedout() == 0
-        shop.queue.close()
-        await shop.engine.dispose()
-    WRITES.drop(observer)
 
 
 @pytest.fixture

@@ -15,22 +15,12 @@ from sqlalchemy.orm import Session
 from sqlqueue import Fixed, JobContext, JobTimeout, Queue, Retry, batch, current_job
 from sqlqueue.middleware import RateLimited
 from sqlqueue.testing import Clock
-from tests.execution.test_chunks import push, recorder
+from tests.support.chunks import drain_all, push, recorder
 from tests.support.workers import failures, jobs, work_off
 
 pytestmark = pytest.mark.integration
 
 once = pytest.mark.databases("sqlite")
-
-
-def drain_all(queue, *, step=601, rounds=100):
-    """Returns how many rounds it took."""
-    for number in range(rounds):
-        queue.drain()
-        if not queue.find(limit=1):
-            return number + 1
-        Clock(queue).advance(step)
-    pytest.fail("some jobs never end")
 
 
 def failed_items(queue, observer):

@@ -17,7 +17,6 @@ from sqlqueue import (
     ArgumentError,
     Discard,
     Fail,
-    Fixed,
     JobContext,
     OptionError,
     Queue,
@@ -30,6 +29,7 @@ from sqlqueue import (
 )
 from sqlqueue.events import JobProcessed
 from sqlqueue.testing import Clock, worker_dies
+from tests.support.chunks import push, recorder
 from tests.support.internals import tables_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import eventually, jobs, work_off, working
@@ -40,25 +40,6 @@ once = pytest.mark.databases("sqlite")
 @dataclass
 class View:
     page: str
-
-
-def recorder(queue, *, bad=(), error=ValueError, **options):
-    """A job of numbers. `calls` has the items of each call, `done` those of the calls that returned."""
-
-    @queue.chunked(**{"name": "record", "backoff": Fixed(600)} | options)
-    def record(numbers: list[int]):
-        record.calls.append(numbers)
-        if set(numbers) & set(bad):
-            raise error()
-        record.done += numbers
-
-    record.calls, record.done = [], []
-    return record
-
-
-def push(queue, job, items, **options):
-    with queue.begin() as session:
-        queue.push_many(session, map(job.options(**options).bind, items))
 
 
 def effects(queue, items):

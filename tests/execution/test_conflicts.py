@@ -13,7 +13,7 @@ from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import Fixed, JobContext, Sensitive
 from sqlqueue.middleware import FailOn, ThrottlesExceptions
-from tests.execution.test_chunk_faults import drain_all
+from tests.support.chunks import drain_all
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import Trap, apply_and_lose, at_commit, at_statement, conflicts, raising
 from tests.support.workers import failures, jobs, push, work_off

@@ -9,13 +9,14 @@ import contextvars
 import sys
 import threading
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, Queue, Reason, Release, Steps, current_job
-from tests.support.internals import DONE, Outcome, Status, run_one
+from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Reason, Release, Steps, current_job
+from tests.support.executor import error_of, run, run_named
+from tests.support.internals import DONE, Outcome, Status
 
 variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", default="untouched")
 
@@ -23,33 +24,6 @@ variable: contextvars.ContextVar[str] = contextvars.ContextVar("variable", defau
 @pytest.fixture
 def queue() -> Queue:
     return Queue()
-
-
-def run(queue: Queue, function: Any, payload: dict[str, Any] | None = None, *, attempt: int = 1, **options: Any) -> Outcome:
-    """Register a function, and run one delivery of it."""
-    job = queue.job(name="tested", **options)(function)
-    return run_named(queue, job.name, payload, attempt=attempt)
-
-
-def run_named(queue: Queue, name: str, payload: dict[str, Any] | None = None, *, attempt: int = 1, place: str = "default") -> Outcome:
-    delivery = Delivery(
-        id=7,
-        name=name,
-        queue=place,
-        payload=payload or {},
-        attempt=attempt,
-        max_attempts=3,
-        token="token",
-        lease_until=datetime.now(UTC),
-        headers={"tenant": "a"},
-    )
-    return run_one(queue, delivery)
-
-
-def error_of(ended: Outcome) -> str:
-    assert ended.status is Status.RETRYING
-    assert ended.failure is not None
-    return ended.failure.last_error
 
 
 def test_a_handler_that_returns_is_done(queue: Queue) -> None:

@@ -11,7 +11,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue
-from tests.execution.test_transactional import effects, steal, write  # noqa: F401  # a fixture
+from tests.support.effects import effects, steal, write  # noqa: F401  # a fixture
 from tests.support.internals import cursors
 from tests.support.rows import cut, listening
 from tests.support.servers import ASYNC_DRIVERS

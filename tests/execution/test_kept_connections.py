@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, Queue
-from tests.execution.test_transactional import effects, write  # noqa: F401  # a fixture
+from tests.support.effects import effects, write  # noqa: F401  # a fixture
 from tests.support.internals import database_engines, keeping, on_pool_wait, own_database, pools, silence
 from tests.support.rows import cut, listening
 from tests.support.stepped import SteppedWorker

@@ -28,8 +28,8 @@ from sqlalchemy import Engine
 from sqlalchemy.pool import NullPool
 
 from sqlqueue import Delivery, Fixed, JobContext, Queue, Release
-from tests.cli.test_cli_work import Process as Program
-from tests.execution.test_executor import run
+from tests.support.cli_process import Process as Program
+from tests.support.executor import run
 from tests.support.internals import OutcomeWriter, Status, database_of, own_database, tables_of
 from tests.support.rows import lock_of
 from tests.support.servers import Database

@@ -11,7 +11,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Queue
-from tests.execution.test_asyncio_applications import both_kinds, open_shop, until, wait  # noqa: F401  # a fixture
+from tests.support.async_shop import both_kinds, open_shop, until, wait  # noqa: F401  # a fixture
 from tests.support.workers import Gate, eventually, jobs, push, working
 
 pytestmark = pytest.mark.databases("postgresql")

@@ -15,7 +15,7 @@ from sqlalchemy import Engine
 
 from sqlqueue import Fixed, JobContext, Progress, Queue, batch
 from sqlqueue.events import JobProgressed
-from tests.cli.test_cli import done, refused
+from tests.support.cli import done, refused
 from tests.support.internals import own_database
 from tests.support.rows import statements_of
 from tests.support.servers import Database

@@ -32,12 +32,12 @@ from sqlalchemy import Engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import Delivery, Discard, Fail, Fixed, JobContext, JobTimeout, OptionError, Queue, Reason, Release, Worker, current_job
-from tests.acceptance.processes import Site, site_on
-from tests.execution.test_executor import error_of, run
+from tests.support.executor import error_of, run
 from tests.support.internals import HeldJob, Status, ThreadWatch, Timeouts, run_one, timeouts, watching
 from tests.support.internals import TimeoutWatch as Watch
 from tests.support.producers import ORDERS, make_orders
 from tests.support.servers import Database
+from tests.support.sites import Site, site_on
 from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, jobs, push, work_off_in_threads, working
 
 pytestmark = pytest.mark.any_database

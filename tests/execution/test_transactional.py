@@ -16,10 +16,11 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy import Engine
 from sqlalchemy.exc import DBAPIError, IntegrityError
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, Reason, RegistrationError, Release, Worker
 from sqlqueue.middleware import CallNext
+from tests.support.effects import EFFECTS, Base, Effect, effects, steal, write
 from tests.support.internals import database_of, own_database, run_of, tables_of
 from tests.support.rows import (
     Trap,
@@ -40,27 +41,12 @@ from tests.support.servers import Database, Server
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, ends, eventually, failures, jobs, make_due, push, work_off, work_off_in_threads, working
 
+__all__ = ["effects"]  # a fixture
+
 if TYPE_CHECKING:
     from sqlalchemy.orm import Session as OnlyForTypeCheckers
 
 LEASE = 15.0
-
-
-class Base(DeclarativeBase):
-    pass
-
-
-class Effect(Base):
-    """What a handler writes."""
-
-    __tablename__ = "transactional_effects"
-    __table_args__ = {"mysql_engine": "InnoDB", "mariadb_engine": "InnoDB"}  # noqa: RUF012  # SQLAlchemy's
-    id: Mapped[int] = mapped_column(primary_key=True)
-    note: Mapped[str] = mapped_column(sa.String(50), unique=True)
-
-
-EFFECTS: Any = Effect.__table__
-WRITE = EFFECTS.insert()
 
 
 class OwnSession(Session):
@@ -69,29 +55,6 @@ class OwnSession(Session):
 
 class Strange(BaseException):
     pass
-
-
-@pytest.fixture(autouse=True)
-def effects(request: pytest.FixtureRequest) -> Iterator[Callable[[], list[str]]]:
-    """What was committed."""
-    if "queue" not in request.fixturenames:
-        yield list
-        return
-    observer: Engine = request.getfixturevalue("observer")
-    request.getfixturevalue("queue")  # its fixture sets how long to wait for what another test has left
-    Base.metadata.create_all(observer)
-    with observer.connect() as connection:
-        connection.execute(EFFECTS.delete())
-
-    def committed() -> list[str]:
-        with observer.connect() as connection:
-            return list(connection.scalars(sa.select(EFFECTS.c.note).order_by(EFFECTS.c.note)))
-
-    yield committed
-
-
-def write(session: Session | sa.Connection, note: str = "written") -> None:
-    session.execute(WRITE, {"note": note})
 
 
 @pytest.fixture(params=[Session, sa.Connection], ids=["session", "connection"])
@@ -121,12 +84,6 @@ def run(queue: Queue, handler: Callable[..., object], *, kind: Any = None, facto
 def run_again(queue: Queue, observer: Engine) -> dict[str, int]:
     make_due(observer, queue)
     return work_off(queue, concurrency=1).counts
-
-
-def steal(queue: Queue, observer: Engine) -> None:
-    """As if the worker had been asleep for longer than its lease."""
-    expire(observer, queue)
-    assert len(queue.claim(lease=600)) == 1
 
 
 def at(engine: Engine, level: str) -> Callable[[], Session]:

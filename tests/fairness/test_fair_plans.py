@@ -6,11 +6,11 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.compatibility.backlog import metering as counting_buffers
-from tests.compatibility.backlog import prepare
-from tests.consumer.test_plans import BOUND, Crowd, analyze, metering
+from tests.support.backlog import metering as counting_buffers
+from tests.support.backlog import prepare
 from tests.support.clocks import ManualClock, slow_statements
 from tests.support.internals import DONE, Settlement, claim_as_worker, consumer_of, find_limits, registry_of
+from tests.support.plans import BOUND, Crowd, analyze, metering
 
 
 def fill(queue, backlog):

@@ -13,10 +13,10 @@ from starlette.testclient import TestClient
 from sqlqueue import Fail, Queue, UnusableDatabase, chain
 from sqlqueue.install import migrate
 from sqlqueue.web import dashboard
-from tests.cli.test_cli import directory, done, refused  # noqa: F401  # a fixture
-from tests.compatibility.releases import TODAY
-from tests.migrations.test_install import connect
-from tests.migrations.test_version_3 import create_version_2
+from tests.support.cli import directory, done, refused  # noqa: F401  # a fixture
+from tests.support.installing import connect
+from tests.support.releases import TODAY
+from tests.support.table_versions import create_version_2
 from tests.support.workers import push, work_off
 
 APP = """

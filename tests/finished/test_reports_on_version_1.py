@@ -12,7 +12,7 @@ from starlette.testclient import TestClient
 
 from sqlqueue import Fixed, Queue, UnusableDatabase, migrations
 from sqlqueue.web import dashboard
-from tests.cli.test_cli import done, refused
+from tests.support.cli import done, refused
 from tests.support.servers import Database
 from tests.support.workers import push, work_off
 

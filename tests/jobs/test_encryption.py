@@ -32,7 +32,7 @@ from sqlqueue import ArgumentError, Fail, NotConfigured, OptionError, Pushed, Qu
 from sqlqueue.events import JobProcessing, JobReleased
 from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
-from tests.cli.test_cli import refused, run
+from tests.support.cli import refused, run
 from tests.support.encryption import dump, key
 from tests.support.extras import hint_for
 from tests.support.internals import own_database, sweep_keys, tables_of

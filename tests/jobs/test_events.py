@@ -49,7 +49,7 @@ from sqlqueue.events import (
     WorkerStopping,
 )
 from sqlqueue.testing import worker_dies
-from tests.producer.test_push_async import ASYNC_DRIVERS
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.internals import Listeners, listeners_of, tables_of
 from tests.support.internals import after_commit as commits
 from tests.support.producers import job_ids

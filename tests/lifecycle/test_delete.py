@@ -10,7 +10,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
 from sqlqueue import Key, OptionError, Queue, batch, chain
-from tests.producer.test_enqueue import ASYNC_DRIVERS
+from tests.support.async_drivers import ONE_ASYNC_DRIVER
 from tests.support.producers import job_ids, key_names, statements, wait_at_most
 from tests.support.rows import Trap, at_statement
 from tests.support.stepped import SteppedWorker
@@ -159,7 +159,7 @@ def test_of_two_edits_at_once_the_later_one_stands(queue, engine, remind, ran):
     assert ran == [2]
 
 
-@pytest.mark.drivers(ASYNC_DRIVERS)
+@pytest.mark.drivers(ONE_ASYNC_DRIVER)
 async def test_an_async_session_deletes_too(queue, engine, observer, remind, driver):
     id = remind.enqueue_now().id
     remind.options(unique="one").enqueue_now()

@@ -16,7 +16,7 @@ from sqlalchemy import create_engine
 
 from sqlqueue import Discard, Fail, JobContext, Key, OptionError, Queue, Release, Sensitive, current_job
 from sqlqueue.middleware import CallNext, FailOn, Middleware, RateLimited, SkipIf, ThrottlesExceptions, WithoutOverlapping
-from tests.execution.test_executor import error_of, run, run_named
+from tests.support.executor import error_of, run, run_named
 from tests.support.internals import DONE, Status, registry_of
 
 pytestmark = pytest.mark.any_database

@@ -31,10 +31,10 @@ from sqlqueue.middleware import (
     ThrottlesExceptions,
     WithoutOverlapping,
 )
-from tests.execution.test_executor import error_of
-from tests.middleware.test_middleware_builtin import delivered, keys_in, take, wait_until_empty
-from tests.producer.test_push_async import ASYNC_DRIVERS
+from tests.support.async_drivers import ASYNC_DRIVERS
+from tests.support.executor import error_of
 from tests.support.internals import MAX_THREADS, Outcome, Status, maintenance, own_database, registry_of, run_one, tables_of
+from tests.support.limits import delivered, keys_in, take, wait_until_empty
 from tests.support.rows import holding, lock_of
 from tests.support.servers import Database
 from tests.support.workers import ends, eventually, failures, jobs, make_due, push, work_off, work_off_in_threads, working

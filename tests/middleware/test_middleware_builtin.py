@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -16,7 +15,7 @@ from sqlalchemy import Engine
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session
 
-from sqlqueue import Delivery, Fail, Fixed, JobContext, Key, Queue, Release
+from sqlqueue import Fail, Fixed, JobContext, Key, Queue, Release
 from sqlqueue.middleware import (
     CallNext,
     FailOn,
@@ -29,11 +28,8 @@ from sqlqueue.middleware import (
     rate_limit,
 )
 from tests.support.internals import (
-    KeyStore,
-    Limit,
     Permit,
     Rate,
-    acquire_slot,
     closed_for,
     context_with,
     note_exception,
@@ -42,13 +38,9 @@ from tests.support.internals import (
     tables_of,
     take_permits,
 )
-from tests.support.rows import can_lock_rows, conflicts, expire, holding, in_threads, lock_of, moment_of, put, statements_of
-from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, make_due, push, work_off, working
-
-
-def keys_in(observer: Engine, queue: Queue) -> dict[str, Any]:
-    with observer.connect() as connection:
-        return {row.key: row for row in connection.execute(sa.select(tables_of(queue).keys))}
+from tests.support.limits import Running, delivered, keys_in, register, store_of, take, wait_until_empty
+from tests.support.rows import can_lock_rows, conflicts, expire, holding, in_threads, lock_of, moment_of, statements_of
+from tests.support.workers import PATIENCE, Gate, failures, jobs, make_due, push, work_off, working
 
 
 def let_pass(observer: Engine, queue: Queue, seconds: float) -> None:
@@ -58,11 +50,6 @@ def let_pass(observer: Engine, queue: Queue, seconds: float) -> None:
     table = tables_of(queue).keys
     with observer.connect() as connection:
         connection.execute(sa.update(table).values(expires_at=before(table.c.expires_at, round(seconds * 1_000_000))))
-
-
-def store_of(queue: Queue) -> KeyStore:
-    assert queue._database.store is not None
-    return queue._database.store
 
 
 # --- around a transactional handler --------------------------------------------------------------------------------------
@@ -132,22 +119,6 @@ def test_a_lock_and_a_permit_are_taken_outside_of_the_handlers_transaction(queue
 # --- places: who has one, and when it is free ----------------------------------------------------------------------------
 
 
-def delivered(queue: Queue, observer: Engine, count: int) -> list[Delivery]:
-    put(observer, queue, count)
-    return queue.claim(limit=count)
-
-
-def take(queue: Queue, delivery: Delivery, limit: int = 1, base: str = "a", seconds: float = 3600) -> Any:
-    """The key of the slot that the delivery gets, or None."""
-
-    def acquire(connection, tables):
-        if not acquire_slot(connection, tables, delivery, Limit(base, limit, seconds)):
-            return None
-        return connection.scalar(sa.select(tables.keys.c.key).where(tables.keys.c.job_id == delivery.id))
-
-    return store_of(queue).write(acquire)
-
-
 def test_a_place_is_taken_once(queue: Queue, observer: Engine) -> None:
     first, second = delivered(queue, observer, 2)
     assert first.token == second.token, "the token alone does not tell them apart"
@@ -214,32 +185,6 @@ def test_threads_that_take_at_once_take_each_place_once(queue: Queue, observer: 
     assert sorted(slot for slot in found if isinstance(slot, str)) == ["a/0", "a/1", "a/2"], "left behind by others"
 
 
-class Running:
-    """A handler that counts how many of it run at once."""
-
-    def __init__(self, seconds: float = 0.01) -> None:
-        self.now = self.most = 0
-        self.attempts: list[int] = []
-        self._seconds = seconds
-        self._guard = threading.Lock()
-
-    def __call__(self, context: JobContext) -> None:
-        with self._guard:
-            self.now += 1
-            self.most = max(self.most, self.now)
-            self.attempts.append(context.attempt)
-        time.sleep(self._seconds)
-        with self._guard:
-            self.now -= 1
-
-
-def register(queue: Queue, function: Callable[..., Any], name: str = "job", **options: Any) -> None:
-    def handler(context: JobContext) -> Any:
-        return function(context)
-
-    queue.job(name=name, **options)(handler)
-
-
 def test_jobs_of_one_key_do_not_overlap_and_lose_no_attempt(queue: Queue, observer: Engine) -> None:
     running = Running()
     register(queue, running, "one", middleware=[WithoutOverlapping("a")])
@@ -251,10 +196,6 @@ def test_jobs_of_one_key_do_not_overlap_and_lose_no_attempt(queue: Queue, observ
     assert running.most == 1
     assert running.attempts == [1] * 20
     assert not keys_in(observer, queue)
-
-
-def wait_until_empty(observer: Engine, queue: Queue) -> None:
-    eventually(lambda: not jobs(observer, queue), "all jobs have ended")
 
 
 def test_jobs_of_different_keys_run_at_once(queue: Queue) -> None:

@@ -11,22 +11,14 @@ import sqlalchemy as sa
 
 from sqlqueue import Queue
 from sqlqueue.middleware import RateLimited
-from tests.support.internals import Rate, consumer_of, own_database, tables_of, take_permits
+from tests.support.internals import tables_of
 from tests.support.old_snapshot import look, old_snapshot
+from tests.support.rates import KEY, ask
 from tests.support.rows import moment_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import push
 
 pytestmark = pytest.mark.databases("postgresql")
-
-KEY = "rate:/a"
-
-
-def ask(queue, count=1, *, seconds=1.0, burst=1000):
-    rate = Rate(timedelta(seconds=seconds), burst, timedelta())
-    watch = consumer_of(queue).watch
-    permits = own_database(queue).write(lambda connection: take_permits(connection, tables_of(queue), KEY, count, rate, watch=watch))
-    return [permit.granted for permit in permits]
 
 
 def row_of(queue, observer):

@@ -11,9 +11,9 @@ import sqlalchemy as sa
 
 from sqlqueue import Queue
 from sqlqueue.install import migrate, write_revision
-from tests.migrations.test_install import Project, connect, run_script
-from tests.migrations.test_version_3 import ask, assert_migrated, create_version_2, upgrade, version_of
+from tests.support.installing import Project, connect, run_script
 from tests.support.startup.preloaded import start_python
+from tests.support.table_versions import ask, assert_migrated, create_version_2, upgrade, version_of
 from tests.support.workers import PATIENCE, eventually
 
 pytestmark = pytest.mark.databases("postgresql")

@@ -5,9 +5,9 @@ PostgreSQL refuses to update or delete in a published table that has no replica 
 import pytest
 
 from sqlqueue import Queue
-from tests.cli.test_cli import done, run
-from tests.migrations.test_install import run_script
-from tests.migrations.test_version_3 import ask
+from tests.support.cli import done, run
+from tests.support.installing import run_script
+from tests.support.table_versions import ask
 
 pytestmark = pytest.mark.databases("postgresql")
 

@@ -11,8 +11,8 @@ import sqlalchemy as sa
 from sqlqueue import Queue, migrations
 from sqlqueue.cli import main
 from sqlqueue.install import migrate
-from tests.migrations.test_install import connect, difference, tables_of
-from tests.migrations.test_version_2 import create_version_1
+from tests.support.installing import connect, difference, tables_of
+from tests.support.table_versions import create_version_1
 from tests.support.workers import PATIENCE, Gate, eventually
 
 

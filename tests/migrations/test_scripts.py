@@ -19,10 +19,10 @@ from click.testing import CliRunner
 from sqlqueue import Queue, UnusableDatabase, Worker, migrations
 from sqlqueue.cli import main
 from sqlqueue.install import InstallError, migrate, render_sql, write_revision
-from tests.cli.test_cli import done
-from tests.migrations.test_install import Project, connect, describe, run_script
-from tests.migrations.test_version_3 import ask, assert_migrated, create_version_2, upgrade, version_of
+from tests.support.cli import done
+from tests.support.installing import Project, connect, describe, run_script
 from tests.support.servers import needed
+from tests.support.table_versions import ask, assert_migrated, create_version_2, upgrade, version_of
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.databases("postgresql")

@@ -7,26 +7,19 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import sqlalchemy as sa
 from alembic import command
-from alembic.migration import MigrationContext
-from alembic.operations import Operations
 from click.testing import CliRunner
 
 from sqlqueue import Queue, UnusableDatabase, Worker, migrations
 from sqlqueue.cli import main
 from sqlqueue.install import InstallError, migrate, write_revision
 from sqlqueue.testing import Clock
-from tests.cli.test_cli import done
-from tests.migrations.test_install import Project, autogenerate, connect, run_script, table_names, tables_of
+from tests.support.cli import done
+from tests.support.installing import Project, autogenerate, connect, run_script, table_names, tables_of
 from tests.support.internals import has_v2, migration_locking
+from tests.support.table_versions import create_version_1
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.integration
-
-
-def create_version_1(url):
-    with connect(url).begin() as connection:
-        migrations.upgrade(Operations(MigrationContext.configure(connection)), 1)
-    return url
 
 
 @pytest.fixture

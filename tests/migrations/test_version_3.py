@@ -8,58 +8,24 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import sqlalchemy as sa
 from alembic import command
-from alembic.migration import MigrationContext
-from alembic.operations import Operations
 from click.testing import CliRunner
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 
-from sqlqueue import Queue, Worker, migrations
+from sqlqueue import Queue, Worker
 from sqlqueue.cli import main
 from sqlqueue.install import InstallError, migrate, write_revision
-from tests.cli.test_cli import done
-from tests.migrations.test_install import ENV, Project, connect, describe, run_script, table_names, tables_of
-from tests.support.internals import has_v3, migration_locking
+from tests.support.cli import done
+from tests.support.installing import ENV, Project, connect, describe, run_script, table_names
+from tests.support.internals import migration_locking
 from tests.support.stepped import SteppedWorker
+from tests.support.table_versions import ask, assert_migrated, create_version_2, upgrade, version_of
 from tests.support.workers import eventually
-
-
-def upgrade(connection, version):
-    migrations.upgrade(Operations(MigrationContext.configure(connection)), version)
-
-
-def create_version_2(url):
-    with connect(url).begin() as connection:
-        upgrade(connection, 2)
-        Queue().push_named(connection, "later", {}, delay=3600)  # the indexes of an empty table are built at once
-    return url
 
 
 @pytest.fixture
 def url(fresh_database):
     return create_version_2(fresh_database.url)
-
-
-def version_of(url):
-    with connect(url).connect() as connection:
-        return migrations.recorded_version(connection, "sqlqueue_", None)
-
-
-def ask(url, query):
-    with connect(url).connect() as connection:
-        return connection.scalar(sa.text(query))
-
-
-def assert_migrated(url):
-    """Drops the jobs."""
-    assert version_of(url) == 4
-    with connect(url).connect() as connection:
-        assert has_v3(connection, tables_of())
-    assert not url.startswith("postgresql") or ask(url, "SELECT bool_and(indisvalid) FROM pg_index")
-    indexes = [line for line in describe(url) if " INDEX " in line and "jobs_lanes" not in line]
-    Queue().metadata.drop_all(connect(url))
-    Queue().metadata.create_all(connect(url))
-    assert indexes == [line for line in describe(url) if " INDEX " in line]
 
 
 @pytest.mark.integration

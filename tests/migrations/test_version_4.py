@@ -3,7 +3,7 @@ The step from version 3 to 4, and today's code before it.
 """
 
 import io
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 import pytest
 import sqlalchemy as sa
@@ -14,31 +14,12 @@ from alembic.operations import Operations
 from sqlqueue import Queue, UnusableDatabase, Worker, install, migrations
 from sqlqueue.install import InstallError, migrate, write_revision
 from sqlqueue.testing import Clock
-from tests.cli.test_cli import done, run
-from tests.migrations.test_install import Project, connect, describe, difference, run_script, table_names, tables_of
-from tests.migrations.test_version_3 import ask, assert_migrated, upgrade, version_of
+from tests.support.cli import done, run
+from tests.support.installing import Project, connect, describe, difference, run_script, table_names, tables_of
 from tests.support.internals import has_v4, migration_locking
+from tests.support.table_versions import NEW_TABLES, NOON, ask, assert_migrated, create_version, store_step_and_signal, version_of
 
 pytestmark = pytest.mark.integration
-
-NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
-NEW_TABLES = {"sqlqueue_steps", "sqlqueue_signals"}
-
-
-def create_version(url, version):
-    with connect(url).begin() as connection:
-        upgrade(connection, version)
-    return url
-
-
-def store_step_and_signal(url, *, job_id=1, awaited_by=None, batch_id=None):
-    """Returns the id of the step."""
-    tables = tables_of()
-    step = {"job_id": job_id, "kind": "step", "name": "Größe", "state": "done", "result": '"100 €"', "batch_id": batch_id}
-    signal = {"key": f"paid:{job_id}", "name": "bezahlt 🙂", "state": "sent", "value": "7", "job_id": awaited_by}
-    with connect(url).begin() as connection:
-        connection.execute(sa.insert(tables.signals).values(**signal, sent_at=NOON, expires_at=NOON + timedelta(days=36500)))
-        return connection.execute(sa.insert(tables.steps).values(**step, started_at=NOON, ended_at=NOON)).inserted_primary_key.id
 
 
 def doctor(url):

@@ -9,11 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.model.simulation.tables import Tables
-from tests.model.simulation.world import World
+from tests.model.simulation.world import TAIL, World
 from tests.support.servers import Database
-
-TAIL = 100
-"""How many lines of its trace a failed simulation shows."""
 
 
 @pytest.fixture

@@ -13,28 +13,12 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from hypothesis import HealthCheck, Phase, seed, settings
+from hypothesis import seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from tests.model.checkpoints import Checkpoints
-from tests.model.follow_ups import FollowUps
-from tests.model.kept_jobs import KeptJobs
-from tests.model.operators import Operators
+from tests.model.everything import SETTINGS, Everything
 from tests.model.system import System
 from tests.support.servers import Server
-
-SETTINGS = settings(
-    max_examples=10,  # for each seed: later examples would mostly be mutations that repeat the earlier ones
-    deadline=None,
-    database=None,
-    phases=[Phase.generate],  # arguments come from one seed, which cannot be shrunk
-    report_multiple_bugs=False,
-    suppress_health_check=list(HealthCheck),
-)
-
-
-class Everything(Checkpoints, FollowUps, KeptJobs, Operators):
-    """Inherits from each class of operations."""
 
 
 @pytest.fixture

@@ -12,9 +12,9 @@ from datetime import datetime
 import pytest
 
 from sqlqueue import Queue
-from tests.schedules.test_schedules import START, at
 from tests.support.internals import scheduler_of
 from tests.support.rows import jobs_in
+from tests.support.schedules import START, at
 
 PERIODS = {"* * * * *": 60, "*/3 * * * *": 180, "*/20 * * * *": 1200}
 """The rules of the declared schedule in different releases of an application. They share some of their due times."""

@@ -20,7 +20,7 @@ from sqlqueue import current_job
 from tests.model.plans import BatchPlan, JobPlan, Planner
 from tests.model.shards import Database, Shard, ShardSystem
 from tests.model.system import Application, System
-from tests.shards.shop import sharded_sessions
+from tests.support.apps.sharded_shop import sharded_sessions
 from tests.support.servers import Server
 
 NAMES = ("eu", "us", "asia")

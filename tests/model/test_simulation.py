@@ -10,9 +10,8 @@ from collections import Counter
 
 import pytest
 
-from tests.model.conftest import TAIL
 from tests.model.simulation.workloads import WORKLOADS
-from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, TASK_SEEDS, first_of
+from tests.model.simulation.world import LOCKED_KEY_SEEDS, OLD_SNAPSHOT_SEEDS, TAIL, TASK_SEEDS, first_of
 from tests.support.internals import FairLane, keeping, search
 
 SEEDS = {"sqlite": range(36), "postgresql": range(100, 120), "mysql": range(200, 218), "mariadb": range(300, 318)}

@@ -9,8 +9,8 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue
-from tests.cli.test_cli import done, run
-from tests.database.test_failover import WRITE, demote, work_off_without_delays
+from tests.support.cli import done, run
+from tests.support.failover import WRITE, demote, work_off_without_delays
 from tests.support.internals import own_database
 from tests.support.network import Network
 from tests.support.stepped import SteppedWorker

@@ -9,7 +9,7 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.database.test_fork import Child
+from tests.support.forks import Child
 from tests.support.internals import own_database, watch_quickly
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, push, work_off

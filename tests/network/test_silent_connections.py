@@ -17,9 +17,9 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_asyn
 from sqlalchemy.orm import Session, sessionmaker
 
 from sqlqueue import Discard, Fixed, JobContext, Queue, current_job
-from tests.network.test_vanished_workers import is_locked
 from tests.support.internals import keeping, local_address, own_database, server_sessions, silence, sockets, watch_quickly
 from tests.support.network import COMMIT
+from tests.support.row_locks import is_locked
 from tests.support.servers import find_pgbouncer, needed, pooler_before
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, push, work_off, working

@@ -11,8 +11,9 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext, Queue
-from tests.cli.test_cli import done, run
+from tests.support.cli import done, run
 from tests.support.internals import after, own_database, register_worker, server_sessions, tables_of
+from tests.support.row_locks import is_locked
 from tests.support.servers import PASSWORD
 from tests.support.stepped import SERVICES, SteppedWorker
 from tests.support.workers import Gate, expire, held_at, jobs, push, work_off
@@ -57,11 +58,6 @@ def miss_heartbeats(observer, queue, worker, seconds):
     workers = tables_of(queue).workers
     with observer.connect() as connection:
         connection.execute(workers.update().where(workers.c.id == worker.worker.name).values(heartbeat=after(-seconds * 1_000_000)))
-
-
-def is_locked(observer):
-    with observer.connect() as connection:
-        return connection.exec_driver_sql("SELECT id FROM silent_accounts FOR UPDATE SKIP LOCKED").first() is None
 
 
 def watch(worker, seconds=(0, 16)):

@@ -15,8 +15,8 @@ import sqlalchemy as sa
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
-from tests.processes.app import USERS
-from tests.processes.programs import Host, await_death
+from tests.support.apps.host_app import USERS
+from tests.support.hosts import Host, await_death
 from tests.support.workers import expire, work_off
 
 STOPS = [("--isolated", SIGTERM), ("", SIGKILL), ("", SIGTERM), ("--isolated", SIGKILL)]

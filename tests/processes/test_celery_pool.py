@@ -11,7 +11,7 @@ from celery import Celery
 from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
 
 from sqlqueue.celery import attach
-from tests.processes.programs import await_death
+from tests.support.hosts import await_death
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.any_database

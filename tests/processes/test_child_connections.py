@@ -4,8 +4,8 @@ The connections of an isolated job's process.
 
 import pytest
 
+from tests.support.accounts import account  # noqa: F401  # a fixture
 from tests.support.workers import eventually, failures, jobs
-from tests.worker.test_connection_budget import account  # noqa: F401  # a fixture
 
 pytestmark = [pytest.mark.databases("postgresql", "mysql", "mariadb"), pytest.mark.slow]
 

@@ -14,8 +14,8 @@ import pytest
 from click.testing import CliRunner
 
 from sqlqueue.cli import main
-from tests.processes.programs import Host, await_death
 from tests.support.extras import hint_for
+from tests.support.hosts import Host, await_death
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, eventually
 
@@ -153,7 +153,7 @@ def test_wrong_options_are_refused_before_a_process_starts(options: str, message
 def test_reload_runs_the_new_code_and_survives_a_syntax_error(host: Host) -> None:
     def save(expression: str) -> None:
         draft = host.folder / "draft"
-        draft.write_text(f"from tests.processes.app import *\n@queue.job(name='say')\ndef say(): note('say', {expression})\n")
+        draft.write_text(f"from tests.support.apps.host_app import *\n@queue.job(name='say')\ndef say(): note('say', {expression})\n")
         draft.replace(host.folder / "edited.py")
 
     save("'old'")

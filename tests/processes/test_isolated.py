@@ -17,8 +17,8 @@ from sqlalchemy import Engine, select
 from sqlqueue import OptionError, Queue, RegistrationError, Worker
 from sqlqueue.events import JobProgressed
 from sqlqueue.testing import Clock
-from tests.processes import app
-from tests.processes.programs import Host, await_death, is_alive
+from tests.support.apps import host_app as app
+from tests.support.hosts import Host, await_death, is_alive
 from tests.support.internals import tables_of
 from tests.support.workers import change, ends, eventually, push, work_off_in_threads, working
 
@@ -88,7 +88,7 @@ def test_outcomes_and_tracebacks_are_those_of_a_thread(host: Host, shop: Queue, 
         host.push("end", {"how": "release"})
         counts = ends(work_off_in_threads(shop, isolated=isolated, concurrency=1))
         logged = [line for one in caplog.records if one.exc_info for line in "".join(traceback.format_exception(*one.exc_info)).split("\n")]
-        assert "tests.processes.app.Declined: code 5" in logged
+        assert "tests.support.apps.host_app.Declined: code 5" in logged
         assert "s3cret" not in caplog.text
         failures = [(one.reason, one.attempts, one.error_class, one.traceback) for one in map(shop.failed.get, ids)]
         return counts, failures, sorted(line for line in logged if line.strip(" ^~"))

@@ -7,7 +7,7 @@ import configparser
 import pytest
 import sqlalchemy as sa
 
-from tests.database.test_pgbouncer import block_of_manual
+from tests.support.pgbouncer import block_of_manual
 from tests.support.servers import find_pgbouncer, needed, pooler_before
 from tests.support.workers import eventually
 

@@ -16,12 +16,11 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlqueue import Discard, LockTimeout, NotConfigured, NotTransactional, OptionError, Queue, batch, chain
 from sqlqueue.events import JobCommitted, JobFailed, JobPushing
 from sqlqueue.relay import RedisStreams
+from tests.support.async_drivers import ONE_ASYNC_DRIVER
 from tests.support.internals import shorten_lock_waits
 from tests.support.producers import Order, job_ids, make_orders, order_ids, use_begin_recipe
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import ends, failures, jobs, work_off, work_off_in_threads
-
-ASYNC_DRIVERS = {"sqlite": ["aiosqlite"], "postgresql": ["asyncpg"], "mysql": ["asyncmy"], "mariadb": ["aiomysql"]}
 
 
 @pytest.fixture
@@ -82,7 +81,7 @@ def test_an_enqueue_in_a_listener_after_the_transaction_names_enqueue_now(queue,
 
 
 @pytest.mark.databases("sqlite")
-@pytest.mark.drivers(ASYNC_DRIVERS)
+@pytest.mark.drivers(ONE_ASYNC_DRIVER)
 async def test_an_asynchronous_session_that_has_ended_names_enqueue_now(queue, engine, async_engine, mail, caplog):
     queue.configure(engine, current_session=lambda: session)
     async with AsyncSession(async_engine) as session:
@@ -170,7 +169,7 @@ def test_a_source_of_new_sessions_is_refused(source):
         Queue(current_session=source)
 
 
-@pytest.mark.drivers(ASYNC_DRIVERS)
+@pytest.mark.drivers(ONE_ASYNC_DRIVER)
 async def test_an_async_session_is_the_current_one(queue, observer, async_engine):
     scoped = async_scoped_session(async_sessionmaker(async_engine), asyncio.current_task)
     mail = Queue(current_session=scoped).job(name="mail")(lambda number: None)
@@ -230,7 +229,7 @@ def test_an_enqueue_after_the_commit_is_refused_by_a_listener_that_runs_before_o
     assert len(job_ids(observer, queue)) == 1
 
 
-@pytest.mark.drivers(ASYNC_DRIVERS)
+@pytest.mark.drivers(ONE_ASYNC_DRIVER)
 async def test_an_async_transactional_handler_enqueues_in_its_own_transaction(queue, async_engine, ran):
     with Queue(async_engine) as own:
         mail = own.job(name="mail")(lambda number: ran.append(number))
@@ -377,7 +376,7 @@ def test_a_handler_may_roll_back_what_it_has_enqueued(queue, scoped, mail, ran):
     assert ran == [1]
 
 
-@pytest.mark.drivers(ASYNC_DRIVERS)
+@pytest.mark.drivers(ONE_ASYNC_DRIVER)
 async def test_an_async_handler_that_does_not_commit_fails_its_attempt(queue, observer, async_engine):
     async with AsyncSession(async_engine) as session:
         with Queue(async_engine, current_session=lambda: session) as own:

@@ -23,7 +23,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import ArgumentError, Job, JobContext, NotTransactional, OptionError, Queue, RegistrationError, Sensitive, UnknownJob
 from sqlqueue.events import JobPushed
-from tests.producer.test_push_async import ASYNC_DRIVERS
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.internals import registry_of, tables_of
 from tests.support.producers import ORDERS, inserts_at_server, job_ids, make_orders, order_ids, statements
 from tests.support.servers import Database

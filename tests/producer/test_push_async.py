@@ -23,16 +23,10 @@ from sqlalchemy.orm import Session
 from sqlmodel.ext.asyncio.session import AsyncSession as SQLModelAsyncSession
 
 from sqlqueue import Job, NotTransactional, Queue
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.internals import own_database, tables_of
 from tests.support.producers import ORDERS, inserts_at_server, job_ids, key_names, make_orders, order_ids
 from tests.support.servers import Database
-
-ASYNC_DRIVERS = {
-    "sqlite": ["sqlite+aiosqlite"],
-    "postgresql": ["postgresql+psycopg", "postgresql+asyncpg"],
-    "mysql": ["mysql+aiomysql", "mysql+asyncmy"],
-    "mariadb": ["mysql+aiomysql", "mariadb+asyncmy"],  # one of them through SQLAlchemy's own MariaDB dialect
-}
 
 
 @pytest.fixture

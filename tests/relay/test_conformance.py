@@ -12,8 +12,8 @@ import pytest
 
 from sqlqueue import Fixed
 from sqlqueue.events import JobReleased
-from tests.relay.support import closed_port, first_arrivals, message, push_steps, send
 from tests.support.brokers import PASSWORD
+from tests.support.relay import closed_port, first_arrivals, message, push_steps, send
 from tests.support.workers import PATIENCE, eventually, failures, jobs, work_off, working
 
 pytestmark = [pytest.mark.slow, pytest.mark.databases("sqlite")]

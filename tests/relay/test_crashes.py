@@ -11,8 +11,8 @@ from contextlib import closing
 import pytest
 from sqlalchemy.orm import Session
 
-from tests.relay.support import push_steps
 from tests.support.brokers import RabbitMQ, Redis
+from tests.support.relay import push_steps
 from tests.support.servers import needed
 from tests.support.startup.preloaded import start_python
 from tests.support.workers import PATIENCE, failures

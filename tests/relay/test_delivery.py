@@ -10,7 +10,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed
 from sqlqueue.events import JobReleased
-from tests.relay.support import Scripted, first_arrivals, push_steps
+from tests.support.relay import Scripted, first_arrivals, push_steps
 from tests.support.workers import PATIENCE, Gate, eventually, failures, jobs, push, work_off, working
 
 any_database = pytest.mark.databases("sqlite")

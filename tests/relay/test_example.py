@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from sqlqueue.relay import Message
-from tests.relay.support import send
+from tests.support.relay import send
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE
 

@@ -10,8 +10,8 @@ import pytest
 from sqlqueue import Fixed, OptionError, Queue
 from sqlqueue.relay import Receipts
 from sqlqueue.testing import Clock
-from tests.execution.test_chunk_faults import drain_all
-from tests.relay.support import Scripted, first_arrivals, message, push_steps
+from tests.support.chunks import drain_all
+from tests.support.relay import Scripted, first_arrivals, message, push_steps
 from tests.support.workers import failures, jobs, work_off
 
 pytestmark = [pytest.mark.any_database, pytest.mark.integration]

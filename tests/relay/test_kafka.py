@@ -8,9 +8,9 @@ from confluent_kafka import KafkaError
 
 from sqlqueue import Fixed, OptionError
 from sqlqueue.relay import TOMBSTONE, Kafka, Receipts
-from tests.relay.support import first_arrivals, message, push_steps, send
 from tests.support.brokers import kafka_records
 from tests.support.kafka_cluster import KafkaCluster
+from tests.support.relay import first_arrivals, message, push_steps, send
 from tests.support.workers import PATIENCE, eventually, failures, jobs, work_off, working
 
 pytestmark = [pytest.mark.integration, pytest.mark.databases("sqlite")]

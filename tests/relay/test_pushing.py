@@ -19,9 +19,9 @@ from sqlqueue import ArgumentError, OptionError, Queue, RegistrationError, chain
 from sqlqueue.opentelemetry import instrument
 from sqlqueue.relay import SQS, TOMBSTONE, Kafka, RabbitMQ, RedisStreams
 from sqlqueue.testing import Clock
-from tests.relay.support import Scripted, closed_port
 from tests.support.brokers import AWS_ENVIRONMENT
 from tests.support.extras import hint_for
+from tests.support.relay import Scripted, closed_port
 from tests.support.workers import eventually, failures, jobs, work_off, working
 
 pytestmark = pytest.mark.databases("sqlite")

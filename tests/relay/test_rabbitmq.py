@@ -9,8 +9,8 @@ import pytest
 from sqlqueue import Fixed
 from sqlqueue.events import JobReleased
 from sqlqueue.relay import RabbitMQ, Receipts
-from tests.relay.support import first_arrivals, message, push_steps, send
 from tests.support.brokers import PASSWORD
+from tests.support.relay import first_arrivals, message, push_steps, send
 from tests.support.workers import PATIENCE, eventually, failures, jobs, working
 
 pytestmark = pytest.mark.slow

@@ -4,8 +4,8 @@ from contextlib import ExitStack, closing, contextmanager
 import pytest
 
 from sqlqueue.relay import Receipts, RedisStreams
-from tests.relay.support import closed_port, first_arrivals, message, send
 from tests.support.brokers import PASSWORD, Redis, RedisNode, RedisWithTls
+from tests.support.relay import closed_port, first_arrivals, message, send
 from tests.support.workers import eventually
 
 pytestmark = pytest.mark.integration

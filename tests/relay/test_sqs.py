@@ -8,7 +8,7 @@ from botocore.stub import Stubber
 
 from sqlqueue.errors import OptionError
 from sqlqueue.relay import SQS
-from tests.relay.support import closed_port, first_arrivals, message, send
+from tests.support.relay import closed_port, first_arrivals, message, send
 from tests.support.workers import PATIENCE, eventually, working
 
 pytestmark = pytest.mark.slow

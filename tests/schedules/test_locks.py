@@ -9,10 +9,9 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import batch, chain
-from tests.schedules.test_schedules import at, look, pushed_times, waiting
-from tests.schedules.test_stored import store
 from tests.support.internals import own_database, scheduler_of, tables_of
 from tests.support.rows import holding, lock_of, troubles_of
+from tests.support.schedules import at, look, pushed_times, store, waiting
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
 

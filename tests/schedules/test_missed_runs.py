@@ -6,10 +6,10 @@ import pytest
 
 from sqlqueue import Fail, OptionError, Queue, UnusableDatabase, Worker, batch, chain
 from sqlqueue.testing import Clock
-from tests.cli.test_cli import done, run
-from tests.migrations.test_version_2 import create_version_1
-from tests.schedules.test_schedules import at, look, pushed_times, waiting
+from tests.support.cli import done, run
 from tests.support.internals import scheduler_of
+from tests.support.schedules import at, look, pushed_times, waiting
+from tests.support.table_versions import create_version_1
 
 
 def application(engine, *cron, job="a", **options):

@@ -15,34 +15,14 @@ from sqlalchemy import Engine
 
 from sqlqueue import JobContext, OptionError, Queue, RegistrationError, batch, chain
 from sqlqueue.testing import Clock
-from tests.cli.test_cli import done, refused
+from tests.support.cli import done, refused
 from tests.support.internals import cron_rule, scheduler_of
 from tests.support.producers import name_of, run_schedules
 from tests.support.rows import jobs_in
+from tests.support.schedules import START, look, waiting
 from tests.support.servers import Database
 from tests.support.startup.preloaded import process_context
 from tests.support.workers import eventually, working
-
-START = datetime(2040, 1, 2, tzinfo=UTC)
-"""A Monday. Ahead of the database's clock, so that nothing falls due by itself."""
-
-
-def at(**offset: float) -> datetime:
-    return START + timedelta(**offset)
-
-
-def look(queue: Queue, **offset: float) -> None:
-    """What a worker does when it starts at this time."""
-    scheduler_of(queue).run(at(**offset))
-
-
-def pushed_times(queue: Queue, observer: Engine) -> list[datetime]:
-    return [datetime.fromisoformat(json.loads(row["headers"])["scheduled_at"]) for row in jobs_in(observer, queue).values()]
-
-
-def waiting(queue: Queue, observer: Engine) -> list[str]:
-    return [row["name"] for row in jobs_in(observer, queue).values()]
-
 
 # --- declaring ----------------------------------------------------------------------------------------------------------
 

@@ -14,10 +14,10 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import ArgumentError, Key, NotTransactional, OptionError, Queue, batch
 from sqlqueue.testing import Clock
-from tests.cli.test_cli import done, refused
-from tests.schedules.test_schedules import at, look, pushed_times, waiting
+from tests.support.cli import done, refused
 from tests.support.internals import tables_of
 from tests.support.rows import jobs_in
+from tests.support.schedules import at, look, pushed_times, store, waiting
 from tests.support.workers import eventually, working
 
 ANY_DATABASE = pytest.mark.databases("sqlite")
@@ -26,11 +26,6 @@ ANY_DATABASE = pytest.mark.databases("sqlite")
 @pytest.fixture
 def report(queue):
     return queue.job(name="report")(lambda customer: None)
-
-
-def store(queue, *arguments, **options):
-    with queue.begin() as session:
-        queue.schedules.set(session, *arguments, **options)
 
 
 def test_set_and_delete_commit_and_roll_back_with_the_caller(queue, engine, report):

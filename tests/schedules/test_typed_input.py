@@ -8,7 +8,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from sqlqueue import OptionError, Queue
-from tests.cli.test_cli import done
+from tests.support.cli import done
 from tests.support.internals import cron_rule, parsing
 from tests.support.workers import push
 

@@ -8,9 +8,8 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
-from tests.shards import shop
-
-NAMES = ("eu", "us")
+from tests.support.apps import sharded_shop as shop
+from tests.support.apps.sharded_shop import NAMES
 
 
 @pytest.fixture(scope="session")
@@ -68,7 +67,7 @@ def down():
 @pytest.fixture
 def deploy(engines, urls, monkeypatch):
     """Gives `shop.create` the two shards, after these others. Returns the queue of the two."""
-    monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:create()")
+    monkeypatch.setenv("SQLQUEUE_APP", "tests.support.apps.sharded_shop:create()")
     monkeypatch.setenv("SHOP_SHARDS", json.dumps(urls))
     with shop.create() as queue:
 

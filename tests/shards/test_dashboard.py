@@ -16,7 +16,7 @@ from starlette.routing import Mount
 from starlette.testclient import TestClient
 
 from sqlqueue.web import dashboard, shard_pages
-from tests.shards import shop
+from tests.support.apps import sharded_shop as shop
 from tests.support.internals import report_cache, wait_for_shards
 from tests.support.workers import PATIENCE
 

@@ -14,9 +14,8 @@ from alembic.config import Config
 
 from sqlqueue import Queue
 from sqlqueue.install import InstallError, render_sql, write_revision
-from tests.shards import shop
-from tests.shards.conftest import NAMES
-from tests.shards.shop import cli
+from tests.support.apps import sharded_shop as shop
+from tests.support.apps.sharded_shop import NAMES, cli
 
 pytestmark = pytest.mark.integration
 
@@ -26,7 +25,7 @@ def empty(server, tmp_path, monkeypatch):
     """The URLs of the application's shards, which have no tables."""
     made = {name: server.create_database() for name in NAMES} if server.url is not None else {}
     urls = {name: made[name].url if made else f"sqlite:///{tmp_path}/{name}.db" for name in NAMES}
-    monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:create()")
+    monkeypatch.setenv("SQLQUEUE_APP", "tests.support.apps.sharded_shop:create()")
     monkeypatch.setenv("SHOP_SHARDS", json.dumps(urls))
     yield urls
     for database in made.values():

@@ -12,8 +12,8 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import NotConfigured, NotTransactional, OptionError, Queue, batch, chain
 from sqlqueue.events import JobCommitted, JobProcessed
-from tests.shards import shop
-from tests.shards.shop import Note, notes, sharded_sessions
+from tests.support.apps import sharded_shop as shop
+from tests.support.apps.sharded_shop import Note, notes, sharded_sessions
 
 sqlite_only = pytest.mark.databases("sqlite")
 

@@ -17,8 +17,8 @@ from starlette.testclient import TestClient
 from sqlqueue import Queue, Worker
 from sqlqueue.prometheus import Metrics
 from sqlqueue.web import dashboard
-from tests.shards import shop
-from tests.shards.shop import cli
+from tests.support.apps import sharded_shop as shop
+from tests.support.apps.sharded_shop import cli
 from tests.support.internals import wait_for_shards
 from tests.support.workers import eventually
 
@@ -94,7 +94,7 @@ def test_doctor_names_shards_that_have_the_same_tables(engines, monkeypatch):
     eu, us = engines.values()
     arguments, keywords = eu.dialect.create_connect_args(eu.url)
     alike = sa.create_engine(us.url, creator=lambda: eu.dialect.connect(*arguments, **keywords))
-    monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:given")
+    monkeypatch.setenv("SQLQUEUE_APP", "tests.support.apps.sharded_shop:given")
     monkeypatch.setattr(shop, "given", Queue(shards={"eu": eu, "twin": sa.create_engine(eu.url), "us": us}), raising=False)
     assert re.findall(r"shards (.*) have the same tables", cli("doctor", 1).output) == ["eu and twin"] * 2
     monkeypatch.setattr(shop, "given", Queue(shards={"eu": alike, "us": us}))
@@ -109,7 +109,7 @@ def test_doctor_does_not_take_a_shard_for_a_forgotten_schema(fresh_database, mon
         connection.exec_driver_sql("CREATE SCHEMA eu; CREATE SCHEMA us")
     queue = Queue(shards={name: engine.execution_options(schema_translate_map={None: name}) for name in ("eu", "us")})
     queue.job(name="write")(shop.write)
-    monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:given")
+    monkeypatch.setenv("SQLQUEUE_APP", "tests.support.apps.sharded_shop:given")
     monkeypatch.setattr(shop, "given", queue, raising=False)
     cli("migrate")
     cli("push write --shard us")

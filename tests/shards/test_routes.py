@@ -9,8 +9,8 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import NotTransactional, OptionError, Worker, batch, chain
 from sqlqueue.testing import Clock
-from tests.shards import shop
-from tests.shards.shop import notes
+from tests.support.apps import sharded_shop as shop
+from tests.support.apps.sharded_shop import notes
 
 pytestmark = pytest.mark.databases("sqlite")
 HOURLY = {"every": 3600, "catch_up": True}

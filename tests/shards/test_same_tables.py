@@ -8,8 +8,8 @@ import pytest
 import sqlalchemy as sa
 
 from sqlqueue import OptionError, Queue, Worker
-from tests.shards import shop
-from tests.shards.shop import cli, notes
+from tests.support.apps import sharded_shop as shop
+from tests.support.apps.sharded_shop import cli, notes
 from tests.support.producers import key_names
 from tests.support.workers import PATIENCE
 
@@ -36,7 +36,7 @@ def test_no_job_runs(twins, engines, shard):
 
 
 def test_doctor_names_them(twins, monkeypatch):
-    monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:given")
+    monkeypatch.setenv("SQLQUEUE_APP", "tests.support.apps.sharded_shop:given")
     monkeypatch.setattr(shop, "given", twins, raising=False)
     with twins:
         assert "shards eu and us have the same tables" in cli("doctor --shard eu", 1).output

@@ -14,8 +14,8 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import JobContext, NotTransactional, Queue, Worker, current_job
 from sqlqueue.testing import Clock
-from tests.shards import shop
-from tests.shards.shop import Note, notes, sharded_sessions
+from tests.support.apps import sharded_shop as shop
+from tests.support.apps.sharded_shop import Note, notes, sharded_sessions
 from tests.support.workers import PATIENCE, eventually, working
 
 FACTORIES = {
@@ -223,6 +223,6 @@ def test_a_function_that_makes_a_sharded_session_without_shards_costs_no_attempt
 def test_doctor_names_a_factory_that_keeps_workers_from_starting(engines, monkeypatch, factory, words):
     with Queue(engines["eu"], session_factory=sharded_sessions(engines) if factory == "sharded" else sessionmaker(engines["us"])) as queue:
         queue.job(name="write")(shop.write)
-        monkeypatch.setenv("SQLQUEUE_APP", "tests.shards.shop:given")
+        monkeypatch.setenv("SQLQUEUE_APP", "tests.support.apps.sharded_shop:given")
         monkeypatch.setattr(shop, "given", queue, raising=False)
         assert words in shop.cli("doctor", 1).output

@@ -17,9 +17,9 @@ from sqlalchemy.orm import Session
 from sqlqueue import JobContext, NotTransactional, OptionError, Queue, UnusableDatabase, Worker, batch, current_job
 from sqlqueue.middleware import RateLimited
 from sqlqueue.testing import Clock, worker_dies
-from tests.processes.programs import Host
-from tests.shards import shop
-from tests.shards.shop import notes, sharded_sessions
+from tests.support.apps import sharded_shop as shop
+from tests.support.apps.sharded_shop import notes, sharded_sessions
+from tests.support.hosts import Host
 from tests.support.workers import PATIENCE, eventually, run_beside, working
 
 pytestmark = [pytest.mark.databases("sqlite"), pytest.mark.integration]
@@ -286,7 +286,7 @@ def host(deploy, tmp_path):
 
 
 def work(host, options):
-    return host.work(f"--app tests.shards.shop:create() {options}")
+    return host.work(f"--app tests.support.apps.sharded_shop:create() {options}")
 
 
 @pytest.mark.slow
@@ -325,7 +325,7 @@ def test_reload_replaces_the_worker_of_each_shard(host):
     def save(word):
         draft = host.folder / "draft"
         draft.write_text(
-            "from tests.shards.shop import create\nqueue = create()\nfrom sqlqueue import current_job\n"
+            "from tests.support.apps.sharded_shop import create\nqueue = create()\nfrom sqlqueue import current_job\n"
             f"queue.job(name='say')(lambda: print(current_job().shard + ' says ' + {word}))\n"
         )
         draft.replace(host.folder / "edited.py")

@@ -5,7 +5,7 @@ import sqlalchemy as sa
 
 from sqlqueue import Fixed, Queue
 from sqlqueue.testing import Clock
-from tests.steps.support import ENTRIES
+from tests.support.steps import ENTRIES
 
 
 @pytest.fixture

@@ -17,9 +17,9 @@ from pydantic import TypeAdapter, ValidationError
 from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext, Release, Retry, Sensitive
-from tests.steps.support import failing, start, statuses, write
 from tests.support.encryption import dump
 from tests.support.internals import tables_of
+from tests.support.steps import failing, start, statuses, write
 
 pytestmark = pytest.mark.any_database
 

@@ -13,8 +13,8 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext, Queue, Sensitive, chain
-from tests.steps.support import ENTRIES, count, send, start, statuses, write
 from tests.support.encryption import dump, key
+from tests.support.steps import ENTRIES, count, send, start, statuses, write
 from tests.support.workers import eventually, jobs, working
 
 if TYPE_CHECKING:

@@ -9,11 +9,11 @@ from typing import Annotated
 import pytest
 
 from sqlqueue import JobContext, Queue, Sensitive
-from tests.steps.support import send, start, statuses, write
 from tests.support.encryption import key
+from tests.support.hosts import host  # noqa: F401  # a fixture
 from tests.support.internals import reencrypt_all
-from tests.telemetry.conftest import host  # noqa: F401  # a fixture
-from tests.telemetry.test_sentry import run
+from tests.support.sentry import run
+from tests.support.steps import send, start, statuses, write
 
 pytestmark = pytest.mark.any_database
 

@@ -12,8 +12,8 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session
 
 from sqlqueue import Fixed, JobContext
-from tests.steps.support import failing, send, start, statuses, write
 from tests.support.rows import Trap, apply_and_lose, at_commit
+from tests.support.steps import failing, send, start, statuses, write
 from tests.support.workers import change
 
 

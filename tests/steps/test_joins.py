@@ -15,9 +15,9 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import Discard, Fail, JobContext, JoinFailed, JoinTimeout, OptionError, Sensitive, chain
 from sqlqueue.events import JobCommitted, JobPushed, JobPushing
-from tests.steps.support import count, send, start, statuses
 from tests.support.internals import tables_of
 from tests.support.stepped import SteppedWorker
+from tests.support.steps import count, send, start, statuses
 from tests.support.workers import work_off_in_threads
 
 any_database = pytest.mark.any_database

@@ -15,8 +15,8 @@ from starlette.testclient import TestClient
 
 from sqlqueue import Release
 from sqlqueue.web import dashboard
-from tests.cli.test_cli import directory, done, refused  # noqa: F401  # a fixture
-from tests.steps.support import failing, send, start
+from tests.support.cli import directory, done, refused  # noqa: F401  # a fixture
+from tests.support.steps import failing, send, start
 
 pytestmark = [pytest.mark.any_database, pytest.mark.usefixtures("directory")]
 

@@ -15,10 +15,10 @@ from sqlalchemy.orm import sessionmaker
 from sqlalchemy.pool import NullPool
 
 from sqlqueue import Fixed, JobContext, Queue
-from tests.steps.support import ENTRIES, count, failing, start, write
 from tests.support.internals import own_database
 from tests.support.rows import Trap, at_statement, driver_of, held_after_its_snapshot
 from tests.support.servers import find_pgbouncer, needed, pooler_before
+from tests.support.steps import ENTRIES, count, failing, start, write
 from tests.support.workers import PATIENCE, ends, eventually, jobs, work_off_in_threads, working
 
 pytestmark = pytest.mark.databases("postgresql")

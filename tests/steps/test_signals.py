@@ -13,10 +13,10 @@ import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
 from sqlqueue import ArgumentError, JobContext, NotTransactional, OptionError, SignalTimeout, StepError
-from tests.steps.support import SERVERS, count, send, start, statuses
 from tests.support.internals import tables_of
 from tests.support.rows import in_threads
 from tests.support.stepped import SteppedWorker
+from tests.support.steps import SERVERS, count, send, start, statuses
 from tests.support.workers import eventually, jobs, working
 
 any_database, on_servers = pytest.mark.any_database, pytest.mark.databases(*SERVERS)

@@ -25,9 +25,9 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import Discard, Fixed, JobContext, OptionError, Queue, Release, Sensitive, StepError
 from sqlqueue.testing import worker_dies
-from tests.steps.support import ENTRIES, SERVERS, count, failing, start, statuses, write
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import Trap, apply_and_lose, at_commit, statements_of
+from tests.support.steps import ENTRIES, SERVERS, count, failing, start, statuses, write
 from tests.support.workers import change, expire, jobs, work_off_in_threads
 
 any_database = pytest.mark.any_database

@@ -12,9 +12,9 @@ import sqlalchemy as sa
 
 from sqlqueue import JobContext, Release, batch
 from sqlqueue.events import JobReleased
-from tests.steps.support import count, failing, send, start, statuses, write
 from tests.support.internals import tables_of
 from tests.support.stepped import SteppedWorker
+from tests.support.steps import count, failing, send, start, statuses, write
 from tests.support.workers import change, jobs
 
 any_database = pytest.mark.any_database

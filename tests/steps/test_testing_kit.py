@@ -13,7 +13,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext, NotConfigured, Queue
 from sqlqueue.testing import Clock
-from tests.steps.support import ENTRIES, count, send, statuses, write
+from tests.support.steps import ENTRIES, count, send, statuses, write
 
 
 def register(queue, ended):

@@ -28,7 +28,7 @@ from sqlqueue import ArgumentError, Fixed, NotConfigured, OptionError, Queue, Re
 from sqlqueue.celery import attach
 from sqlqueue.testing import Clock
 from sqlqueue.web import dashboard
-from tests.cli.test_cli import run
+from tests.support.cli import run
 from tests.support.workers import PATIENCE, jobs, work_off_in_threads, working
 
 if TYPE_CHECKING:

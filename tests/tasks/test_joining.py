@@ -17,7 +17,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlqueue import ArgumentError, BoundJob, LockTimeout, NotTransactional, OptionError, Queue
 from sqlqueue.celery import attach
 from sqlqueue.events import JobCommitted
-from tests.producer.test_push_async import ASYNC_DRIVERS
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.workers import jobs
 
 SERVERS = pytest.mark.databases("postgresql", "mysql", "mariadb")

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlqueue import Queue
 from sqlqueue.celery import attach
 from sqlqueue.dramatiq import SqlQueueBroker
-from tests.cli.test_cli import run
+from tests.support.cli import run
 from tests.support.internals import tables_of
 from tests.support.stepped import SteppedWorker
 

@@ -1,3 +1,3 @@
-from tests.processes.conftest import host
+from tests.support.hosts import host
 
 __all__ = ["host"]

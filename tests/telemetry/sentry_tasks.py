@@ -18,7 +18,7 @@ from sqlqueue import Queue
 from sqlqueue.celery import attach
 from sqlqueue.dramatiq import SqlQueueBroker
 from sqlqueue.sentry import SqlQueueIntegration
-from tests.telemetry.sentry_transport import Collecting
+from tests.support.sentry_transport import Collecting
 
 KINDS = {"ours": [SqlQueueIntegration], "theirs": [CeleryIntegration, DramatiqIntegration]}
 integrations = [kind() for whose in os.environ["INTEGRATIONS"].split() for kind in KINDS[whose]]

@@ -15,9 +15,9 @@ import pytest
 
 from sqlqueue import Queue
 from sqlqueue.logs import JobFilter, JSONFormatter
-from tests.processes.programs import Host, Program
+from tests.support.hosts import Host, Program
+from tests.support.metrics import samples
 from tests.support.workers import eventually, push
-from tests.telemetry.test_metrics import samples
 
 pytestmark = pytest.mark.databases("sqlite")
 

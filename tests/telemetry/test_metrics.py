@@ -19,17 +19,17 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from prometheus_client import generate_latest
-from prometheus_client.parser import text_string_to_metric_families
 from sqlalchemy import Engine
 
 from sqlqueue import Fixed, Queue, Sensitive
 from sqlqueue.opentelemetry import instrument
 from sqlqueue.prometheus import Metrics
 from sqlqueue.testing import Clock
-from tests.cli.test_cli_work import environment, program
-from tests.relay.support import Scripted
+from tests.support.cli_process import environment, program
 from tests.support.internals import report_cache
 from tests.support.large_tables import fill
+from tests.support.metrics import samples
+from tests.support.relay import Scripted
 from tests.support.servers import Database
 from tests.support.workers import PATIENCE, eventually, push, work_off, work_off_in_threads
 
@@ -45,12 +45,6 @@ def good(): ...
 def bad():
     raise ValueError("no")
 """
-
-
-def samples(text: str) -> dict[tuple[str, ...], float]:
-    """By the name of the metric and the values of its labels."""
-    families = text_string_to_metric_families(text)
-    return {(sample.name, *sample.labels.values()): sample.value for family in families for sample in family.samples}
 
 
 @pytest.mark.any_database

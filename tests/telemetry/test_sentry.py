@@ -5,44 +5,16 @@ Sentry's real SDK, in processes of their own because it patches the standard lib
 from __future__ import annotations
 
 import json
-import textwrap
 from typing import Any
 
 import pytest
 
-from tests.processes.programs import Host
+from tests.support.hosts import Host
+from tests.support.sentry import Sent, run
 
 pytestmark = pytest.mark.databases("sqlite")
 
-PRELUDE = """
-import logging, os, sentry_sdk
-from sqlqueue import Worker
-from tests.telemetry import sentry_app as app
-from tests.telemetry.sentry_app import queue
-queue.configure(os.environ["SQLQUEUE_URL"])
-"""
 WORK = "Worker(queue, stop_when_empty=True, concurrency=1).run()"
-
-
-class Sent:
-    """What the programs in a folder have given to Sentry. Spans have the same form, streamed or as part of a transaction."""
-
-    def __init__(self, host: Host) -> None:
-        self.text = "".join(file.read_text() for file in sorted(host.folder.glob("*.sentry")))
-        items = [json.loads(line) for line in self.text.splitlines()]
-        self.events = [item for item in items if item["kind"] == "event"]
-        self.spans: list[dict[str, Any]] = [span for item in items if item["kind"] == "span" for span in item["items"]]
-        for item in items:
-            if item["kind"] == "transaction":
-                self.spans.append({**item["contexts"]["trace"], "name": item["transaction"], "is_segment": True})
-                self.spans += [{**span, "name": span["description"]} for span in item["spans"]]
-        self.transactions = [span for span in self.spans if span.get("is_segment")]
-
-
-def run(host: Host, *code: str) -> Sent:
-    program = host.python("-c", "\n".join(map(textwrap.dedent, (PRELUDE, *code, "sentry_sdk.flush()"))))
-    assert program.wait() == 0
-    return Sent(host)
 
 
 def message(event: dict[str, Any]) -> str:
@@ -225,7 +197,7 @@ def test_an_error_inside_sentry_changes_no_outcome(host: Host, monkeypatch: pyte
 LEAVING = """
 import logging, os, signal, threading, sentry_sdk
 from sqlqueue import Queue
-from tests.telemetry.sentry_transport import Collecting
+from tests.support.sentry_transport import Collecting
 
 sentry_sdk.init("http://key@sentry.invalid/1", transport=Collecting, auto_enabling_integrations=False)
 queue = Queue()

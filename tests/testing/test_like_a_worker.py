@@ -20,10 +20,10 @@ from sqlqueue import Discard, Fail, Fixed, JobContext, Queue, RegistrationError,
 from sqlqueue.events import DeliveryEvent, JobFailed
 from sqlqueue.middleware import RateLimited, WithoutOverlapping
 from sqlqueue.testing import Clock
-from tests.producer.test_push_async import ASYNC_DRIVERS
-from tests.relay.support import Scripted
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.internals import tables_of
 from tests.support.producers import ORDERS, Order, make_orders, order_ids
+from tests.support.relay import Scripted
 from tests.support.rows import put
 
 pytestmark = [pytest.mark.any_database, pytest.mark.integration]

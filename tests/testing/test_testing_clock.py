@@ -17,9 +17,9 @@ from sqlalchemy.orm import Session
 from sqlqueue import Fixed, Job, JobContext, OptionError, Queue, Reason, StaleDelivery, batch, chain
 from sqlqueue.middleware import RateLimited
 from sqlqueue.testing import Clock, worker_dies
-from tests.producer.test_push_async import ASYNC_DRIVERS
-from tests.relay.support import Scripted
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.internals import Instant, scheduler_of, tables_of
+from tests.support.relay import Scripted
 from tests.support.rows import HOUR, change, failed_in, jobs_in, put, put_key, rows
 from tests.support.servers import Database
 from tests.support.workers import eventually

@@ -30,7 +30,7 @@ from sqlqueue import (
     Release,
 )
 from sqlqueue.events import JobFailed, WorkerEvent
-from tests.producer.test_push_async import ASYNC_DRIVERS
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.internals import tables_of
 from tests.support.producers import ORDERS, Order, job_ids, make_orders, order_ids, use_begin_recipe
 from tests.support.rows import can_lock_rows, failed_in, holding, jobs_in, keys_in, lock_of, put

@@ -18,7 +18,7 @@ from sqlqueue import Discard, Fail, Job, JobContext, NotTransactional, Queue, Re
 from sqlqueue.events import DeliveryEvent
 from sqlqueue.middleware import CallNext, WithoutOverlapping
 from sqlqueue.testing import Clock, worker_dies
-from tests.producer.test_push_async import ASYNC_DRIVERS
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.internals import tables_of
 from tests.support.producers import ORDERS, Order, make_orders, order_ids, use_begin_recipe
 from tests.support.rows import failed_in, jobs_in, keys_in

@@ -21,7 +21,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import Discard, Fail, Fixed, Job, JobContext, NotConfigured, Queue, Release, UnknownJob, batch, chain, current_job
 from sqlqueue.middleware import RateLimited
-from tests.producer.test_push_async import ASYNC_DRIVERS
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.producers import Order, job_ids, make_orders, order_ids, use_begin_recipe
 from tests.support.servers import Database
 

@@ -17,7 +17,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from sqlqueue import Fixed, NotTransactional, OptionError, Queue
-from tests.producer.test_push_async import ASYNC_DRIVERS
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.callers import A_MOMENT, EachLevel, each_level, take_a_snapshot, until_it_commits
 from tests.support.internals import after, database_of, tables_of
 from tests.support.producers import Order, is_conflict, key_names, make_orders, order_ids, statements

@@ -11,15 +11,15 @@ from alembic.migration import MigrationContext
 from alembic.operations import Operations
 
 from sqlqueue import Queue, migrations
-from tests.cli.test_cli import done
-from tests.middleware.test_rates_under_a_snapshot import ask
-from tests.migrations.test_install import connect, run_script
+from tests.support.cli import done
+from tests.support.installing import connect, run_script
 from tests.support.internals import consumer_of, journal, tables_of
 from tests.support.old_snapshot import forwarded, look, old_snapshot
+from tests.support.rates import ask
 from tests.support.rows import keys_in
 from tests.support.stepped import SteppedWorker
+from tests.support.turns import claim, finish, one_at_a_time, pass_jobs
 from tests.support.workers import push
-from tests.waiting.test_old_snapshot import claim, finish, one_at_a_time, pass_jobs
 
 postgresql = pytest.mark.databases("postgresql")
 

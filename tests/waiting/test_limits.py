@@ -11,8 +11,8 @@ from sqlalchemy import Engine
 
 from sqlqueue import JobContext, Key, Queue
 from sqlqueue.middleware import RateLimited
-from tests.middleware.test_middleware_builtin import Running, keys_in, register, wait_until_empty
 from tests.support.internals import own_database, tables_of
+from tests.support.limits import Running, keys_in, register, wait_until_empty
 from tests.support.rows import statements_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import Gate, eventually, failures, jobs, push, work_off, working

@@ -5,21 +5,20 @@ Order keys and limits while PostgreSQL holds an old snapshot: a job costs the sa
 from __future__ import annotations
 
 from contextlib import ExitStack
-from functools import partial
 
 import pytest
 import sqlalchemy as sa
 
 from sqlqueue import Queue
 from sqlqueue.testing import Clock
-from tests.support.internals import claim_as_worker, consumer_of, database_of, find_limits, journal, own_database, registry_of, tables_of
+from tests.support.internals import consumer_of, database_of, journal, own_database, tables_of
 from tests.support.old_snapshot import NO_SNAPSHOT, forwarded, look, look_without_snapshot, old_snapshot
 from tests.support.rows import keys_in
 from tests.support.stepped import SteppedWorker
+from tests.support.turns import claim, finish, one_at_a_time, pass_jobs
 from tests.support.workers import expire, push
 
 pytestmark = pytest.mark.databases("postgresql")
-one_at_a_time = pytest.mark.parametrize("options", [{"ordered_by": "key"}, {"limit": 1}], ids=["turn", "slot"])
 
 # The entries that index scans have returned, dead ones included. Those of the lanes are not the subject here.
 ENTRIES_READ = """
@@ -27,33 +26,6 @@ ENTRIES_READ = """
 
 
 STARTING = {"release 0.2 starts": "0.1.0", "release 0.3 starts": "0.3.0"}  # with the versions that they report
-
-
-def claim(queue, name="default"):
-    return claim_as_worker(queue, (name,), 10, 3600, find_limits=partial(find_limits, registry_of(queue)))
-
-
-def ids(jobs):
-    return [job.id for job in jobs]
-
-
-def finish(queue, running):
-    """Complete this job and all that follow it. Returns their ids."""
-    done = []
-    while running:
-        done += ids(running)
-        for job in running:
-            queue.complete(job)
-        running = claim(queue)
-    return done
-
-
-def pass_jobs(queue, rounds=3):
-    """Enough to forward a key, and to raise its floor."""
-    for _ in range(rounds):
-        look(queue)
-        push(queue, "job", 2)
-        finish(queue, claim(queue))
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ import pytest
 from sqlqueue import JobContext
 from sqlqueue.events import JobProcessing
 from sqlqueue.middleware import WithoutOverlapping
-from tests.middleware.test_middleware_builtin import Running, keys_in, register
 from tests.support.internals import own_database
+from tests.support.limits import Running, keys_in, register
 from tests.support.rows import statements_of
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, push, working

@@ -17,7 +17,7 @@ from starlette.testclient import TestClient
 
 from sqlqueue import Queue, Sensitive
 from sqlqueue.web import bulk, dashboard, pages, view
-from tests.cli.test_cli import done
+from tests.support.cli import done
 from tests.support.internals import report_cache, tables_of
 from tests.support.large_tables import fill
 from tests.support.rows import put

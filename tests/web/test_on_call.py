@@ -15,7 +15,7 @@ from playwright.sync_api import Page, expect
 from sqlalchemy import Engine
 
 from sqlqueue import Fixed, JobContext, Queue, batch
-from tests.cli.test_cli import done
+from tests.support.cli import done
 from tests.support.large_tables import fill
 from tests.support.servers import Database
 from tests.support.workers import push, work_off, work_off_in_threads

@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext, Queue, Sensitive
 from sqlqueue.events import JobAttempted
-from tests.cli.test_cli import done
+from tests.support.cli import done
 from tests.support.large_tables import fill
 from tests.support.servers import Database
 from tests.support.stepped import SteppedWorker

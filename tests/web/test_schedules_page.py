@@ -5,8 +5,8 @@ Stored schedules in the dashboard.
 import pytest
 from playwright.sync_api import expect
 
-from tests.schedules.test_schedules import look
 from tests.support.internals import tables_of
+from tests.support.schedules import look
 
 pytestmark = pytest.mark.databases("sqlite")
 

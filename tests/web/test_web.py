@@ -18,7 +18,7 @@ from werkzeug.middleware.dispatcher import DispatcherMiddleware
 
 from sqlqueue import Fail, Key, OptionError, Queue, batch
 from sqlqueue.web import dashboard
-from tests.cli.test_cli import refused
+from tests.support.cli import refused
 from tests.support.internals import scheduler_of
 from tests.support.rows import put
 from tests.support.servers import Database

@@ -5,7 +5,7 @@ How many connections a worker holds, and what it does when the server allows no 
 import asyncio
 import sys
 import threading
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 
 import pytest
 import sqlalchemy as sa
@@ -14,59 +14,16 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext, Queue
 from sqlqueue.middleware import FailOn, RateLimited
-from tests.cli.test_cli import run
+from tests.support.accounts import USER, account
+from tests.support.cli import run
 from tests.support.internals import own_database, pools, register_worker, tables_of
-from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, Database, find_pgbouncer, needed, pooler_before
+from tests.support.servers import ASYNC_DRIVERS, SYNC_DRIVERS, find_pgbouncer, needed, pooler_before
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, failures, held_at, jobs, make_due, push, working
-from tests.worker.test_worker_trouble_refusals import USER, Administrator
+
+__all__ = ["account"]  # a fixture
 
 pytestmark = pytest.mark.databases("postgresql", "mysql", "mariadb")
-
-
-class Account:
-    """A user whose connections can be counted and limited."""
-
-    def __init__(self, observer, queue, database):
-        self.administrator, self.observer = Administrator(observer, queue), observer
-        url = sa.make_url(database.url).set(username=USER, password="plain")
-        self.database = Database(database.name, url.render_as_string(hide_password=False))
-        self.url = self.database.url
-        self.exit = ExitStack()
-
-    def queue(self, source=None):
-        return self.exit.enter_context(Queue(source or self.url))
-
-    def sessions(self):
-        postgresql = "SELECT pid FROM pg_stat_activity WHERE usename = :user"
-        query = postgresql if self.administrator.postgresql else "SELECT id FROM information_schema.processlist WHERE user = :user"
-        with self.observer.connect() as connection:
-            return set(connection.scalars(sa.text(query), {"user": USER}))
-
-    def limit(self, count):
-        setting = "CONNECTION LIMIT" if self.administrator.postgresql else "WITH MAX_USER_CONNECTIONS"
-        self.administrator.run(f"ALTER USER {self.administrator.user} {setting} {count}")
-
-    @contextmanager
-    def full(self):
-        """Others take all connections that are left."""
-        others = sa.create_engine(self.url, poolclass=sa.NullPool)
-        self.limit(4)
-        with ExitStack() as taken:
-            with pytest.raises(sa.exc.OperationalError):  # noqa: PT012  # whichever is refused
-                for _ in range(5):
-                    taken.enter_context(others.connect())
-            yield
-        self.limit(100)
-
-
-@pytest.fixture
-def account(observer, queue, database):
-    account = Account(observer, queue, database)
-    account.administrator.create_user()
-    with account.exit:
-        yield account
-    account.administrator.drop_user()
 
 
 def push_named(queue, name, count=1, **options):

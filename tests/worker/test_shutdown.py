@@ -16,8 +16,8 @@ import pytest
 from sqlalchemy import Engine
 
 from sqlqueue import JobContext, OptionError, Queue, Worker
-from tests.acceptance.processes import ROOT, Site, site_on
 from tests.support.servers import Database
+from tests.support.sites import ROOT, Site, site_on
 from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, jobs, make_due, push, working
 
 pytestmark = pytest.mark.any_database
@@ -110,7 +110,7 @@ def test_five_deploys_in_a_row_neither_fail_nor_lose_a_long_job(site: Site) -> N
 
 def test_the_program_takes_the_time_as_an_option(site: Site, database: Database) -> None:
     site.push("wait", 1, {"folder": str(site.folder)})
-    arguments = [sys.executable, "-m", "sqlqueue", "work", "--app", "tests.acceptance.app:queue", "--shutdown-timeout", "0"]
+    arguments = [sys.executable, "-m", "sqlqueue", "work", "--app", "tests.support.apps.site_app:queue", "--shutdown-timeout", "0"]
     process = subprocess.Popen(arguments, cwd=ROOT, env=os.environ | {"APP_URL": database.url}, stderr=subprocess.PIPE, text=True)
     eventually(lambda: list(site.folder.glob("began-*")))
     process.send_signal(signal.SIGTERM)

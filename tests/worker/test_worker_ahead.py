@@ -16,7 +16,6 @@ from sqlalchemy import Engine
 
 from sqlqueue import JobContext, Queue, Worker
 from sqlqueue.testing import Clock
-from tests.acceptance.processes import Site, site_on
 from tests.support.internals import (
     EndedJobs,
     OutcomeWriter,
@@ -28,6 +27,7 @@ from tests.support.internals import (
 )
 from tests.support.rows import holding, lock_of, moment_of, put, statements_of
 from tests.support.servers import Database
+from tests.support.sites import Site, site_on
 from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, held_at, jobs, push, work_off
 

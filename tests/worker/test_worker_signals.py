@@ -18,9 +18,9 @@ import sqlalchemy as sa
 from sqlalchemy import Engine
 
 from sqlqueue import Queue, Worker
-from tests.acceptance.processes import ROOT, Process, Site, site_on
 from tests.support.internals import now
 from tests.support.servers import Database
+from tests.support.sites import ROOT, Process, Site, site_on
 from tests.support.startup import python_path
 from tests.support.workers import PATIENCE, eventually, failures, jobs, push, work_off_in_threads
 

@@ -4,7 +4,6 @@ A database that answers, and says no: read-only for a while, or no longer willin
 
 from __future__ import annotations
 
-import os
 import re
 import threading
 from collections import Counter
@@ -18,6 +17,7 @@ import sqlalchemy as sa
 from sqlalchemy import Engine, create_engine, event, make_url
 
 from sqlqueue import JobContext, Queue, UnusableDatabase, Worker
+from tests.support.accounts import USER, Administrator
 from tests.support.internals import own_database, tables_of
 from tests.support.rows import driver_of, troubles_of
 from tests.support.servers import Database, Server
@@ -25,7 +25,6 @@ from tests.support.stepped import SteppedWorker
 from tests.support.workers import PATIENCE, Gate, eventually, expire, failures, held_at, jobs, push, run_beside, work_off, working
 
 SERVERS = pytest.mark.databases("postgresql", "mysql", "mariadb")
-USER = f"sqlqueue_plain_{os.getpid()}"  # roles belong to the server, which parallel test processes share
 
 
 @pytest.fixture
@@ -38,42 +37,6 @@ def plain(engine: Engine, observer: Engine, database: Database, queue: Queue) ->
     plain.close()
     plain._database.new_session().get_bind().engine.dispose()
     administrator.drop_user()
-
-
-class Administrator:
-    """Gives and takes privileges. In autocommit: what it does holds at once."""
-
-    def __init__(self, observer: Engine, queue: Queue) -> None:
-        self.observer = observer
-        self.tables = [table.name for table in queue.metadata.sorted_tables]
-        self.postgresql = observer.dialect.name == "postgresql"
-        self.user = USER if self.postgresql else f"{USER}@'%%'"
-
-    def create_user(self) -> None:
-        self.drop_user()
-        self.run(f"CREATE USER {self.user} {'PASSWORD' if self.postgresql else 'IDENTIFIED BY'} 'plain'")
-        for table in self.tables:
-            self.give("SELECT, INSERT, UPDATE, DELETE", table)
-        if self.postgresql:
-            self.run(f"GRANT USAGE ON ALL SEQUENCES IN SCHEMA public TO {self.user}")
-
-    def drop_user(self) -> None:
-        with self.observer.connect() as connection:
-            there = "SELECT 1 FROM pg_roles WHERE rolname = :name" if self.postgresql else "SELECT 1 FROM mysql.user WHERE user = :name"
-            if connection.scalar(sa.text(there), {"name": USER}):
-                if self.postgresql:
-                    self.run(f"DROP OWNED BY {self.user}")
-                self.run(f"DROP USER {self.user}")
-
-    def give(self, privileges: str, table: str) -> None:
-        self.run(f"GRANT {privileges} ON {table} TO {self.user}")
-
-    def take(self, privileges: str, table: str) -> None:
-        self.run(f"REVOKE {privileges} ON {table} FROM {self.user}")
-
-    def run(self, statement: str) -> None:
-        with self.observer.connect() as connection:
-            connection.exec_driver_sql(statement)
 
 
 # --- read-only for a while

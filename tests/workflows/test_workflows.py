@@ -14,7 +14,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import BoundJob, Discard, Fail, Fixed, Job, JobContext, OptionError, Queue, batch, chain, current_job
 from sqlqueue.testing import Clock
-from tests.producer.test_push_async import ASYNC_DRIVERS
+from tests.support.async_drivers import ASYNC_DRIVERS
 from tests.support.internals import tables_of
 from tests.support.rows import jobs_in
 from tests.support.servers import Database

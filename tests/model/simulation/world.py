@@ -30,6 +30,9 @@ from tests.model.simulation.workers import Worker
 from tests.model.simulation.workloads import WORKLOADS
 from tests.support.internals import database_of, faults, journal, relay_sender, relay_throttle, shorten_lock_waits, snapshots, transactions
 
+TAIL = 100
+"""How many lines of its trace a failed simulation shows."""
+
 SECONDS = 6.0
 """For which work is pushed, and faults strike."""
 AUDIT_EVERY = 0.1

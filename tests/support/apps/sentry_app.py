@@ -20,7 +20,7 @@ from sqlalchemy.orm import Session
 
 from sqlqueue import JobContext, Queue, Release, Sensitive, Steps
 from sqlqueue.sentry import SqlQueueIntegration
-from tests.telemetry.sentry_transport import Collecting
+from tests.support.sentry_transport import Collecting
 
 log = logging.getLogger("shop")
 queue = Queue()

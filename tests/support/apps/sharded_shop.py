@@ -17,6 +17,8 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sess
 from sqlqueue import JobContext, Queue, Sensitive
 from sqlqueue.cli import main
 
+NAMES = ("eu", "us")
+
 
 class Base(DeclarativeBase):
     pass

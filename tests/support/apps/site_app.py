@@ -1,5 +1,5 @@
 """
-The application that the worker processes of these tests run: `python tests/acceptance/app.py '{"concurrency": 4}'`.
+The application that the worker processes of these tests run: `python tests/support/apps/site_app.py '{"concurrency": 4}'`.
 """
 
 from __future__ import annotations

@@ -11,12 +11,12 @@ import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.paths import ROOT
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import start_python
 
 RELEASES = {"0.1": "88afb48", "0.2": "e4b0055", "0.3": "99a8463", "0.4": "20f3caf", "0.5": "ec02a2e6"}
-HERE = Path(__file__).parent
-ROOT = HERE.parent.parent
+PROGRAMS = ROOT / "tests/compatibility"
 
 
 @dataclass(frozen=True)
@@ -26,7 +26,7 @@ class Release:
     packages: Path
     """The folder to import sqlqueue from."""
 
-    def start(self, *arguments, url="", cwd=HERE):
+    def start(self, *arguments, url="", cwd=PROGRAMS):
         environment = os.environ | {"PYTHONPATH": python_path(self.packages), "SQLQUEUE_URL": url, "RELEASE": self.name}
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
         return start_python("-P", *map(str, arguments), cwd=cwd, env=environment, **pipes)
@@ -41,7 +41,7 @@ class Release:
         return self.python("-m", "sqlqueue", *arguments, **options)
 
     def shop(self, function, url):
-        """Call a function of shop.py, and return its result."""
+        """Call a function of tests/compatibility/shop.py, and return its result."""
         return json.loads(self.python("shop.py", function, url=url))
 
 

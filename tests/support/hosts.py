@@ -1,5 +1,5 @@
 """
-`sqlqueue work` on the jobs of app.py.
+`sqlqueue work` on the jobs of apps/host_app.py.
 """
 
 from __future__ import annotations
@@ -9,21 +9,25 @@ import re
 import signal
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from sqlqueue import Queue
+from tests.support.paths import ROOT
+from tests.support.servers import Database
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import start_python
 from tests.support.workers import PATIENCE, eventually
-
-ROOT = Path(__file__).parents[2]
 
 
 class Program:
     def __init__(self, log: Path, url: str, *arguments: str) -> None:
         self._log = log
-        settings = {"PYTHONPATH": python_path(ROOT), "SQLQUEUE_APP": "tests.processes.app:queue", "SQLQUEUE_URL": url}
+        settings = {"PYTHONPATH": python_path(ROOT), "SQLQUEUE_APP": "tests.support.apps.host_app:queue", "SQLQUEUE_URL": url}
         with log.open("ab") as file:
             options = {"cwd": log.parent, "env": os.environ | settings, "stdin": subprocess.DEVNULL, "stdout": file, "stderr": file}
             if arguments[:2] == ("-m", "sqlqueue") or arguments[0] == "-c":
@@ -97,3 +101,11 @@ def is_alive(pid: int | str) -> bool:
 
 def await_death(*pids: int | str) -> None:
     eventually(lambda: not any(map(is_alive, pids)), f"the processes {pids} end")
+
+
+@pytest.fixture
+def host(queue: Queue, database: Database, tmp_path: Path) -> Iterator[Host]:
+    if sys.platform != "linux":
+        pytest.skip("looks for processes in /proc")
+    with closing(Host(queue, database.url, tmp_path)) as host:
+        yield host

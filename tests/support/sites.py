@@ -17,14 +17,14 @@ import sqlalchemy as sa
 from sqlalchemy import Engine
 
 from sqlqueue import Queue
-from tests.acceptance import app
+from tests.support.apps import site_app as app
 from tests.support.internals import tables_of
+from tests.support.paths import ROOT
 from tests.support.servers import Database
 from tests.support.startup import python_path
 from tests.support.startup.preloaded import start_python
 from tests.support.workers import eventually
 
-ROOT = Path(__file__).parent.parent.parent
 EXIT_PATIENCE = 180.0
 
 
@@ -35,7 +35,7 @@ class Process:
         self.log = log
         with log.open("wb") as file:
             self.popen = start_python(
-                ROOT / "tests/acceptance/app.py",
+                ROOT / "tests/support/apps/site_app.py",
                 json.dumps(options),
                 stdin=subprocess.DEVNULL,
                 stdout=file,

@@ -1,0 +1,10 @@
+"""
+The releases as parameters of tests.
+"""
+
+import pytest
+
+from tests.support.releases import RELEASES
+
+CASES = [pytest.param(name, marks=[pytest.mark.any_database] if name in list(RELEASES)[1:-1] else []) for name in RELEASES]
+"""The first release goes through every migration, and the last is the one that runs beside today's code: both stay on all databases."""

@@ -1,0 +1,3 @@
+"""
+Applications that the tests of several folders run, mostly in other processes.
+"""

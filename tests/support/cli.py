@@ -1,0 +1,52 @@
+"""
+Runs commands of the command line in the test's process.
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner, Result
+
+from sqlqueue.cli import main
+
+
+def run(*arguments: str, input: str | None = None, env: dict[str, str] | None = None) -> Result:
+    old_click = {"mix_stderr": False} if "mix_stderr" in inspect.signature(CliRunner).parameters else {}
+    runner = CliRunner(**old_click)  # type: ignore[arg-type,unused-ignore]
+    return runner.invoke(main, list(arguments), input=input, env=env, catch_exceptions=False)
+
+
+def refused(code: int, *arguments: str, **options: Any) -> str:
+    """The one line that a command ends with when it does not do what it was asked."""
+    result = run(*arguments, **options)
+    assert result.exit_code == code, result.output + result.stderr
+    lines = result.stderr.splitlines()
+    assert len(lines) == 1
+    return lines[0].removeprefix("Error: ")
+
+
+def done(*arguments: str, **options: Any) -> str:
+    result = run(*arguments, **options)
+    assert result.exit_code == 0, result.output + result.stderr
+    assert result.stderr == ""
+    return result.stdout
+
+
+@pytest.fixture
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """The current directory, empty; what is imported from it is forgotten afterwards."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", sys.path.copy())
+    for name in ("SQLQUEUE_APP", "SQLQUEUE_URL"):
+        monkeypatch.delenv(name, raising=False)
+    before = set(sys.modules)
+    yield tmp_path
+    for name in set(sys.modules) - before:
+        if str(getattr(sys.modules[name], "__file__", "")).startswith(str(tmp_path)):
+            del sys.modules[name]
