@@ -4,6 +4,7 @@ Rules about the source that no linter knows.
 
 from __future__ import annotations
 
+import ast
 import re
 from pathlib import Path
 
@@ -49,6 +50,21 @@ def test_the_table_of_transitions_names_functions_that_exist():
     assert named
     for module, function in named:
         assert f"\ndef {function}(" in (driver / f"{module}.py").read_text()
+
+
+def test_the_tour_of_one_job_names_at_most_ten_files_and_their_functions():
+    tour = (ROOT / "docs/contributing/architecture.md").read_text().split("## A tour of one job")[1].split("\n## ")[0]
+    stops = re.findall(r"\| `([\w/]+\.py)` \| `(?:\w+\.)?(\w+)` \|", tour)
+    assert 0 < len(stops) <= 10
+    for file, function in stops:
+        assert f"def {function}(" in (ROOT / "sqlqueue" / file).read_text()
+
+
+@pytest.mark.integration
+def test_no_statement_packs_several_assignments():
+    assignments = [(path, node) for path, tree in modules().items() for node in ast.walk(tree) if isinstance(node, ast.Assign)]
+    packed = [(path.name, node.lineno) for path, node in assignments if type(node.targets[0]) is type(node.value) is ast.Tuple]
+    assert packed == []
 
 
 def test_only_dialects_migrations_and_the_driver_tell_databases_apart() -> None:
