@@ -7,7 +7,21 @@ from types import ModuleType
 
 from .program import main
 
-__all__ = ["batches", "controls", "copy", "doctor", "failed", "jobs", "main", "migrate", "reencrypt", "schedules", "status", "web", "work"]
+__all__ = [
+    "batches",
+    "controls",
+    "copy",
+    "doctor",
+    "failed",
+    "jobs",
+    "main",
+    "migrate",
+    "reencrypt",
+    "schedules",
+    "status",
+    "web",
+    "work",
+]
 
 
 def __getattr__(name: str) -> ModuleType:

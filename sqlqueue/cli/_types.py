@@ -40,7 +40,8 @@ class Parsed(click.ParamType):  # type: ignore[type-arg,unused-ignore]  # generi
 def _parse_mebibytes(text: str, name: str) -> int:
     with suppress(ValueError):
         return int(text)
-    if (size := parse_size(text, name, unit=MIB)) < MIB:
+    size = parse_size(text, name, unit=MIB)
+    if size < MIB:
         raise OptionError(f"{name} must be at least 1M")
     return size // MIB
 
@@ -65,4 +66,5 @@ def choice(values: Iterable[str]) -> Any:
     """
     One of these words, in any letter case.
     """
-    return click.Choice([str(value) for value in values], case_sensitive=False)  # click would match an enum by its members' names
+    # click would match an enum by its members' names.
+    return click.Choice([str(value) for value in values], case_sensitive=False)

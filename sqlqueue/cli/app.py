@@ -53,7 +53,12 @@ Decorator: TypeAlias = Callable[[Any], Any]
 
 PREFIX = "sqlqueue_"
 APP = re.compile(r"(?P<module>[^\W\d]\w*(\.[^\W\d]\w*)*):(?P<path>[^\W\d]\w*(\.[^\W\d]\w*)*)(?P<call>\(\))?")
-IMPORTING = (f"{Path(__file__).parent.parent}{os.sep}", f"{Path(importlib.__file__).parent}{os.sep}", "<frozen importlib")
+# Traceback frames under these paths are not the application's.
+INTERNAL_PATHS = (
+    f"{Path(__file__).parent.parent}{os.sep}",
+    f"{Path(importlib.__file__).parent}{os.sep}",
+    "<frozen importlib",
+)
 
 
 # --- errors
@@ -83,7 +88,7 @@ def user_code(setting: str) -> Iterator[None]:
         raise
     except BaseException as error:  # a module may call sys.exit()
         inside = error.__traceback__
-        while inside is not None and inside.tb_frame.f_code.co_filename.startswith(IMPORTING):
+        while inside is not None and inside.tb_frame.f_code.co_filename.startswith(INTERNAL_PATHS):
             inside = inside.tb_next
         if inside is None and isinstance(error, ModuleNotFoundError):
             raise WrongUsage(f"{setting}: there is no module {error.name}") from error
@@ -115,9 +120,11 @@ def with_options(*options: Decorator) -> Decorator:
 
 def split_list(text: str, option: str, noun: str) -> list[str]:
     """
-    The entries between commas, without empty ones. None at all is refused: an unset variable must not mean "all".
+    Split at commas and drop empty entries. An empty list is an error: an unset variable must not mean "all".
     """
-    if not (entries := [entry for part in text.split(",") if (entry := " ".join(part.split()).strip("\"' "))]):
+    cleaned = (" ".join(part.split()).strip("\"' ") for part in text.split(","))
+    entries = [entry for entry in cleaned if entry]
+    if not entries:
         raise WrongUsage(f"{option} names no {noun}")
     return entries
 
@@ -125,7 +132,7 @@ def split_list(text: str, option: str, noun: str) -> list[str]:
 def _remember(context: click.Context, option: click.Parameter, value: Any) -> None:
     if option.name == "url":
         if len(value) > 1:
-            tell(logging.WARNING, "only the last --url counts. For several databases, give your Queue shards=…")
+            tell(logging.WARNING, "only the last --url is used. For several databases, give your Queue shards=…")
         value = value[-1] if value else None
     elif option.name == "shard":
         value = [name for text in value for name in split_list(text, "--shard", "shard")]
@@ -140,13 +147,19 @@ def _common(name: str, metavar: str, help: str, **settings: Any) -> Decorator:
 
 
 takes_app: Decorator = with_options(
-    _common("--app", "MODULE:NAME", "Your Queue, an object with a .queue, or a function that returns one, as in shop:create()."),
+    _common(
+        "--app",
+        "MODULE:NAME",
+        "Your Queue, an object with a .queue, or a function that returns one, as in shop:create().",
+    ),
     _common("--url", "URL", "The database. env:NAME reads the URL from that environment variable.", multiple=True),
     _common("--shard", "NAME,…", "Only these shards of your Queue. Repeatable.  [default: all]", multiple=True),
 )
 takes_database: Decorator = with_options(
     takes_app,
-    _common("--prefix", "TEXT", "The prefix of the table names. Only without --app.", default=PREFIX, show_default=True),
+    _common(
+        "--prefix", "TEXT", "The prefix of the table names. Only without --app.", default=PREFIX, show_default=True
+    ),
     _common("--schema", "NAME", "The schema of the tables. Only without --app."),
     on_all_shards,
 )
@@ -155,16 +168,18 @@ takes_database: Decorator = with_options(
 # --- the queue
 
 
-def open_queue(*, needs_app: bool = False, may_create: bool = False, shards: Literal["all", "any", "one"] = "all") -> Queue:
+def open_queue(
+    *, needs_app: bool = False, may_create: bool = False, shards: Literal["all", "any", "one"] = "all"
+) -> Queue:
     """
     `open_whole_queue` for a command that works on one database at a time. See `on_all_shards`.
 
     Args:
-        shards: on how many the command has to succeed; or "one" if it cannot run on several.
+        shards: whether the command must succeed on "all" shards or on "any"; "one" if it cannot run on several.
     """
     queue = open_whole_queue(needs_app=needs_app, may_create=may_create)
     if queue.shards and shards == "one":
-        raise WrongUsage(f"this needs one --shard: {', '.join(queue.shards)}")
+        raise WrongUsage(f"this command needs one --shard: {', '.join(queue.shards)}")
     if queue.shards:
         raise HasShards(queue, one_is_enough=shards == "any")
     return queue
@@ -175,14 +190,15 @@ def open_whole_queue(*, needs_app: bool = False, may_create: bool = False) -> Qu
     Find the queue that the options name, and make sure that it has a database.
 
     Args:
-        may_create: a file of SQLite need not be there yet.
+        may_create: allow a SQLite file that does not exist yet.
     """
     queue = find_queue(needs_app=needs_app)
     if queue.shards:
         return queue
     if (source := parts_of(queue).database.source) is None:
         raise WrongUsage(
-            "no database: name it, as in --url sqlite:///shop.db, or let your application set it, as in --app 'shop:create_app()'"
+            "no database: name it, as in --url sqlite:///shop.db, "
+            "or let your application set it, as in --app 'shop:create_app()'"
         )
     if not may_create and (file := missing_file(source)) is not None:
         raise Failure(f"there is no database {file}; to create it, run: sqlqueue migrate")
@@ -200,7 +216,7 @@ def find_queue(*, needs_app: bool = False) -> Queue:
     schema = context.obj.get("schema")
     names_tables = (prefix, schema) != (PREFIX, None)
     if names_tables and context.obj["app"] is not None:
-        raise WrongUsage("--prefix and --schema do not go with --app: the Queue of your application knows its tables")
+        raise WrongUsage("--prefix and --schema cannot be used with --app: your Queue already defines its tables")
     app = None if names_tables else setting("app")
     if needs_app and app is None:
         raise WrongUsage("no application: name your Queue, as in --app shop.jobs:queue (see sqlqueue --help)")
@@ -223,7 +239,7 @@ def load_jobs(queue: Queue, modules: Iterable[str] = ()) -> None:
 
 def setting(name: str) -> tuple[str, str] | None:
     """
-    Find a setting on the command line, in the environment or in pyproject.toml. Returns its value and where it was.
+    Find a setting on the command line, in the environment or in pyproject.toml. Returns its value and its source.
     """
     given = click.get_current_context().obj[name]
     variable = f"SQLQUEUE_{name.upper()}"
@@ -231,14 +247,21 @@ def setting(name: str) -> tuple[str, str] | None:
         return given, f"--{name}"
     if os.environ.get(variable):
         return os.environ[variable], variable
+    settings = _read_pyproject()
+    return (settings[name], f"{name} in pyproject.toml") if name in settings else None
+
+
+def _read_pyproject() -> dict[str, str]:
     path = Path("pyproject.toml")
     try:
-        settings = tomllib.loads(path.read_text(encoding="utf-8")).get("tool", {}).get("sqlqueue", {}) if path.is_file() else {}
+        project = tomllib.loads(path.read_text(encoding="utf-8")) if path.is_file() else {}
     except (ValueError, OSError) as error:
         raise WrongUsage(f"pyproject.toml cannot be read: {error}") from error
-    if not (isinstance(settings, dict) and settings.keys() <= {"app", "url"} and all(type(item) is str for item in settings.values())):
-        raise WrongUsage("pyproject.toml: [tool.sqlqueue] can have app and url, and both are strings")
-    return (settings[name], f"{name} in pyproject.toml") if name in settings else None
+    settings = project.get("tool", {}).get("sqlqueue", {})
+    has_known_keys = isinstance(settings, dict) and settings.keys() <= {"app", "url"}
+    if not has_known_keys or not all(type(item) is str for item in settings.values()):
+        raise WrongUsage("pyproject.toml: [tool.sqlqueue] accepts only app and url, and both must be strings")
+    return dict(settings)
 
 
 def configure(queue: Queue, url: str, source: str) -> None:
@@ -256,7 +279,7 @@ def configure(queue: Queue, url: str, source: str) -> None:
     except OptionError as error:
         raise WrongUsage(f"{source}: {str(error).removeprefix('url: ')}") from error
     except ValueError:
-        raise WrongUsage(f"{source}: the port is not a number; is there a character in the password that a URL has to escape?") from None
+        raise WrongUsage(f"{source}: the port is not a number; check that the password is URL-encoded") from None
 
 
 def _load(spec: str, source: str) -> Queue:
@@ -285,4 +308,5 @@ def _missing(name: str, value: object) -> str:
     message = f"the module {value.__name__} has no attribute {name}"
     if queues := [name for name, found in vars(value).items() if isinstance(found, Queue)]:
         return f"{message}; its queues are: {', '.join(queues)}"
-    return f"{message}; it was loaded from {getattr(value, '__file__', 'Python itself')}"  # a module with that name may be in the way
+    # Another module of the same name may shadow the intended one.
+    return f"{message}; it was loaded from {getattr(value, '__file__', 'Python itself')}"

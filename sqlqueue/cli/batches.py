@@ -38,16 +38,20 @@ def list_batches(unfinished: bool, limit: int, as_json: bool) -> None:
     List batches, the newest first.
     """
     found = open_queue().batches.list(unfinished=unfinished, limit=limit + 1)
-    found, has_more = found[:limit], len(found) > limit
+    has_more = len(found) > limit
+    found = found[:limit]
     if as_json:
         print_json([asdict(batch) | {"progress": batch.progress} for batch in found])
         return
     add_to_total("listed", len(found))
-    rows = [(info.id, info.name or "-", _state(info), f"{info.progress} %", info.total, info.failed, info.skipped) for info in found]
+    rows = [
+        (info.id, info.name or "-", _state(info), f"{info.progress} %", info.total, info.failed, info.skipped)
+        for info in found
+    ]
     head = ("id", "name", "state", "ended", "members", "failed", "skipped")
     print_table(head, rows, "no batches", numbers=(0, 3, 4, 5, 6))
     if has_more:
-        click.echo("there are more: --limit shows them")
+        click.echo("there are more: raise --limit")
 
 
 @batches.command()
@@ -68,14 +72,13 @@ def show(id: int, watch: bool) -> None:
                 time.sleep(WATCH_PAUSE)
                 batch = _find(queue, id)
             bar.update(batch.total - batch.pending - bar.pos)
-    failed = ", ".join(map(str, batch.failed_ids[:10])) + (", …" if len(batch.failed_ids) > 10 else "")
     print_fields(
         {
             "id": batch.id,
             "name": batch.name or None,
             "state": _state(batch),
             "progress": f"{batch.total - batch.pending} of {plural(batch.total, 'member')} ended ({batch.progress} %)",
-            "failed": f"{batch.failed}{f': {failed} (sqlqueue failed show {batch.failed_ids[0]})' if failed else ''}",
+            "failed": _describe_failures(batch),
             "skipped": batch.skipped,
             "pushed at": format_time(batch.created_at),
             "finished at": format_time(batch.finished_at),
@@ -91,11 +94,11 @@ def cancel(id: int) -> None:
     """
     Start no more members of a batch.
 
-    Running members go on.
+    Running members are not interrupted.
     """
     queue = open_queue()
     if not queue.batches.cancel(id):
-        raise Failure(f"batch {id} is {_state(_find(queue, id))} already")
+        raise Failure(f"batch {id} is already {_state(_find(queue, id))}")
     click.echo(f"batch {id} is cancelled: members that have not started are skipped")
 
 
@@ -106,9 +109,19 @@ def _find(queue: Queue, id: int) -> BatchInfo:
     return batch
 
 
+def _describe_failures(batch: BatchInfo) -> str:
+    if not batch.failed_ids:
+        return str(batch.failed)
+    ids = ", ".join(map(str, batch.failed_ids[:10]))
+    more = ", …" if len(batch.failed_ids) > 10 else ""
+    return f"{batch.failed}: {ids}{more} (sqlqueue failed show {batch.failed_ids[0]})"
+
+
 def _state(batch: BatchInfo) -> str:
     if batch.succeeded:
         return "succeeded"
     if batch.cancelled:
         return "cancelled"
-    return "running" if batch.pending else "finished with failures" if batch.failed else "finished"
+    if batch.pending:
+        return "running"
+    return "finished with failures" if batch.failed else "finished"

@@ -16,21 +16,22 @@ from .output import add_to_total, plural, printable
 
 @click.command()
 @click.argument("queues", nargs=-1, required=True, metavar="QUEUE…")
-@click.option("--force", is_flag=True, help="Needed, because the jobs cannot be brought back.")
+@click.option("--force", is_flag=True, help="Required, because deleted jobs cannot be restored.")
 @takes_database
 def clear(queues: Sequence[str], force: bool) -> None:
     """
     Delete the queued jobs of queues.
 
-    Jobs that a worker has claimed or that have begun their steps stay.
+    Jobs that a worker has claimed, or that have started their steps, are kept.
     """
     names = check_queues(queues)
     if not force:
-        raise WrongUsage(f"clear deletes the queued jobs of {', '.join(names)} permanently: add --force if you want that")
+        raise WrongUsage(f"clear deletes the queued jobs of {', '.join(names)} permanently: add --force to confirm")
     queue = open_queue()
     with_jobs = [row.queue for row in queue.stats(limit=1)]
     for name in names:
-        add_to_total("deleted", count := queue.clear(name))
+        count = queue.clear(name)
+        add_to_total("deleted", count)
         click.echo(f"{name}: {plural(count, 'job')} deleted")
         _suggest(name, with_jobs, "has jobs")
 
@@ -42,7 +43,7 @@ def pause(queues: Sequence[str]) -> None:
     """
     Pause queues, so that no worker claims their jobs.
 
-    Running jobs go on. This lasts until `resume`, also for workers that start later.
+    Running jobs are not interrupted. The pause lasts until `resume`, and also applies to workers that start later.
     """
     queue = open_queue()
     with_jobs = [row.queue for row in queue.stats(limit=1)]
@@ -62,7 +63,8 @@ def resume(queues: Sequence[str]) -> None:
     queue = open_queue()
     paused = queue.paused()
     for name in check_queues(queues):
-        click.echo(f"{name} {'goes on' if queue.resume(name) else 'is not paused'}")
+        was_paused = queue.resume(name)
+        click.echo(f"{name} resumed" if was_paused else f"{name} is not paused")
         _suggest(name, paused, "is paused")
 
 
@@ -72,15 +74,15 @@ def restart() -> None:
     """
     Stop all workers gracefully, so that systemd or Docker restarts them.
 
-    Workers inside other programs go on.
+    Workers embedded in other programs keep running.
     """
     open_queue().restart_workers()
-    click.echo("all workers end when their running jobs have finished")
+    click.echo("all workers will stop when their running jobs have finished")
 
 
 def _suggest(name: str, known: Sequence[str], fact: str) -> None:
     """
-    Any name is a valid queue, so a typing error would look like success.
+    Suggest a similar queue name. Any name is valid, so a typo would look like success.
     """
     spellings = {spelling.lower(): spelling for spelling in known}
     if name not in known and (similar := difflib.get_close_matches(name.lower(), spellings, 1, cutoff=0.75)):

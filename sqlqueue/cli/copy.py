@@ -1,5 +1,5 @@
 """
-The command `copy`: a queue moves to another database.
+The command `copy`, which copies a queue to another database.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ def copy(source: str, target: str) -> None:
     """
     Copy a queue to another database: queued, failed and finished jobs, keys, batches, schedules and statistics.
 
-    Stop workers and everything that pushes first. After an interruption, run the same command again: it goes on where it was. env:NAME
-    takes a URL from an environment variable. Shards are copied one at a time, by their URLs.
+    Stop all workers and producers first. If the copy is interrupted, run the same command again to resume it. env:NAME
+    reads a URL from an environment variable. Shards are copied one at a time, by their URLs.
     """
     tables = parts_of(find_queue()).database.tables
     with Queue() as old, Queue() as new, click.progressbar(length=1, label="copying", show_pos=True) as bar:
@@ -35,10 +35,12 @@ def copy(source: str, target: str) -> None:
         if file := missing_file(parts_of(new).database.engine):
             raise Failure(f"TO_URL: there is no database {file}; to create it, run: sqlqueue migrate")
 
-        def tell(done: int, total: int) -> None:
+        def show_progress(done: int, total: int) -> None:
             bar.length = total
             bar.update(done - bar.pos)
 
-        counts = copy_queue(parts_of(old).database, parts_of(new).database, tables, tell)
-    click.echo(f"{plural(counts[tables.jobs.name], 'job')} and {plural(counts[tables.failed.name], 'failed job')} are in the new database")
-    click.echo("start workers only there: the old one still has its rows")
+        counts = copy_queue(parts_of(old).database, parts_of(new).database, tables, show_progress)
+    jobs = plural(counts[tables.jobs.name], "job")
+    failed_jobs = plural(counts[tables.failed.name], "failed job")
+    click.echo(f"{jobs} and {failed_jobs} are in the new database")
+    click.echo("start workers only on the new database: the old one still has its rows")

@@ -37,9 +37,10 @@ __all__ = ["doctor"]
 
 MAX_CLOCK_SKEW = timedelta(seconds=5)
 MAX_ABANDONED = timedelta(minutes=5)
-COUNTED_TO = 10_000
+COUNT_LIMIT = 10_000
 CONCURRENCY = 10
-WORKER_CONNECTIONS, OLD_WORKER_CONNECTIONS = 4, 6  # of a busy worker, without its handlers. Before 0.4 its pool kept five
+WORKER_CONNECTIONS = 4  # used by a busy worker, not counting its handlers
+OLD_WORKER_CONNECTIONS = 6  # before 0.4, a worker's pool kept five
 
 Finding = tuple[str, str]
 """What is wrong, and what to do."""
@@ -51,7 +52,7 @@ def doctor() -> None:
     """
     Check the setup for problems, and suggest fixes.
 
-    Exits 1 if there is something. With --app it also knows the jobs of your code.
+    Exits 1 if it finds a problem. With --app it also checks your application's jobs.
     """
     queue = open_queue()
     found = list(_examine(queue))
@@ -77,10 +78,14 @@ def _examine(queue: Queue) -> Iterator[Finding]:
             yield "there are no tables", HOW_TO_MIGRATE
             return
         if version == 1:
-            yield "the tables have version 1: jobs run, but results, checkpoints and schedules.set need version 2", HOW_TO_MIGRATE
+            yield (
+                "the tables have version 1: jobs run, but results, checkpoints and schedules.set need version 2",
+                HOW_TO_MIGRATE,
+            )
         elif version == 2:
             yield (
-                "the tables have version 2: jobs run, but fair_by needs version 3, which also keeps them fast on a busy database",
+                "the tables have version 2: jobs run, but fair_by needs version 3, "
+                "which also keeps them fast on a busy database",
                 HOW_TO_MIGRATE,
             )
         elif version == 3:
@@ -101,7 +106,7 @@ def _examine(queue: Queue) -> Iterator[Finding]:
         way = "ahead of" if skew > timedelta() else "behind"
         yield (
             f"the clock of this host is {abs(skew).total_seconds():.0f} s {way} the database's",
-            "let both follow a time server: due times that your code computes are wrong by that",
+            "synchronize both clocks with NTP: due times that your code computes are off by that much",
         )
     source = parts_of(queue).database.source
     if isinstance(source, sa.Engine) and not source.dialect.is_async:
@@ -122,40 +127,52 @@ def _examine_claims(connection: sa.Connection, tables: Tables) -> Iterator[Findi
             yield obstacle
     except sa.exc.DBAPIError as error:
         if kind_of(error) is ErrorKind.REFUSED:
-            yield f"this user cannot claim jobs: {first_line(error)}", "give workers SELECT, INSERT, UPDATE and DELETE on the tables"
+            yield (
+                f"this user cannot claim jobs: {first_line(error)}",
+                "give workers SELECT, INSERT, UPDATE and DELETE on the tables",
+            )
         else:
-            yield f"jobs cannot be claimed at present: {first_line(error)}", "connect workers to a primary that accepts writes"
+            yield (
+                f"jobs cannot be claimed at present: {first_line(error)}",
+                "connect workers to a primary that accepts writes",
+            )
 
 
 def _examine_pool(engine: sa.Engine) -> Iterator[Finding]:
     if (count := pool_capacity(engine)) is not None and count < CONCURRENCY:
         yield (
-            f"your engine gives {plural(count, 'connection')} at once, and a worker runs {CONCURRENCY} jobs: transactional ones wait",
+            f"your engine's pool allows {plural(count, 'connection')}, but a worker runs {CONCURRENCY} jobs at once: "
+            "transactional jobs will wait",
             f"use create_engine(…, pool_size={CONCURRENCY}), or sqlqueue work --concurrency {count}",
         )
 
 
 def _examine_connections(queue: Queue) -> Iterator[Finding]:
     """
-    The table of workers does not say how many transactional handlers each may run, so this assumes the default concurrency.
+    Compare the connections that the live workers may need with the server's limits.
+
+    The workers table does not record their concurrency, so this assumes the default.
     """
     workers = [worker for worker in queue.workers() if worker.alive]
     registry = parts_of(queue).registry
-    limits = parts_of(queue).database.read(lambda connection: database_of(connection.dialect).connection_limits(connection))
+    database = parts_of(queue).database
+    limits = database.read(lambda connection: database_of(connection.dialect).connection_limits(connection))
     if not workers or not limits:
         return
     load_jobs(queue)
     need = 0
     for worker in workers:
-        is_transactional = setting("app") is None or any(job.signature.session_type for job in registry.jobs(worker.queues))
-        own = OLD_WORKER_CONNECTIONS if worker.version.startswith(("0.2.", "0.3.")) else WORKER_CONNECTIONS
-        need += own + CONCURRENCY * is_transactional
+        need += OLD_WORKER_CONNECTIONS if worker.version.startswith(("0.2.", "0.3.")) else WORKER_CONNECTIONS
+        if setting("app") is None or any(job.signature.session_type for job in registry.jobs(worker.queues)):
+            need += CONCURRENCY  # for transactional handlers
     limit, name = min((limit, name) for name, limit in limits.items() if limit is not None and limit > 0)
     if need > limit:
-        unless = "" if setting("app") else " with transactional jobs"
+        assumption = "" if setting("app") else " with transactional jobs"
         yield (
-            f"{plural(len(workers), 'worker')} may need {need} connections{unless} at concurrency {CONCURRENCY}, and {name} allows {limit}",
-            "raise that limit, run fewer workers or jobs at once, or connect the workers and this command through a pooler",
+            f"{plural(len(workers), 'worker')} may need {need} connections{assumption} at concurrency {CONCURRENCY}, "
+            f"and {name} allows {limit}",
+            "raise that limit, run fewer workers or jobs at once, "
+            "or connect the workers and this command through a pooler",
         )
 
 
@@ -163,31 +180,37 @@ def _examine_jobs(queue: Queue, at: datetime) -> Iterator[Finding]:
     workers = [worker for worker in queue.workers() if worker.alive]
     for worker in workers:
         if worker.trouble is not None:
-            yield f"worker {worker.name} is alive, but {worker.trouble}", "read its log, and restart it if the other workers are healthy"
+            yield (
+                f"worker {worker.name} is alive, but {worker.trouble}",
+                "read its log, and restart it if the other workers are healthy",
+            )
     watched = {name for worker in workers for name in worker.queues}
     everything = any(not worker.queues for worker in workers)
     paused = queue.paused()
-    for row in queue.stats(limit=COUNTED_TO):
+    for row in queue.stats(limit=COUNT_LIMIT):
         if row.pending and row.queue in paused:
             yield f"jobs are pending on the queue {row.queue}, and it is paused", f"run: sqlqueue resume {row.queue}"
         elif row.pending and not everything and row.queue not in watched:
             command = f"sqlqueue work --queue {row.queue}" if watched else "sqlqueue work"
             yield f"jobs are pending on the queue {row.queue}, and no live worker takes them", f"run: {command}"
-    left = [job for job in queue.find(state="abandoned", limit=COUNTED_TO) if job.available_at and at - job.available_at > MAX_ABANDONED]
-    if left:
-        what = f"{plural(len(left), 'job')} of dead workers wait for another one"
+    abandoned = queue.find(state="abandoned", limit=COUNT_LIMIT)
+    overdue = [job for job in abandoned if job.available_at and at - job.available_at > MAX_ABANDONED]
+    if overdue:
+        what = f"no live worker has taken over {plural(len(overdue), 'job')} of dead workers"
         yield what, "start a worker that takes their queues: sqlqueue jobs list --state abandoned"
     load_jobs(queue)
     if setting("app") is not None:
-        names = {job.name for job in queue.find(limit=COUNTED_TO)}
+        names = {job.name for job in queue.find(limit=COUNT_LIMIT)}
         for name in sorted(name for name in names if not parts_of(queue).registry.knows(name)):
             what = f"jobs named {name} are queued, and the application has no such job"
-            yield what, "import its module, as in Queue(imports=[…]), or give the job that has replaced it this name in aliases="
+            yield what, "import its module, as in Queue(imports=[…]), or add this name to its replacement's aliases="
 
 
 def _examine_versions(queue: Queue) -> Iterator[Finding]:
     """
-    Its jobs are loaded by now. Without --app it knows only the names of queues and the rules of schedules.
+    Find features in use that a live worker of an older release lacks.
+
+    The jobs must already be loaded. Without --app, only queue names and schedule rules are checked.
     """
     old = [worker for worker in queue.workers() if worker.alive and worker.version.startswith(("0.2.", "0.3.", "0.4."))]
     if not old:
@@ -198,57 +221,70 @@ def _examine_versions(queue: Queue) -> Iterator[Finding]:
         *(declared.rule.text for declared in parts_of(queue).schedules.by_name.values()),
         *(row.rule for row in queue.schedules.list()),
     ]
+    queue_names = [*registry.queues(), *(row.queue for row in queue.stats(limit=1))]
     uses = {
         **{f"{library.name.title()}'s tasks": True for library in registry.libraries},
         "sensitive=": any(option.sensitive for option in options),
         "on_deadline=": any(option.on_deadline == "discard" for option in options),
         "Queue(retry_on=…)": registry.handler_defaults.retry_on is not None,
-        "dots in queue names": any("." in name for name in (*registry.queues(), *(row.queue for row in queue.stats(limit=1)))),
+        "dots in queue names": any("." in name for name in queue_names),
         "& in a schedule": any(" &" in rule for rule in rules),
     }
     if features := [feature for feature, is_used in uses.items() if is_used]:
-        yield f"worker {old[0].name} has release {old[0].version}, which lacks: {', '.join(features)}", "upgrade all workers to 0.5 first"
+        yield (
+            f"worker {old[0].name} has release {old[0].version}, which lacks: {', '.join(features)}",
+            "upgrade all workers to 0.5 first",
+        )
 
 
 def _examine_keys(queue: Queue) -> Iterator[Finding]:
     """
-    Without --app the keys are unknown, so it goes by what workers have recorded.
+    Find missing encryption keys. Without --app the keys are unknown, so this relies on what workers have recorded.
     """
     database = parts_of(queue).database
     keyring = parts_of(queue).registry.keyring
-    remedy = "put it back into encryption_keys, and keep it until «sqlqueue reencrypt» says that it can go"
+    remedy = "put it back into encryption_keys, and keep it until «sqlqueue reencrypt» says that it can be removed"
     if setting("app") is not None:
         for id in sorted(database.read(partial(find_missing_keys, tables=database.tables, known=keyring.ids))):
-            yield f"stored arguments need the encryption key with the id {id}, and the application does not have it", remedy
-    elif count := database.read(partial(count_waiting_for_keys, tables=database.tables, limit=COUNTED_TO)):
+            yield (
+                f"stored arguments need the encryption key with the id {id}, and the application does not have it",
+                remedy,
+            )
+    elif count := database.read(partial(count_waiting_for_keys, tables=database.tables, limit=COUNT_LIMIT)):
         yield f"workers lack the encryption key of {plural(count, 'job')}", remedy
 
 
 def _examine_schemas(queue: Queue) -> Iterator[Finding]:
     """
+    Find other schemas that have pending jobs and no worker.
+
     A push follows the `schema_translate_map` of its connection, and a worker serves one schema.
     """
     database = parts_of(queue).database
     beside = [shard.engine for shard in database.shards.values() if is_same_database(shard.source, database.engine)]
     of_shards = {schema_of(engine, database.tables.jobs) for engine in beside}  # each has its own report
-    for schema in database.read(lambda connection: database_of(connection.dialect).other_schemas(connection, database.tables)):
+    schemas = database.read(
+        lambda connection: database_of(connection.dialect).other_schemas(connection, database.tables)
+    )
+    for schema in schemas:
         if schema not in of_shards and database.read(partial(is_unserved, tables=database.tables, schema=schema)):
             yield (
                 f"jobs are pending in the schema {schema}, and no live worker serves it",
-                "start a worker whose engine has that schema_translate_map, or keep all tenants' jobs together with Queue(schema=…)",
+                "start a worker whose engine has that schema_translate_map, "
+                "or keep all tenants' jobs together with Queue(schema=…)",
             )
 
 
 def _examine_start(queue: Queue) -> Iterator[Finding]:
     """
-    Make the checks of the application with which a worker starts. Its jobs are loaded by now.
+    Run a worker's startup checks on the application. The jobs must already be loaded.
     """
     parts = parts_of(queue)
     if threads_are_greenlets():
         yield Note(*GEVENT_LIMITS)
     try:
         check_jobs(Worker(queue))
-        with suppress(*DATABASE_ERRORS):  # named by the other checks
+        with suppress(*DATABASE_ERRORS):  # the other checks report these
             check_engines(parts.database, parts.registry.jobs())
     except SqlQueueError as error:
         yield "workers do not start", str(error)
@@ -264,7 +300,10 @@ def _examine_schedules(queue: Queue) -> Iterator[Finding]:
             if not parts_of(queue).registry.knows(job):
                 yield (
                     f"schedule {name} pushes {job}, and the application has no such job",
-                    "import its module, give the job that has replaced it this name in aliases=, or forget the schedule",
+                    "import its module, add this name to its replacement's aliases=, or forget the schedule",
                 )
     for schedule in queue.schedules.list(failing=True, limit=10):
-        yield f"schedule {schedule.name} cannot push: {schedule.error}", "fix or forget it; to see all: sqlqueue schedules list --failing"
+        yield (
+            f"schedule {schedule.name} cannot push: {schedule.error}",
+            "fix or forget it; to see all: sqlqueue schedules list --failing",
+        )

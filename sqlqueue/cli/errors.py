@@ -40,7 +40,7 @@ class WrongUsage(Failure):
 
 class NotHere(Failure):
     """
-    What the command is about does not exist in this database. That is no failure if another shard has it.
+    The command's target does not exist in this database. The command still succeeds if another shard has it.
     """
 
 

@@ -46,15 +46,19 @@ def failed() -> None:
 REASONS = choice(Reason)
 takes_ids: Decorator = with_options(
     click.argument("ids", type=JOB_ID, nargs=-1, metavar="[ID]…"),
-    click.option("--id", "more_ids", type=JOB_ID, multiple=True, metavar="ID", help="The job with this id. Repeatable."),
+    click.option(
+        "--id", "more_ids", type=JOB_ID, multiple=True, metavar="ID", help="The job with this id. Repeatable."
+    ),
 )
 takes_filters: Decorator = with_options(
     click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue."),
     click.option("--name", metavar="NAME", help="Only jobs with this name."),
     click.option("--reason", type=REASONS, metavar="REASON", help=f"Only jobs with this reason: {', '.join(Reason)}."),
     click.option("--error", metavar="TEXT", help="Only jobs with this text in the error's class or message."),
-    click.option("--since", type=TIMESTAMP, help="Only jobs that failed since then: 1h (ago), 2026-01-31, or a time in UTC."),
-    click.option("--before", type=TIMESTAMP, help="Only jobs that failed before it."),
+    click.option(
+        "--since", type=TIMESTAMP, help="Only jobs that failed since then: 1h (ago), 2026-01-31, or a time in UTC."
+    ),
+    click.option("--before", type=TIMESTAMP, help="Only jobs that failed before this time."),
     click.option("--fair-by", metavar="KEY", help="Only jobs with this fair key."),
 )
 takes_dry_run: Decorator = click.option("--dry-run", is_flag=True, help="Only count the matching jobs.")
@@ -78,7 +82,18 @@ def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:
     width = terminal_width()
     if as_json:
         # Neither the payload, which holds argument values, nor the traceback, which `show` prints.
-        names = ("id", "queue", "name", "priority", "attempts", "max_attempts", "reason", "error_class", "error_message", "worker")
+        names = (
+            "id",
+            "queue",
+            "name",
+            "priority",
+            "attempts",
+            "max_attempts",
+            "reason",
+            "error_class",
+            "error_message",
+            "worker",
+        )
         times = ("failed_at", "created_at", "due_at", "deadline")
         print_json([{name: getattr(job, name) for name in (*names, *times)} for job in jobs])
         return
@@ -86,12 +101,17 @@ def list_failed(limit: int, as_json: bool, group: bool, **filters: Any) -> None:
     if not jobs:
         click.echo("no failed jobs")
         return
-    rows = [(job.id, format_time(job.failed_at), job.queue, job.name, f"{job.attempts} of {job.max_attempts}", job.reason) for job in jobs]
+    rows = [
+        (job.id, format_time(job.failed_at), job.queue, job.name, f"{job.attempts} of {job.max_attempts}", job.reason)
+        for job in jobs
+    ]
     head, *lines = table(("id", "failed at", "queue", "name", "attempts", "reason"), rows, numbers=[0])
     click.echo(cut(head, width))
     for job, line in zip(jobs, lines, strict=True):
         click.echo(cut(line, width))
-        if error := ": ".join(filter(None, (printable(job.error_class or ""), first_line_of(job.error_message or "")))):
+        error_class = printable(job.error_class or "")
+        message = first_line_of(job.error_message or "")
+        if error := ": ".join(filter(None, (error_class, message))):
             click.echo(cut(f"    {error}", width))
     if len(jobs) == limit and (count := failures.count(**filters)) > limit:
         click.echo(f"the newest {limit} of {count}: --limit shows more, --group counts them by error")
@@ -105,10 +125,13 @@ def _list_groups(limit: int, as_json: bool, filters: dict[str, Any]) -> None:
         print_json([asdict(group) for group in groups])
         return
     add_to_total("jobs in these groups", sum(group.count for group in groups))
-    rows = [(group.count, group.name, group.reason, group.error_class or "-", format_time(group.last_failed_at)) for group in groups]
+    rows = [
+        (group.count, group.name, group.reason, group.error_class or "-", format_time(group.last_failed_at))
+        for group in groups
+    ]
     print_table(("jobs", "name", "reason", "error", "last"), rows, "no failed jobs", numbers=[0])
     if len(found) > limit:
-        click.echo("there are more groups: --limit shows them")
+        click.echo("there are more groups: raise --limit")
 
 
 @failed.command()
@@ -155,7 +178,7 @@ def show(id: int, with_arguments: bool) -> None:
 @takes_filters
 @click.option("--all", "everything", is_flag=True, help="All failed jobs.")
 @click.option("--rate", type=click.FloatRange(min=0, min_open=True), metavar="N", help="At most N jobs a second.")
-@click.option("--skip-cancelled", is_flag=True, help="Leave cancelled jobs where they are.")
+@click.option("--skip-cancelled", is_flag=True, help="Do not retry cancelled jobs.")
 @takes_dry_run
 @takes_database
 def retry(
@@ -177,7 +200,7 @@ def retry(
     _check_selection(ids, filters, everything)
     failures = open_queue().failed
     if ids:
-        skipped = {id for id in ids if skip_cancelled and (job := failures.get(id)) and job.reason == Reason.CANCELLED}
+        skipped = {id for id in ids if skip_cancelled and _is_cancelled(failures, id)}
         cancelled = len(skipped)
         wanted = [id for id in ids if id not in skipped]
     else:
@@ -185,11 +208,14 @@ def retry(
         cancelled = _count(failures, (), filters | {"reason": Reason.CANCELLED}) if may_match else 0
         wanted = []
     if dry_run:
-        _print_count(_count(failures, ids, filters) - skip_cancelled * cancelled, "would be put back")
+        count = _count(failures, ids, filters)
+        _print_count(count - cancelled if skip_cancelled else count, "would be put back")
     elif wanted or not ids:
-        _change(partial(failures.retry, rate=rate, skip_cancelled=skip_cancelled), "put back", wanted, filters, everything)
+        retry_jobs = partial(failures.retry, rate=rate, skip_cancelled=skip_cancelled)
+        _change(retry_jobs, "put back", wanted, filters, everything)
     if cancelled and skip_cancelled:
-        click.echo(f"{plural(cancelled, 'cancelled job')} {'would be ' * dry_run}skipped")
+        verb = "would be skipped" if dry_run else "skipped"
+        click.echo(f"{plural(cancelled, 'cancelled job')} {verb}")
     elif cancelled:
         click.echo(f"{cancelled} of them had been cancelled: --skip-cancelled leaves those out")
 
@@ -197,11 +223,13 @@ def retry(
 @failed.command()
 @takes_ids
 @takes_filters
-@click.option("--all", "everything", is_flag=True, help="All failed jobs. Asks first.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--all", "everything", is_flag=True, help="All failed jobs. Asks for confirmation.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @takes_dry_run
 @takes_database
-def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: bool, dry_run: bool, **filters: Any) -> None:
+def forget(
+    ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: bool, dry_run: bool, **filters: Any
+) -> None:
     """
     Delete failed jobs.
     """
@@ -212,12 +240,17 @@ def forget(ids: Sequence[int], more_ids: Sequence[int], everything: bool, yes: b
         _print_count(_count(failures, ids, filters), "would be deleted")
         return
     if everything and not yes and (newest := failures.list(limit=1)):
-        # Jobs that fail while the question is open were not confirmed.
+        # The confirmation does not cover jobs that fail while the prompt is open.
         filters = filters | {"before": newest[0].failed_at + timedelta(microseconds=1)}
         everything = False
         count = failures.count(**filters)
         click.confirm(f"Delete {plural(count, 'failed job')} permanently? (--yes does not ask)", abort=True, err=True)
     _change(failures.forget, "deleted", ids, filters, everything)
+
+
+def _is_cancelled(failures: FailedJobs, id: int) -> bool:
+    job = failures.get(id)
+    return job is not None and job.reason == Reason.CANCELLED
 
 
 def _print_count(count: int, done: str) -> None:
@@ -230,11 +263,14 @@ def _count(failures: FailedJobs, ids: Sequence[int], filters: dict[str, Any]) ->
 
 
 def _check_selection(ids: Sequence[int], filters: dict[str, Any], everything: bool) -> None:
-    if [bool(ids), any(value is not None for value in filters.values()), everything].count(True) != 1:
-        raise WrongUsage("say which jobs: --id, or filters such as --queue, --name and --before, or --all")
+    has_filters = any(value is not None for value in filters.values())
+    if sum([bool(ids), has_filters, everything]) != 1:
+        raise WrongUsage("select jobs in exactly one way: --id, filters such as --queue, --name and --before, or --all")
 
 
-def _change(change: Callable[..., int], done: str, ids: Sequence[int], filters: dict[str, Any], everything: bool) -> None:
+def _change(
+    change: Callable[..., int], done: str, ids: Sequence[int], filters: dict[str, Any], everything: bool
+) -> None:
     """
     Retry or delete the selected jobs, and print how many there were.
     """

@@ -25,7 +25,7 @@ takes_arguments: Decorator = click.option(
 
 def change_each(ids: Sequence[int], change: Callable[[int], int], done: str, problem: str) -> None:
     """
-    Change jobs one by one, and name those that are not there.
+    Change jobs one by one, and report those that are missing or locked.
     """
     missing: list[int] = []
     locked: list[str] = []
@@ -38,4 +38,5 @@ def change_each(ids: Sequence[int], change: Callable[[int], int], done: str, pro
     if count := len(set(ids)) - len(missing) - len(locked):
         click.echo(f"{plural(count, 'job')} {done}")
     if missing or locked:
-        raise Failure("; ".join([*([f"{problem} {', '.join(map(str, missing))}"] if missing else []), *locked]))
+        not_found = [f"{problem} {', '.join(map(str, missing))}"] if missing else []
+        raise Failure("; ".join(not_found + locked))

@@ -13,7 +13,15 @@ from typing import Any
 
 import click
 
-from .._admin.display import format_age, format_arguments, format_duration, format_relative, format_share, run_seconds, timeline
+from .._admin.display import (
+    format_age,
+    format_arguments,
+    format_duration,
+    format_relative,
+    format_share,
+    run_seconds,
+    timeline,
+)
 from .._admin.fair_keys import largest_backlogs
 from .._admin.job_queries import info_of
 from .._admin.records import JobRecord, record_of
@@ -28,10 +36,19 @@ from .app import Failure, WrongUsage, load_jobs, open_queue, takes_database, use
 from .controls import clear, pause, restart, resume
 from .failed import failed
 from .job_options import JOB_ID, LIMIT, change_each, takes_arguments, takes_json
-from .output import add_to_total, describe_progress, format_time, print_fields, print_json, print_lines, print_table, table
+from .output import (
+    add_to_total,
+    describe_progress,
+    format_time,
+    print_fields,
+    print_json,
+    print_lines,
+    print_table,
+    table,
+)
 from .status import health, status, workers
 
-# With the commands that release 0.2 had here, which programs may import.
+# Includes the commands that release 0.2 defined here, which programs may import.
 __all__ = ["clear", "failed", "health", "jobs", "pause", "push", "restart", "resume", "status", "workers"]
 
 
@@ -47,13 +64,14 @@ def push(name: str, arguments: str, **options: Any) -> None:
     """
     Push one job.
 
-    JSON holds the arguments by name, as in '{"order_id": 7}'. If the application has jobs, NAME must be one of them and take
-    these arguments.
+    JSON holds the arguments by name, as in '{"order_id": 7}'. If the application has jobs, NAME must be one of them and
+    take these arguments.
     """
     try:
         payload = from_json(arguments)
     except ArgumentError:
-        raise WrongUsage(f"""the arguments must be a JSON object, as in '{{"order_id": 7}}'{_syntax_error(arguments)}""") from None
+        detail = _syntax_error(arguments)
+        raise WrongUsage(f"""the arguments must be a JSON object, as in '{{"order_id": 7}}'{detail}""") from None
     queue = open_queue(shards="one")
     load_jobs(queue)
     try:
@@ -63,7 +81,10 @@ def push(name: str, arguments: str, **options: Any) -> None:
             raise WrongUsage(f"the application has no job {name}; it has: {', '.join(known)}") from None
     given = {option: value for option, value in options.items() if value is not None}
     pushed = parts_of(queue).database.write(lambda connection: queue.push_named(connection, name, payload, **given))
-    click.echo(f"pushed {name} as job {pushed.id}" if pushed.created else f"nothing pushed: job {pushed.id} has the same key")
+    if pushed.created:
+        click.echo(f"pushed {name} as job {pushed.id}")
+    else:
+        click.echo(f"nothing pushed: job {pushed.id} has the same key")
 
 
 def _syntax_error(text: str) -> str:
@@ -87,26 +108,47 @@ def jobs() -> None:
 @click.argument("search", nargs=-1, metavar="[SEARCH]…")
 @click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue.")
 @click.option("--name", metavar="NAME", help="Only jobs with exactly this name.")
-@click.option("--state", type=choice(STATE_FILTERS), metavar="STATE", help=f"One of {', '.join(STATES)}; or queued, finished or all.")
+@click.option(
+    "--state",
+    type=choice(STATE_FILTERS),
+    metavar="STATE",
+    help=f"One of {', '.join(STATES)}; or queued, finished or all.",
+)
 @click.option("--key", metavar="KEY", help="Only the job that holds this unique key. Needs --name.")
 @click.option("--fair-by", metavar="KEY", help="Only jobs with this fair key.")
 @click.option("--batch", type=JOB_ID, metavar="ID", help="Only members of this batch.")
-@click.option("--since", type=TIMESTAMP, help="Only jobs that ended, or else were pushed, since then: 1h (ago), 2026-01-31.")
-@click.option("--before", type=TIMESTAMP, help="Only jobs that did so earlier.")
+@click.option(
+    "--since",
+    type=TIMESTAMP,
+    help="Only jobs that ended (or, if queued, were pushed) since then: 1h (ago), 2026-01-31.",
+)
+@click.option("--before", type=TIMESTAMP, help="Only jobs that ended (or, if queued, were pushed) before this time.")
 @click.option("--before-id", type=JOB_ID, metavar="ID", help="Only lower ids: the next page.")
-@click.option("--sort", type=choice(["newest", "duration"]), default="newest", help="duration lists running and kept jobs, longest first.")
+@click.option(
+    "--sort",
+    type=choice(["newest", "duration"]),
+    default="newest",
+    help="duration lists running and kept jobs, longest first.",
+)
 @click.option("--limit", type=LIMIT, default=50, show_default=True, help="Show at most this many.")
 @takes_arguments
 @takes_json
 @takes_database
 def list_jobs(
-    search: Sequence[str], state: str | None, *, sort: str, limit: int, with_arguments: bool, as_json: bool, **filters: Any
+    search: Sequence[str],
+    state: str | None,
+    *,
+    sort: str,
+    limit: int,
+    with_arguments: bool,
+    as_json: bool,
+    **filters: Any,
 ) -> None:
     """
     List jobs, the newest first.
 
-    SEARCH is an argument as in order_id=4711, a value alone, an id, or a part of a name. With SEARCH or --batch, failed and finished
-    jobs are listed too. Otherwise they need --state.
+    SEARCH is an argument as in order_id=4711, a value alone, an id, or a part of a name. With SEARCH or --batch, failed
+    and finished jobs are listed too. Otherwise they need --state.
     """
     state = state or ("all" if search or filters["batch"] or sort == "duration" else "queued")
     wanted = JobFilter(state=state, terms=parse_search(" ".join(map(_quoted, search))), **filters)
@@ -115,24 +157,33 @@ def list_jobs(
     rows = finder.longest_rows(wanted, limit + 1) if sort == "duration" else finder.newest_rows(wanted, limit + 1)
     found = [record_of(row, parts.registry) for row in rows[:limit]]
     if as_json:
-        states = (info_of(row, job).state if job.state in QUEUED else job.state for row, job in zip(rows, found, strict=False))
-        print_json([_as_json(job, state, with_arguments=with_arguments) for job, state in zip(found, states, strict=True)])
+        items = []
+        for row, job in zip(rows, found, strict=False):
+            former_state = info_of(row, job).state if job.state in QUEUED else job.state
+            items.append(_as_json(job, former_state, with_arguments=with_arguments))
+        print_json(items)
         return
     add_to_total("listed", len(found))
     moment = parts.database.now()
-    head = ("id", "queue", "name", "state", "attempts", "ran for", "when", *["matched"] * bool(search), *["arguments"] * with_arguments)
-    cells = [
-        (
-            *(job.id, job.queue, job.name, job.state, f"{job.attempts} of {job.max_attempts}"),
-            *(format_duration(run_seconds(job, moment)), format_relative(job, moment)),
-            *([finder.what_matched(row, wanted.terms)] if search else ()),
-            *([format_arguments(job.arguments)] if with_arguments else ()),
-        )
-        for row, job in zip(rows, found, strict=False)
-    ]
-    print_table(head, cells, "no jobs", numbers=[0])
+    head = ["id", "queue", "name", "state", "attempts", "ran for", "when"]
+    if search:
+        head.append("matched")
+    if with_arguments:
+        head.append("arguments")
+    lines = []
+    for row, job in zip(rows, found, strict=False):
+        attempts = f"{job.attempts} of {job.max_attempts}"
+        ran_for = format_duration(run_seconds(job, moment))
+        cells = [job.id, job.queue, job.name, job.state, attempts, ran_for, format_relative(job, moment)]
+        if search:
+            cells.append(finder.what_matched(row, wanted.terms))
+        if with_arguments:
+            cells.append(format_arguments(job.arguments))
+        lines.append(cells)
+    print_table(head, lines, "no jobs", numbers=[0])
     if len(rows) > limit:
-        click.echo("there are more: raise --limit" if sort == "duration" else f"there are more: add --before-id {found[-1].id}")
+        hint = "raise --limit" if sort == "duration" else f"add --before-id {found[-1].id}"
+        click.echo(f"there are more: {hint}")
 
 
 def _quoted(word: str) -> str:
@@ -152,14 +203,18 @@ def _open_with_jobs(*, needs_app: bool) -> Queue:
 
 def _as_json(job: JobRecord, former_state: str, *, with_arguments: bool) -> dict[str, Any]:
     """
-    Scripts compare `state` with waiting, running and abandoned, so today's word is under `status`.
+    A job's JSON fields. `state` keeps its old values (waiting, running, abandoned) for scripts; `status` has the new.
     """
     fields = asdict(job) | {"state": former_state, "status": job.state}
     return {name: value for name, value in fields.items() if with_arguments or name != "arguments"}
 
 
 @jobs.command("stats")
-@click.option("--since", type=TIMESTAMP, help="As in 6h (ago) or today. The default is 1h. Two days are kept.")
+@click.option(
+    "--since",
+    type=TIMESTAMP,
+    help="The start of the period, as in 6h (ago) or today. The default is 1h. Statistics are kept for two days.",
+)
 @click.option("--queue", type=QUEUE, metavar="QUEUE", help="Only jobs of this queue.")
 @takes_json
 @takes_database
@@ -182,7 +237,7 @@ def show_stats(since: datetime | None, queue: str | None, as_json: bool) -> None
         )
         for stats in found
     ]
-    print_lines(table(head, rows, numbers=range(1, 7)) if rows else ["no runs in this time"])
+    print_lines(table(head, rows, numbers=range(1, 7)) if rows else ["no runs in this period"])
 
 
 @jobs.command("keys")
@@ -195,13 +250,17 @@ def show_keys(queue: str | None, limit: int, as_json: bool) -> None:
     Show the fair keys with the most pending and blocked jobs.
     """
     search = parts_of(open_queue()).reports.search()
-    found = search.read(partial(largest_backlogs, tables=search.tables, limit=limit, queue=JobFilter(queue=queue).queue))
+    wanted = JobFilter(queue=queue)
+    found = search.read(partial(largest_backlogs, tables=search.tables, limit=limit, queue=wanted.queue))
     if as_json:
         print_json(found)
         return
-    ages = ["-" if row["oldest_due"] is None else format_age(row["oldest_due_seconds"]) for row in found]
-    rows = [(row["fair_by"], row["queue"], *(row[state] for state in QUEUED), age) for row, age in zip(found, ages, strict=True)]
-    print_lines(table(("fair by", "queue", *QUEUED, "oldest due"), rows, numbers=range(2, 8)) if rows else ["no jobs with a fair key"])
+    rows = []
+    for row in found:
+        age = "-" if row["oldest_due"] is None else format_age(row["oldest_due_seconds"])
+        rows.append((row["fair_by"], row["queue"], *(row[state] for state in QUEUED), age))
+    head = ("fair by", "queue", *QUEUED, "oldest due")
+    print_lines(table(head, rows, numbers=range(2, 8)) if rows else ["no jobs with a fair key"])
 
 
 @jobs.command("cancel")
@@ -211,7 +270,7 @@ def cancel_jobs(ids: Sequence[int]) -> None:
     """
     Move queued jobs, even running ones, to the failed table.
 
-    A running handler is told within two seconds.
+    A running handler is notified within two seconds.
     """
     change_each(ids, open_queue().cancel, "cancelled", "no queued job has the id")
 
@@ -237,7 +296,9 @@ def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
     """
     queue = _open_with_jobs(needs_app=with_arguments)
     if (job := queue.lookup(id)) is None:
-        raise Failure(f"there is no job {id}: it finished without keep=…, its record has expired, or its push was not committed")
+        raise Failure(
+            f"there is no job {id}: it finished without keep=…, its record has expired, or its push was not committed"
+        )
     arguments = {"arguments": queue.arguments(id)} if with_arguments else {}
     result, result_error = parts_of(queue).reports.stored_result(id)
     if as_json:
@@ -271,7 +332,11 @@ def show_job(id: int, with_arguments: bool, as_json: bool) -> None:
     }
     print_fields({name: value for name, value in fields.items() if value is not None})
     click.echo()
-    for step in timeline(job):
-        where = f" on {step.worker}" if step.worker else f" (batch {step.batch})" if step.batch else ""
-        print_lines([f"{format_time(step.at):<22}{step.title}{where}"])
-        print_lines(f"{'':<24}{line}" for line in (step.error or "").splitlines())
+    for entry in timeline(job):
+        line = f"{format_time(entry.at):<22}{entry.title}"
+        if entry.worker:
+            line += f" on {entry.worker}"
+        elif entry.batch:
+            line += f" (batch {entry.batch})"
+        print_lines([line])
+        print_lines(f"{'':<24}{text}" for text in (entry.error or "").splitlines())

@@ -19,19 +19,25 @@ from .output import printable
 
 __all__ = ["log_to_stderr", "print_json", "use_json"]
 
-NEVER_PRINT = (logging.NullHandler, logging.handlers.SocketHandler, logging.handlers.SysLogHandler, logging.handlers.SMTPHandler)
+NEVER_PRINT = (
+    logging.NullHandler,
+    logging.handlers.SocketHandler,
+    logging.handlers.SysLogHandler,
+    logging.handlers.SMTPHandler,
+)
 
 
-class _Lines(logging.Formatter):
+class _TextFormatter(logging.Formatter):
     """
-    Says where the application's lines come from, and escapes what a terminal would take for a command.
+    Adds the logger and the job to the application's lines, and escapes terminal control characters.
     """
 
     def formatMessage(self, record: logging.LogRecord) -> str:
         time = self.formatTime(record, "%H:%M:%S")
         if record.name.partition(".")[0] == "sqlqueue":
             return printable(f"{time} {record.message}")
-        JobFilter().filter(named := copy.copy(record))
+        named = copy.copy(record)
+        JobFilter().filter(named)
         job = "" if vars(named)["job_id"] is None else " [{job_id} {job_name}]".format_map(vars(named))
         return printable(f"{time} {record.levelname} {record.name}{job} {record.message}", keep_newlines=True)
 
@@ -42,7 +48,7 @@ class _Lines(logging.Formatter):
 
 def _prints(handler: logging.Handler) -> bool:
     """
-    Whether it writes to the console. One that we do not know may, as those of rich and loguru do.
+    Whether the handler writes to the console. Unknown handlers are assumed to, since those of rich and loguru do.
     """
     if isinstance(handler, logging.FileHandler):
         return handler.baseFilename in ("/dev/stdout", "/dev/stderr")
@@ -51,18 +57,23 @@ def _prints(handler: logging.Handler) -> bool:
     return not isinstance(handler, NEVER_PRINT)
 
 
+def _is_console_stream(handler: logging.Handler) -> bool:
+    return isinstance(handler, logging.StreamHandler) and _prints(handler)
+
+
 def print_json(level: int, message: str, error: BaseException | None = None) -> None:
     """
     Write a line to stderr without a logger, so that no configuration hides it and no error tracker reports it again.
     """
-    about = None if error is None else (type(error), error, error.__traceback__)
-    sys.stderr.write(JSONFormatter().format(logging.LogRecord("sqlqueue", level, "", 0, message, None, about)) + "\n")
+    exc_info = None if error is None else (type(error), error, error.__traceback__)
+    record = logging.LogRecord("sqlqueue", level, "", 0, message, None, exc_info)
+    sys.stderr.write(JSONFormatter().format(record) + "\n")
     sys.stderr.flush()
 
 
 def use_json() -> ExitStack:
     """
-    Turn into JSON what any logger prints to the console, warnings and uncaught exceptions. Closing the result undoes that.
+    Format all console logging, warnings and uncaught exceptions as JSON, until the returned stack is closed.
     """
     undo = ExitStack()
     formatter = JSONFormatter()
@@ -70,23 +81,28 @@ def use_json() -> ExitStack:
 
     def format_console(name: str | None, *arguments: Any, **options: Any) -> logging.LogRecord:
         """
-        For each record, because handlers come at any time: Flask adds one at the first use of `app.logger`.
+        Runs for each record, because handlers may be added at any time: Flask adds one on first use of `app.logger`.
         """
         logger: Any = logging.root.manager.loggerDict.get(name or "", logging.root)
         while isinstance(logger, logging.Logger):
             for handler in logger.handlers:
-                if handler.formatter is not formatter and isinstance(handler, logging.StreamHandler) and _prints(handler):
+                if handler.formatter is not formatter and _is_console_stream(handler):
                     undo.callback(handler.setFormatter, handler.formatter)
                     handler.setFormatter(formatter)
             logger = logger.parent
         return make_record(name, *arguments, **options)
 
-    def show_warning(message: Any, category: type[Warning], filename: str, lineno: int, *rest: Any, **named: Any) -> None:
+    def show_warning(
+        message: Any, category: type[Warning], filename: str, lineno: int, *rest: Any, **named: Any
+    ) -> None:
         logging.getLogger("py.warnings").warning("%s", warnings.formatwarning(message, category, filename, lineno))
 
     def show_error(message: str, error: BaseException | None) -> None:
         if not isinstance(error, SystemExit):
             print_json(logging.ERROR, message, error)
+
+    def show_thread_error(about: threading.ExceptHookArgs) -> None:
+        show_error(f"exception in thread {threading.current_thread().name}", about.exc_value)
 
     fallback = logging.StreamHandler()
     fallback.setFormatter(formatter)
@@ -95,7 +111,7 @@ def use_json() -> ExitStack:
         (warnings, "showwarning", show_warning),
         (sys, "excepthook", lambda kind, error, trace: show_error("uncaught exception", error)),
         (sys, "unraisablehook", lambda about: show_error(about.err_msg or "exception ignored", about.exc_value)),
-        (threading, "excepthook", lambda about: show_error(f"exception in thread {threading.current_thread().name}", about.exc_value)),
+        (threading, "excepthook", show_thread_error),
     ):
         undo.callback(setattr, owner, name, getattr(owner, name))
         setattr(owner, name, value)
@@ -114,7 +130,7 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
     root = logging.root
     library = logging.getLogger("sqlqueue")
     jobs = logging.getLogger("sqlqueue.jobs")
-    formatter = JSONFormatter() if as_json else _Lines()
+    formatter = JSONFormatter() if as_json else _TextFormatter()
     configured = list(root.handlers)
     # An application's dictConfig disables every logger that it does not name.
     library.disabled = jobs.disabled = False
@@ -123,10 +139,10 @@ def log_to_stderr(*, verbose: bool, as_json: bool = False) -> Iterator[None]:
 
     def format_console(record: object = None) -> bool:
         """
-        Also for the handler that the first `logging.info()` adds to a root logger without one.
+        Set our formatter on the root's console handlers, including one that `logging.info()` adds implicitly.
         """
         for other in root.handlers:
-            is_plain = isinstance(other, logging.StreamHandler) and _prints(other) and not isinstance(other.formatter, type(formatter))
+            is_plain = _is_console_stream(other) and not isinstance(other.formatter, type(formatter))
             if is_plain and (as_json or (other not in configured and _has_default_format(other))):
                 undo.callback(other.setFormatter, other.formatter)
                 other.setFormatter(formatter)

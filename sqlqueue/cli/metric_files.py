@@ -1,5 +1,5 @@
 """
-The files of prometheus_client's multiprocess mode, which the system may delete at any time if they are in a temporary directory.
+The files of prometheus_client's multiprocess mode. In a temporary directory, the system may delete them at any time.
 """
 
 from __future__ import annotations
@@ -28,7 +28,9 @@ FILE = re.compile(r"(?:counter|histogram|summary|gauge_(?P<mode>[a-z]+))_(?P<pid
 
 def survive_cleaning() -> None:
     """
-    Let this process create the directory again. The client opens a file at the first use of a kind of metric, which may be inside a job.
+    Recreate the directory whenever the client opens a file.
+
+    It does so on the first use of each kind of metric, which may be inside a job.
     """
 
     def open_file(name: str, *arguments: Any, **options: Any) -> MmapedDict:
@@ -40,7 +42,8 @@ def survive_cleaning() -> None:
 
 def _restore(directory: Path) -> None:
     directory.mkdir(0o700, parents=True, exist_ok=True)
-    if directory.name.startswith(PREFIX) and directory.lstat().st_uid != os.geteuid():  # anybody could take the name while it was free
+    # Anybody could have taken the name while it was free.
+    if directory.name.startswith(PREFIX) and directory.lstat().st_uid != os.geteuid():
         raise PermissionError(f"{directory} belongs to another user")
 
 
@@ -60,8 +63,11 @@ class _Reading(NamedTuple):
 
 class MetricFiles:
     """
+    Reads and merges the metric files of several processes.
+
     Args:
-        is_ours: only our children write to the directory. Otherwise this process does too, and the files are not ours to delete.
+        is_ours: only our children write to the directory. Otherwise this process does too, and the files are not ours
+            to delete.
         runs_jobs: the gauges of this process count beside those of its children.
     """
 
@@ -70,10 +76,10 @@ class MetricFiles:
         self._is_ours = is_ours
         self._runs_jobs = runs_jobs
         self._descriptors: dict[Path, int] = {}
-        """A child goes on writing to a file that was deleted, and through these it can still be read."""
+        """Kept open, so that a deleted file to which a child still writes can be read."""
         self._ended_totals: list[Metric] = []
         self._ended_gauges: list[_Reading] = []
-        """What children have left that have ended. Their files would pile up."""
+        """The last values of children that have exited. Their files are deleted, or they would pile up."""
         self._own_gauges: dict[tuple[object, ...], tuple[float, float]] = {}
         self._scraped_at = time.time()
         self._lock = threading.Lock()
@@ -85,10 +91,10 @@ class MetricFiles:
 
     def merged_with(self, here: list[Metric]) -> list[Metric]:
         """
-        The metrics of all processes. Of two with the same name the later one counts.
+        The metrics of all processes. If two have the same name, the later one wins.
 
         Args:
-            here: those of this process.
+            here: the metrics of this process.
         """
         with self._lock:
             totals, gauges = self._read()
@@ -99,7 +105,8 @@ class MetricFiles:
             labels = reading.labels | {"pid": reading.pid} if reading.mode.endswith("all") else reading.labels
             gauge = families.setdefault(reading.name, Metric(reading.name, reading.documentation, "gauge"))
             gauge.add_sample(reading.name, labels, reading.value)
-        return [*(_sum(here, totals) if self._is_ours else [*here, *totals]), *families.values()]
+        totals = _sum(here, totals) if self._is_ours else [*here, *totals]
+        return [*totals, *families.values()]
 
     def _read(self) -> tuple[list[Metric], list[_Reading]]:
         totals: list[Metric] = []
@@ -111,7 +118,8 @@ class MetricFiles:
             pid = parts["pid"]
             has_ended = pid.isdecimal() and not _is_alive(int(pid))
             with suppress(FileNotFoundError), self._readable(file) as readable:
-                counted, readings = _parse(readable, mode, pid) if not (has_ended and mode.startswith("live")) else ([], [])
+                is_obsolete = has_ended and mode.startswith("live")
+                counted, readings = ([], []) if is_obsolete else _parse(readable, mode, pid)
                 if has_ended and self._is_ours:
                     self._ended_totals = _sum(self._ended_totals, counted)
                     self._ended_gauges = _combine([*self._ended_gauges, *readings]) if readings else self._ended_gauges
@@ -129,28 +137,35 @@ class MetricFiles:
         """
         if self._is_ours and file not in self._descriptors:
             self._descriptors[file] = os.open(file, os.O_RDONLY)
-        if not self._is_ours or (status := os.fstat(self._descriptors[file])).st_nlink:
+        status = os.fstat(self._descriptors[file]) if self._is_ours else None
+        if status is None or status.st_nlink:
             yield file
             return
         _restore(self._directory)
         with TemporaryDirectory(dir=self._directory) as folder:
-            (copy := Path(folder, file.name)).write_bytes(os.pread(self._descriptors[file], status.st_size, 0))
+            copy = Path(folder, file.name)
+            copy.write_bytes(os.pread(self._descriptors[file], status.st_size, 0))
             yield copy
 
     def _own_readings(self, here: list[Metric], modes: dict[str, str]) -> list[_Reading]:
         """
-        This process does not record when a gauge was set, so a change is dated to the scrape before it.
+        The gauges of this process. It does not record when one was set, so a change is dated to the previous scrape.
         """
         readings = []
+        pid = str(os.getpid())
         known = self._own_gauges
         self._own_gauges = {}
         for family in here:
             for sample in family.samples if family.type == "gauge" else ():
                 key = (sample.name, *sorted(sample.labels.items()))
-                value, set_at = known.get(key, (0.0, 0.0))
-                self._own_gauges[key] = value, set_at = sample.value, set_at if sample.value == value else self._scraped_at
+                previous, set_at = known.get(key, (0.0, 0.0))
+                if sample.value != previous:
+                    set_at = self._scraped_at
+                self._own_gauges[key] = (sample.value, set_at)
                 if mode := modes.get(sample.name):
-                    readings.append(_Reading(sample.name, family.documentation, mode, sample.labels, str(os.getpid()), value, set_at))
+                    readings.append(
+                        _Reading(sample.name, family.documentation, mode, sample.labels, pid, sample.value, set_at)
+                    )
         self._scraped_at = time.time()
         return readings
 
@@ -161,7 +176,8 @@ def _parse(file: Path, mode: str, pid: str) -> tuple[list[Metric], list[_Reading
     if not mode:
         return list(MultiProcessCollector.merge([str(file)])), []  # type: ignore[no-untyped-call]
     readings = []
-    for key, value, set_at, _ in MmapedDict.read_all_values_from_file(str(file)):  # type: ignore[no-untyped-call]  # merge() drops the times
+    # merge() would drop the timestamps.
+    for key, value, set_at, _ in MmapedDict.read_all_values_from_file(str(file)):  # type: ignore[no-untyped-call]
         name, _, labels, documentation = json.loads(key)
         readings.append(_Reading(name, documentation, mode, labels, pid, value, set_at))
     return [], readings
@@ -175,14 +191,16 @@ def _combine(readings: Iterable[_Reading]) -> list[_Reading]:
     for reading in readings:
         mode = reading.mode.removeprefix("live")
         key = (reading.name, reading.pid if mode == "all" else None, *sorted(reading.labels.items()))
-        if (known := series.get(key)) is None or mode == "all":
+        known = series.get(key)
+        if known is None or mode == "all":
             series[key] = reading
         elif mode == "sum":
             series[key] = reading._replace(value=known.value + reading.value)
         elif mode == "mostrecent":
             series[key] = reading if reading.set_at > known.set_at else known
         else:
-            series[key] = (min if mode == "min" else max)(known, reading, key=lambda reading: reading.value)
+            pick = min if mode == "min" else max
+            series[key] = pick(known, reading, key=lambda reading: reading.value)
     return list(series.values())
 
 
@@ -197,7 +215,8 @@ def _sum(first: Iterable[Metric], second: Iterable[Metric]) -> list[Metric]:
         families[family.name] = total = Metric(family.name, family.documentation, family.type)
         for sample in family.samples:
             key = (sample.name, *sorted(sample.labels.items()))
-            samples[key] = type(sample)(sample.name, sample.labels, sample.value + (samples[key].value if key in samples else 0))
+            so_far = samples[key].value if key in samples else 0
+            samples[key] = type(sample)(sample.name, sample.labels, sample.value + so_far)
         total.samples = list(samples.values())
     return list(families.values())
 

@@ -28,8 +28,10 @@ VARIABLE = "PROMETHEUS_MULTIPROC_DIR"
 @contextmanager
 def serving_metrics(queue: Queue, port: int, *, has_children: bool, runs_jobs: bool) -> Iterator[None]:
     """
-    The client chooses its mode when it is imported. So the variable that is set here switches only the children to files, and in this
-    process everything works that the multiprocess mode lacks.
+    Serve the metrics on a port for the duration of the block.
+
+    The client chooses its mode on import, so the variable set here switches only the children to files. This process
+    keeps the features that the multiprocess mode lacks.
     """
     with ExitStack() as stack:
         given = os.environ.get(VARIABLE)

@@ -27,8 +27,13 @@ __all__ = ["install", "migrate"]
 
 
 @click.command()
-@click.option("--dir", "directory", type=click.Path(path_type=Path), help="The directory of alembic.ini.  [default: the current one]")
-@click.option("--head", metavar="REVISION", help="The revision to come after, if the project has several heads.")
+@click.option(
+    "--dir",
+    "directory",
+    type=click.Path(path_type=Path),
+    help="The directory of alembic.ini.  [default: the current one]",
+)
+@click.option("--head", metavar="REVISION", help="The parent revision, if the project has several heads.")
 @takes_database
 @install_flags
 def install(directory: Path | None, head: str | None) -> None:
@@ -39,13 +44,15 @@ def install(directory: Path | None, head: str | None) -> None:
     """
     from ..install import write_repair, write_revision
 
-    revision = write_revision(queue := find_queue(), directory or Path(), head=head)
+    queue = find_queue()
+    revision = write_revision(queue, directory or Path(), head=head)
     if not revision.is_new and (defects := _defects_if_reachable(queue)):
         click.echo(printable("; ".join(dict.fromkeys(map(str, defects)))))
         revision = write_repair(queue, directory or Path(), head=head)
         if not revision.is_new:
             click.echo("if the revision that repairs this is applied already, run: sqlqueue migrate")
-    click.echo(f"{'written' if revision.is_new else 'the project has this revision already'}: {printable(str(revision.path))}")
+    outcome = "written" if revision.is_new else "the project has this revision already"
+    click.echo(f"{outcome}: {printable(str(revision.path))}")
     if revision.program == "flask db":
         command = "flask db upgrade" + (" heads" if head else "")
     else:
@@ -56,7 +63,7 @@ def install(directory: Path | None, head: str | None) -> None:
 
 def _defects_if_reachable(queue: Queue) -> list[Defect]:
     """
-    `install` needs no database.
+    Find defects in the tables. Unreachable databases are skipped, because `install` must work without one.
     """
     defects: list[Defect] = []
     for database in (parts_of(shard).database for shard in parts_of(queue).shards.values() or [queue]):
@@ -68,7 +75,9 @@ def _defects_if_reachable(queue: Queue) -> list[Defect]:
 
 @click.command()
 @click.option("--sql", is_flag=True, help="Print the SQL instead of executing it.")
-@click.option("--dialect", type=choice(OFFLINE_URLS), help="With --sql: the SQL that creates the tables in this database.")
+@click.option(
+    "--dialect", type=choice(OFFLINE_URLS), help="With --sql: print the SQL that creates the tables in this dialect."
+)
 @takes_database
 def migrate(sql: bool, dialect: str | None) -> None:
     """

@@ -103,7 +103,10 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]], *, numbers: Ite
     widths = [max(len(line[column]) for line in lines) for column in range(len(head))]
     right = set(numbers)
     for line in lines:
-        cells = [cell.rjust(width) if n in right else cell.ljust(width) for n, (cell, width) in enumerate(zip(line, widths, strict=True))]
+        cells = [
+            cell.rjust(width) if n in right else cell.ljust(width)
+            for n, (cell, width) in enumerate(zip(line, widths, strict=True))
+        ]
         yield "  ".join(cells).rstrip()
 
 
@@ -157,15 +160,21 @@ def print_fields(fields: Mapping[str, object]) -> None:
 
 def print_json(value: object) -> None:
     """
-    Print JSON. It has no datetime, so times are text in ISO format. That of one shard among several is kept for the summary.
+    Print JSON, with times in ISO format. With several shards, the value is collected for the summary instead.
     """
     if (collected := click.get_current_context().meta.get(COLLECTED)) is not None:
         collected.json = value
         return
-    click.echo(json.dumps(value, indent=2, default=lambda item: item.isoformat() if isinstance(item, datetime) else str(item)))
+    click.echo(json.dumps(value, indent=2, default=_as_text))
 
 
-def print_table(head: Sequence[str], rows: Sequence[Sequence[object]], empty: str, *, numbers: Iterable[int] = ()) -> None:
+def _as_text(value: object) -> str:
+    return value.isoformat() if isinstance(value, datetime) else str(value)
+
+
+def print_table(
+    head: Sequence[str], rows: Sequence[Sequence[object]], empty: str, *, numbers: Iterable[int] = ()
+) -> None:
     """
     Print a table whose lines are cut to the terminal, or `empty` if it has no rows.
     """

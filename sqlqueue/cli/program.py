@@ -1,5 +1,7 @@
 """
-The group of all commands. It imports a command when it is needed, so `--help` and `--version` load neither SQLAlchemy nor the library.
+The group of all commands.
+
+It imports a command when it is needed, so `--help` and `--version` load neither SQLAlchemy nor the library.
 """
 
 from __future__ import annotations
@@ -20,8 +22,11 @@ __all__ = ["Program", "main"]
 COMMANDS = {
     "batches": ("batches", "List, show and cancel batches."),
     "clear": ("controls", "Delete the queued jobs of queues."),
-    "copy": ("copy", "Copy a queue to another database: queued, failed and finished jobs, keys, batches, schedules and statistics."),
-    "demo": ("web", "Show the queue at work, in a temporary database."),
+    "copy": (
+        "copy",
+        "Copy a queue to another database: queued, failed and finished jobs, keys, batches, schedules and statistics.",
+    ),
+    "demo": ("web", "Run a demo in a temporary database."),
     "doctor": ("doctor", "Check the setup for problems, and suggest fixes."),
     "failed": ("failed", "List, show, retry and delete failed jobs."),
     "health": ("status", "Exit 0 if a worker of this host is alive and can work, for the health check of a container."),
@@ -30,14 +35,17 @@ COMMANDS = {
     "migrate": ("migrate", "Create, upgrade or repair the tables without Alembic."),
     "pause": ("controls", "Pause queues, so that no worker claims their jobs."),
     "push": ("jobs", "Push one job."),
-    "reencrypt": ("reencrypt", "Rewrite stored Sensitive arguments under the first encryption key, and say which old keys can go."),
+    "reencrypt": (
+        "reencrypt",
+        "Re-encrypt stored Sensitive arguments with the first key, and report which old keys can be removed.",
+    ),
     "restart": ("controls", "Stop all workers gracefully, so that systemd or Docker restarts them."),
     "resume": ("controls", "Resume paused queues."),
     "schedules": ("schedules", "List, pause, resume, run and forget schedules."),
     "signal": ("signals", "Send a signal to the job that waits for a key."),
     "signals": ("signals", "List the signals that no job has taken, the oldest first."),
     "status": ("status", "Count the jobs of each queue, and the failed jobs."),
-    "web": ("web", "Show the queue in a browser."),
+    "web": ("web", "Serve the dashboard."),
     "work": ("work", "Run jobs until stopped."),
     "workers": ("status", "Show the running workers and their jobs."),
 }
@@ -102,8 +110,8 @@ def main() -> None:
     """
     A job queue in your SQL database.
 
-    Most commands need to know your application or your database. Give them with --app and --url, with the environment variables
-    SQLQUEUE_APP and SQLQUEUE_URL, or as app and url in [tool.sqlqueue] of pyproject.toml.
+    Most commands need to know your application or your database. Give them with --app and --url, with the environment
+    variables SQLQUEUE_APP and SQLQUEUE_URL, or as app and url in [tool.sqlqueue] of pyproject.toml.
 
     Exit codes: 0 success, 1 failure, 2 wrong usage.
     """

@@ -1,5 +1,5 @@
 """
-The command `reencrypt`: stored arguments move to the first encryption key.
+The command `reencrypt`, which re-encrypts stored arguments with the first encryption key.
 """
 
 from __future__ import annotations
@@ -28,11 +28,13 @@ MAX_NAMED = 10
 @on_all_shards
 def reencrypt(as_json: bool) -> None:
     """
-    Rewrite stored Sensitive arguments under the first encryption key, and say which old keys can go.
+    Re-encrypt stored Sensitive arguments with the first key, and report which old keys can be removed.
 
-    Workers may go on running. Give all processes the new first key before. Exits 1 if a value cannot be decrypted.
+    Deploy the new key to all processes first, at the start of encryption_keys. Workers can keep running. Exits 1 if a
+    value cannot be decrypted.
     """
-    load_jobs(queue := open_queue(needs_app=True))
+    queue = open_queue(needs_app=True)
+    load_jobs(queue)
     parts = parts_of(queue)
     if not parts.registry.keyring:
         raise WrongUsage("the Queue of your application has no encryption_keys")
@@ -52,14 +54,20 @@ def reencrypt(as_json: bool) -> None:
 def _describe(report: reencryption.Reencrypted, first: str, shard: str | None) -> Iterator[str]:
     yield f"rewrote {plural(report.rewritten, 'row')} under encryption_keys[0] (id {first})"
     if report.busy:
-        yield f"left {plural(report.busy, 'row')} of running jobs or open transactions: run this again later"
+        yield f"skipped {plural(report.busy, 'row')} of running jobs or open transactions: run this again later"
     for place, why in islice(report.unreadable.items(), MAX_NAMED):
         yield f"{place}: {why}"
     if report.unknown_jobs:
-        yield f"plain arguments stay as they are in jobs that the application lacks: {', '.join(sorted(report.unknown_jobs)[:MAX_NAMED])}"
+        names = ", ".join(sorted(report.unknown_jobs)[:MAX_NAMED])
+        yield f"plaintext arguments stay unencrypted in jobs that the application does not define: {names}"
     if report.plain_unique_keys:
-        yield f"from before encryption, and held until their jobs or unique_for end: {plural(report.plain_unique_keys, 'unique key')}"
+        keys = plural(report.plain_unique_keys, "unique key")
+        yield f"{keys} from before encryption will be held until the job ends or unique_for expires"
     for index, use in enumerate(report.old_keys, 1):
-        unused = "can go" if shard is None else f"is not needed on shard {shard}"  # the others may need it
-        verdict = unused if use.can_go else f"is still needed by {plural(use.rows, 'row')} and {plural(use.unique_keys, 'unique key')}"
+        if not use.can_go:
+            verdict = f"is still needed by {plural(use.rows, 'row')} and {plural(use.unique_keys, 'unique key')}"
+        elif shard is None:
+            verdict = "can be removed"
+        else:
+            verdict = f"is not needed on shard {shard}"  # other shards may still need it
         yield f"encryption_keys[{index}] (id {use.id}) {verdict}"

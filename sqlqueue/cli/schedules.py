@@ -12,12 +12,12 @@ import click
 from .._queue import parts_of
 from .._schedules.values import ScheduleInfo
 from .app import NotHere, WrongUsage, open_queue, setting, takes_database
-from .output import add_to_total, format_time, print_json, print_lines, printable, table
+from .output import add_to_total, format_time, print_json, print_lines, table
 
 __all__ = ["schedules"]
 
 DEFAULT_LIMIT = 200
-WRITTEN_BY = "a worker writes those of your code when it starts"
+WRITTEN_BY = "schedules declared in code appear once a worker has started"
 
 
 @click.group()
@@ -30,7 +30,9 @@ def schedules() -> None:
 @schedules.command("list")
 @click.option("--search", default="", metavar="TEXT", help="Only schedules with this text in their name.")
 @click.option("--failing", is_flag=True, help="Only schedules that cannot push their job.")
-@click.option("--limit", type=click.IntRange(min=1), help=f"Show at most this many.  [default: {DEFAULT_LIMIT}; all with --json]")
+@click.option(
+    "--limit", type=click.IntRange(min=1), help=f"Show at most this many.  [default: {DEFAULT_LIMIT}; all with --json]"
+)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @takes_database
 def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool) -> None:
@@ -47,8 +49,11 @@ def list_schedules(search: str, failing: bool, limit: int | None, as_json: bool)
     if not found:
         click.echo("no schedule matches" if search or failing else f"no schedules: {WRITTEN_BY}")
         return
-    head, *lines = table(("name", "due", "state", "last", "job", "next", "in words"), [_cells(info) for info in found[:limit]])
-    print_lines([head, *(printable(text) for line, info in zip(lines, found, strict=False) for text in (line, *_remarks(info)))])
+    rows = [_cells(info) for info in found[:limit]]
+    head, *lines = table(("name", "due", "state", "last", "job", "next", "in words"), rows)
+    print_lines([head])
+    for line, info in zip(lines, found, strict=False):
+        print_lines([line, *_remarks(info)])
     if len(found) > limit:
         click.echo(f"these are the first {limit}: use --search or --limit to see others")
 
@@ -74,7 +79,7 @@ def resume(name: str) -> None:
     """
     if not open_queue().schedules.resume(name):
         raise NotHere(f"there is no schedule {name}: {WRITTEN_BY}")
-    click.echo(f"{name} goes on")
+    click.echo(f"{name} resumed")
 
 
 @schedules.command()
@@ -87,14 +92,21 @@ def run(name: str) -> None:
     A schedule that your code declares needs the application: --app.
     """
     queue = open_queue()
-    if setting("app") is None and not ((found := queue.schedules.get(name)) and found.stored):
-        raise WrongUsage(f"no application, and no stored schedule {name}: name your Queue, as in --app shop.jobs:queue")
+    if setting("app") is None:
+        found = queue.schedules.get(name)
+        if found is None or not found.stored:
+            raise WrongUsage(
+                f"no application, and no stored schedule {name}: name your Queue, as in --app shop.jobs:queue"
+            )
     parts = parts_of(queue)
     parts.registry.import_all()
     if parts.database.shard is not None and name not in parts.schedules.by_name and queue.schedules.get(name) is None:
         raise NotHere(f"there is no schedule {name}")
     pushed = queue.schedules.run(name)
-    click.echo(f"pushed {name} as job {pushed.id}" if pushed.created else "nothing pushed: its last run is unfinished or its key is taken")
+    if pushed.created:
+        click.echo(f"pushed {name} as job {pushed.id}")
+    else:
+        click.echo("nothing pushed: its last run is unfinished or its key is taken")
 
 
 @schedules.command()
@@ -111,7 +123,8 @@ def forget(name: str) -> None:
 
 def _cells(info: ScheduleInfo) -> tuple[object, ...]:
     next_at = format_time(info.next_at) if info.active and not info.paused else "-"
-    return info.name, info.rule, info.state, format_time(info.last_at), info.last_job_id or "-", next_at, info.description
+    last_at = format_time(info.last_at)
+    return info.name, info.rule, info.state, last_at, info.last_job_id or "-", next_at, info.description
 
 
 def _remarks(schedule: ScheduleInfo) -> Iterator[str]:

@@ -47,7 +47,7 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
         as_json = options.get("as_json", False)
         results, errors = _run_on_each(shards, partial(command, **options), has_headings=not as_json)
         failed = {name: error.message for name, error in errors.items() if not (results and isinstance(error, NotHere))}
-        totals = Counter[str]()
+        totals: Counter[str] = Counter()
         for result in results.values():
             totals.update(result.totals)
         if as_json and results:
@@ -58,7 +58,7 @@ def on_all_shards(command: Callable[..., None]) -> Callable[..., None]:
         if not results and all(isinstance(error, WrongUsage) for error in errors.values()):
             raise next(iter(errors.values()))
         if failed and not (one_is_enough and results):
-            raise Failure(f"this has failed on shard {', '.join(failed)}")
+            raise Failure(f"the command failed on shard {', '.join(failed)}")
         click.get_current_context().exit(max(result.exit_code for result in results.values()))
 
     return run
@@ -68,10 +68,12 @@ def _run_on_each(
     shards: Mapping[str, Queue], command: Callable[[], None], *, has_headings: bool
 ) -> tuple[dict[str, Collected], dict[str, Failure]]:
     meta = click.get_current_context().meta
-    results = dict[str, Collected]()
-    errors = dict[str, Failure]()
+    results: dict[str, Collected] = {}
+    errors: dict[str, Failure] = {}
     for name, answer in ask_shards(shards, lambda name: _ping(shards[name])).items():
-        meta[CURRENT_SHARD], meta[COLLECTED] = shards[name], (result := Collected())
+        result = Collected()
+        meta[CURRENT_SHARD] = shards[name]
+        meta[COLLECTED] = result
         if has_headings:
             click.echo(f"-- shard {name}")  # a comment in the output of `migrate --sql`
         try:
@@ -94,15 +96,16 @@ def _run_on_each(
 
 def _ping(shard: Queue) -> None:
     database = parts_of(shard).database
-    if missing_file(database.engine) is None:  # which connecting would create
+    if missing_file(database.engine) is None:  # connecting would create a missing SQLite file
         database.now()
 
 
 def _summary(reports: Mapping[str, Any], failed: Mapping[str, str]) -> Any:
     """
-    JSON of the same shape as for one database.
+    Merge the shards' reports into JSON of the same shape as for one database.
     """
-    if not isinstance(first := next(iter(reports.values())), dict):
+    first = next(iter(reports.values()))
+    if not isinstance(first, dict):
         return _merged(reports)
     merged = {key: _merged({name: report[key] for name, report in reports.items()}) for key in first}
     return merged | {"shards": reports, "failed_shards": failed}
@@ -116,6 +119,10 @@ def _merged(values: Mapping[str, Any]) -> Any:
     if isinstance(first, dict):
         return {f"{name}: {key}": item for name, value in values.items() for key, item in value.items()}
     if isinstance(first, list):
-        items = [item | {"shard": name} if isinstance(item, dict) else item for name, value in values.items() for item in value]
+        items = [
+            item | {"shard": name} if isinstance(item, dict) else item
+            for name, value in values.items()
+            for item in value
+        ]
         return sorted(set(items)) if all(isinstance(item, str) for item in items) else items
     return sum(values.values()) if isinstance(first, int) else first

@@ -15,7 +15,10 @@ from .app import Failure, open_queue, takes_database
 from .job_options import LIMIT, takes_json
 from .output import format_time, print_json, print_table
 
-REFUSALS = {"duplicate": "this key has had a signal before, and the first value stays", "late": "the wait for this key has timed out"}
+REFUSALS = {
+    "duplicate": "this key already has a signal, whose value is kept",
+    "late": "the wait for this key has timed out",
+}
 
 
 @click.command()
@@ -31,7 +34,8 @@ def signal(key: str, value: str | None, expire_after: float) -> None:
     """
     queue = open_queue(shards="one")
     parsed = _json_or_text(value)
-    answer = parts_of(queue).database.write(lambda connection: queue.signal(connection, key, parsed, expire_after=expire_after))
+    database = parts_of(queue).database
+    answer = database.write(lambda connection: queue.signal(connection, key, parsed, expire_after=expire_after))
     if answer != "accepted":
         raise Failure(f"{answer}: {REFUSALS[answer]}")
     click.echo(answer)
@@ -56,7 +60,10 @@ def signals(limit: int, as_json: bool) -> None:
     if as_json:
         print_json([asdict(signal) for signal in found[:limit]])
         return
-    rows = [(format_time(signal.sent_at), format_time(signal.expires_at), signal.job or "-", signal.key) for signal in found[:limit]]
+    rows = [
+        (format_time(signal.sent_at), format_time(signal.expires_at), signal.job or "-", signal.key)
+        for signal in found[:limit]
+    ]
     print_table(("sent at", "expires at", "job", "key"), rows, "no untaken signals", numbers=[2])
     if len(found) > limit:
         click.echo("there are more: raise --limit")

@@ -20,7 +20,18 @@ from .._queue import Queue, parts_of
 from .._worker.heartbeat import MAX_LISTED
 from .app import Failure, open_queue, takes_database
 from .job_options import takes_json
-from .output import add_to_total, cut, format_age, format_time, plural, print_json, print_lines, printable, table, terminal_width
+from .output import (
+    add_to_total,
+    cut,
+    format_age,
+    format_time,
+    plural,
+    print_json,
+    print_lines,
+    printable,
+    table,
+    terminal_width,
+)
 
 MAX_SHOWN_BATCHES = 10
 MAX_SHOWN_JOBS = 20
@@ -29,7 +40,7 @@ WATCH_PAUSE = 2.0
 
 @click.command()
 @click.option("--exact", is_flag=True, hidden=True, expose_value=False, help="Counts are always exact.")
-@click.option("--watch", is_flag=True, help="Refresh it until Ctrl-C, with the running jobs and how many end in a second.")
+@click.option("--watch", is_flag=True, help="Refresh until Ctrl-C, and also show running jobs and runs per second.")
 @takes_json
 @takes_database
 def status(watch: bool, as_json: bool) -> None:
@@ -40,12 +51,20 @@ def status(watch: bool, as_json: bool) -> None:
     if as_json:
         stats = queue.stats()
         workers = queue.workers()
-        queues = [asdict(row) | {"oldest_due_seconds": age} for row, age in zip(stats, _ages(queue, stats), strict=True)]
+        ages = _ages(queue, stats)
+        queues = [asdict(row) | {"oldest_due_seconds": age} for row, age in zip(stats, ages, strict=True)]
         batches = queue.batches.list(unfinished=True, limit=MAX_SHOWN_BATCHES)
         unfinished = [{"id": batch.id, "name": batch.name, "progress": batch.progress} for batch in batches]
-        report = {"queues": queues, "failed": queue.failed.count(), "unfinished_batches": unfinished, "counted_to": None}
-        report["total"] = sum(row.total for row in stats)
-        print_json(report | {"workers": sum(worker.alive for worker in workers), "paused": queue.paused()})
+        report = {
+            "queues": queues,
+            "failed": queue.failed.count(),
+            "unfinished_batches": unfinished,
+            "counted_to": None,
+            "total": sum(row.total for row in stats),
+            "workers": sum(worker.alive for worker in workers),
+            "paused": queue.paused(),
+        }
+        print_json(report)
         return
     lines = _status(queue)
     print_lines(lines)
@@ -71,10 +90,12 @@ def _status(queue: Queue) -> list[str]:
     add_to_total("workers", len(live))
     running = sum(len(worker.running) for worker in live)
     at_least = "at least " if any(len(worker.running) >= MAX_LISTED for worker in live) else ""
-    lines.append(f"{plural(len(live), 'worker')} with {at_least}{plural(running, 'running job')}" if live else "no workers")
+    activity = f"{plural(len(live), 'worker')} with {at_least}{plural(running, 'running job')}"
+    lines.append(activity if live else "no workers")
     batches = queue.batches.list(unfinished=True, limit=MAX_SHOWN_BATCHES + 1)
     for batch in batches[:MAX_SHOWN_BATCHES]:
-        lines.append(f"batch {batch.id} {printable(batch.name)}".rstrip() + f": {batch.progress} % of {plural(batch.total, 'member')}")
+        title = f"batch {batch.id} {printable(batch.name)}".rstrip()
+        lines.append(f"{title}: {batch.progress} % of {plural(batch.total, 'member')}")
     return [*lines, "and more: sqlqueue batches list --unfinished"] if len(batches) > MAX_SHOWN_BATCHES else lines
 
 
@@ -91,11 +112,12 @@ def _watch(queue: Queue, height: int) -> None:
     Redraw the status until Ctrl-C.
     """
     seen = {worker.name: worker for worker in queue.workers()}
-    rates = dict[str, float]()
+    rates: dict[str, float] = {}
     took = 0.0
     with suppress(KeyboardInterrupt):
         while True:
-            time.sleep(min(max(WATCH_PAUSE, 5 * took), MAX_CACHE_SECONDS))  # counting a long backlog must not keep the database busy
+            # Counting a long backlog must not keep the database busy.
+            time.sleep(min(max(WATCH_PAUSE, 5 * took), MAX_CACHE_SECONDS))
             began = time.monotonic()
             found = {worker.name: worker for worker in queue.workers() if worker.alive}
             for name, worker in found.items():
@@ -104,13 +126,15 @@ def _watch(queue: Queue, height: int) -> None:
                     rates[name] = (worker.ended - before.ended) / (worker.heartbeat - before.heartbeat).total_seconds()
             seen = found
             running = [f"  {id} {name}" for worker in found.values() for id, name in worker.running.items()]
-            lines = [*_status(queue), f"{sum(rates[name] for name in rates.keys() & found.keys()):.1f} runs end in a second"]
+            rate = sum(rates[name] for name in rates.keys() & found.keys())
+            lines = [*_status(queue), f"{rate:.1f} runs per second"]
             hidden = len(running) - MAX_SHOWN_JOBS
             lines += [*running[:MAX_SHOWN_JOBS], f"  and {hidden} more"] if hidden > 0 else running
-            # Up to the first line of last time, and delete from there.
+            # Move the cursor to the start of the previous output, and erase from there.
             click.echo(f"\x1b[{height}F\x1b[J", nl=False, color=True)
             print_lines(cut(line, terminal_width()) for line in lines)
-            height, took = len(lines), time.monotonic() - began
+            height = len(lines)
+            took = time.monotonic() - began
 
 
 @click.command()
@@ -143,7 +167,9 @@ def workers(as_json: bool) -> None:
 
 
 def _condition(worker: WorkerInfo) -> str:
-    return ": dead" if not worker.alive else f": {printable(worker.trouble)}" if worker.trouble else ""
+    if not worker.alive:
+        return ": dead"
+    return f": {printable(worker.trouble)}" if worker.trouble else ""
 
 
 @click.command()
@@ -152,14 +178,15 @@ def health() -> None:
     """
     Exit 0 if a worker of this host is alive and can work, for the health check of a container.
 
-    With shards, one is enough: a restart for a shard that is down would stop the others.
+    With shards, one healthy shard is enough: restarting because of a shard that is down would stop the others too.
     """
     queue = open_queue(shards="any")
     host = host_name().rpartition(":")[0]
     here = [worker for worker in queue.workers() if worker.name.startswith(f"{host}:")]
-    if not any(worker.alive for worker in here):
-        last = f": the last one was heard of at {format_time(here[-1].heartbeat)}" if here else ""
+    alive = [worker for worker in here if worker.alive]
+    if not alive:
+        last = f": the last one was seen at {format_time(here[-1].heartbeat)}" if here else ""
         raise Failure(f"no worker of {host} is alive{last}")
-    if all(worker.trouble for worker in here if worker.alive):
-        raise Failure(next(f"worker {worker.name} is alive, but {printable(worker.trouble or '')}" for worker in here if worker.alive))
+    if all(worker.trouble for worker in alive):
+        raise Failure(f"worker {alive[0].name} is alive, but {printable(alive[0].trouble or '')}")
     click.echo("healthy")

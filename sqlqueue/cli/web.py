@@ -26,10 +26,10 @@ LOCAL = ("127.0.0.1", "localhost", "::1")
 @takes_database
 def web(host: str, port: int, read_only: bool) -> None:
     """
-    Show the queue in a browser.
+    Serve the dashboard.
 
-    With --app it also shows arguments and runs schedules. To let others change the queue, put the dashboard into your own application:
-    sqlqueue.web.dashboard(queue, authorize=…).
+    With --app it also shows arguments and runs schedules. To let others change the queue, put the dashboard into your
+    own application: sqlqueue.web.dashboard(queue, authorize=…).
     """
     if host not in LOCAL and not read_only:
         why = "others could change the queue at this address"
@@ -41,10 +41,12 @@ def web(host: str, port: int, read_only: bool) -> None:
 
 @click.command()
 @click.option("--web", "in_browser", is_flag=True, help="Serve the dashboard over a live example shop, until Ctrl-C.")
-@click.option("--port", type=PORT, default=8080, show_default=True, help="The port of the dashboard. 0 picks a free one.")
+@click.option(
+    "--port", type=PORT, default=8080, show_default=True, help="The port of the dashboard. 0 picks a free one."
+)
 def demo(in_browser: bool, port: int) -> None:
     """
-    Show the queue at work, in a temporary database.
+    Run a demo in a temporary database.
     """
     if in_browser:
         from .._demo_shop import open_shop
@@ -66,13 +68,15 @@ def _serve(queue: Queue, host: str, port: int, *, read_only: bool) -> None:
         from ..web import dashboard
     except ImportError:
         raise WrongUsage(f"the dashboard needs more packages: {install_command('web')}") from None
-    app = dashboard(queue, read_only=read_only, authorize=None if read_only else lambda request: "somebody on this computer")
-    if host in LOCAL:  # else another site could send a browser here under a name of its own
+    authorize = None if read_only else lambda request: "somebody on this computer"
+    app = dashboard(queue, read_only=read_only, authorize=authorize)
+    if host in LOCAL:  # prevents DNS rebinding
         app.add_middleware(TrustedHostMiddleware, allowed_hosts=[*LOCAL, "[::1]"])
     try:
         listener = socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
     except OSError as error:
-        raise Failure(f"cannot listen on port {port} of {host}: {error.strerror}; --port takes another one") from None
-    click.echo(f"the dashboard is at http://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]} (Ctrl-C ends it)")
+        raise Failure(f"cannot listen on port {port} of {host}: {error.strerror}; choose another with --port") from None
+    url_host = f"[{host}]" if ":" in host else host
+    click.echo(f"the dashboard is at http://{url_host}:{listener.getsockname()[1]} (Ctrl-C to stop)")
     with suppress(KeyboardInterrupt):
         uvicorn.Server(uvicorn.Config(app, log_level="warning")).run(sockets=[listener])

@@ -52,7 +52,7 @@ def _parse_processes(text: str, name: str) -> int:
 
 def _parse_queues(given: Sequence[str]) -> list[str] | dict[str, int] | None:
     """
-    Once one queue has a weight, the others have the weight 1.
+    Parse all --queue options. If any queue has a weight, the others default to 1.
     """
     parts = [part for text in given for part in _queue_entries(text)]
     names = [name for name, _ in parts]
@@ -68,11 +68,13 @@ def _queue_entries(text: str) -> list[tuple[str, str]]:
     parts = []
     for entry in split_list(text, "--queue", "queue"):
         if (found := QUEUE_ENTRY.fullmatch(entry)) is None:
-            hint = ", nor one with a whole number as its weight" if re.search("[=:]", entry) else "; separate names with commas"
-            raise WrongUsage(f"--queue: {entry[:100]!r} is not a queue's name{hint}, as in high=3,default=1")
+            has_weight = re.search("[=:]", entry)
+            hint = "a weight must be a whole number" if has_weight else "separate names with commas"
+            raise WrongUsage(f"--queue: {entry[:100]!r} is not a queue name; {hint}, as in high=3,default=1")
         parts.append((found[1], found[2] or ""))
     for (name, weight), (following, its_weight) in pairwise(parts):
-        if following.isdecimal() and not (name.isdecimal() or weight or its_weight):  # not refused: a number is a valid name
+        # Only a warning, because a number is a valid name.
+        if following.isdecimal() and not (name.isdecimal() or weight or its_weight):
             tell(
                 logging.WARNING,
                 f"--queue: {following} is the name of a queue here. For a weight write {name}={following}; "
@@ -86,7 +88,7 @@ def _set_log_format(context: click.Context, option: click.Parameter, value: str)
     options["as_json"] = value == "json"
     if options["as_json"]:
         undo = use_json()
-        if not options.get("owns_process"):  # otherwise it lasts, for the lines that are written at the exit
+        if not options.get("owns_process"):  # otherwise JSON stays on, for lines written at exit
             context.find_root().call_on_close(undo.close)
 
 
@@ -98,10 +100,21 @@ def _set_log_format(context: click.Context, option: click.Parameter, value: str)
     metavar="QUEUE,…",
     help="Only these queues: in this order, or by weight as in a=3,b=1.  [default: all]",
 )
-@click.option("--concurrency", type=int, default=10, show_default=True, help="How many jobs run at once, each in a thread.")
-@click.option("--async-concurrency", type=int, metavar="N", help="How many async jobs run at once.  [default: 100, or --concurrency]")
-@click.option("--processes", type=Parsed("n", _parse_processes), help="Supervise this many workers; auto for one per core.")
-@click.option("--isolated", is_flag=True, help="Run every handler in a child process, which a timeout or a cancellation kills.")
+@click.option(
+    "--concurrency", type=int, default=10, show_default=True, help="How many jobs run at once, each in a thread."
+)
+@click.option(
+    "--async-concurrency",
+    type=int,
+    metavar="N",
+    help="How many async jobs run at once.  [default: 100, or --concurrency]",
+)
+@click.option(
+    "--processes", type=Parsed("n", _parse_processes), help="Supervise this many workers; auto for one per core."
+)
+@click.option(
+    "--isolated", is_flag=True, help="Run every handler in a child process, which a timeout or a cancellation kills."
+)
 @click.option("--reload", is_flag=True, help="Restart when a Python file changes. For development.")
 @click.option("--lease", type=DURATION, help="If this worker dies, its jobs run again after this time.  [default: 60]")
 @click.option("--once", is_flag=True, help="Run at most one job.")
@@ -109,14 +122,28 @@ def _set_log_format(context: click.Context, option: click.Parameter, value: str)
 @click.option("--max-jobs", type=int, metavar="N", help="Stop after this many jobs.")
 @click.option("--max-time", type=DURATION, help="Stop after this time, when the running jobs have finished.")
 @click.option("--max-memory", type=MEBIBYTES, help="Stop when the process uses more memory than this.")
-@click.option("--max-child-memory", type=MEBIBYTES, help="Replace a child process that uses more than this.  [default: --max-memory]")
+@click.option(
+    "--max-child-memory",
+    type=MEBIBYTES,
+    help="Replace a child process that uses more than this.  [default: --max-memory]",
+)
 @click.option("--import", "imports", multiple=True, metavar="MODULE", help="Import a module that has jobs. Repeatable.")
-@click.option("--wait-for-database", type=DURATION, default=60, show_default=True, help="How long to wait for it at the start.")
+@click.option(
+    "--wait-for-database",
+    type=DURATION,
+    default=60,
+    show_default=True,
+    help="How long to wait for the database at startup.",
+)
 @click.option("--shutdown-timeout", type=DURATION, help="How long running jobs may take to finish after a signal.")
 @click.option("--poll-max", type=DURATION, help="The longest interval between polls of empty queues.")
 @click.option("--notify/--no-notify", default=True, help="Let pushes wake the worker, or only poll.  [default: notify]")
 @click.option("--force-listen", is_flag=True, help="Listen for pushes through a PostgreSQL proxy that keeps sessions.")
-@click.option("--exit-on-stuck", is_flag=True, help="Exit 1 when a job ignores its timeout, or holds the GIL for longer than the lease.")
+@click.option(
+    "--exit-on-stuck",
+    is_flag=True,
+    help="Exit 1 when a job ignores its timeout, or holds the GIL for longer than the lease.",
+)
 @click.option("--verbose", "-v", is_flag=True, help="Log a line for each job.")
 @click.option(
     "--log-format",
@@ -128,7 +155,9 @@ def _set_log_format(context: click.Context, option: click.Parameter, value: str)
     callback=_set_log_format,
     help="How to write the log.",
 )
-@click.option("--metrics-port", type=click.IntRange(0, 65535), metavar="PORT", help="Serve metrics for Prometheus on this port.")
+@click.option(
+    "--metrics-port", type=click.IntRange(0, 65535), metavar="PORT", help="Serve metrics for Prometheus on this port."
+)
 @takes_app
 def work(
     *,
@@ -144,17 +173,19 @@ def work(
     """
     Run jobs until stopped.
 
-    After SIGTERM or SIGINT (Ctrl-C) the worker takes no more jobs, lets the running ones finish and exits 0. A second signal, or the
-    end of --shutdown-timeout, returns the running jobs to their queues. Then the worker exits 1.
+    After SIGTERM or SIGINT (Ctrl-C) the worker takes no more jobs, lets the running ones finish and exits 0. A second
+    signal, or the end of --shutdown-timeout, returns the running jobs to their queues. Then the worker exits 1.
 
-    For a queue with shards it supervises a worker process for each shard, or --processes of them. The other options apply to each.
+    For a queue with shards it supervises a worker process for each shard, or --processes of them. The other options
+    apply to each.
 
     A DURATION is a number of seconds, or has units as in 1h30m. A SIZE is a number of MiB, or has a unit as in 2G.
     """
     if once:
-        for name, value in (("--max-jobs", options["max_jobs"]), ("--processes", processes), ("--reload", reload or None)):
+        conflicting = {"--max-jobs": options["max_jobs"], "--processes": processes, "--reload": reload or None}
+        for name, value in conflicting.items():
             if value is not None:
-                raise WrongUsage(f"--once and {name} contradict each other")
+                raise WrongUsage(f"--once and {name} cannot be used together")
         options |= {"concurrency": 1, "async_concurrency": 1, "max_jobs": 1, "stop_when_empty": True}
     if reload and options["shutdown_timeout"] is None:
         options["shutdown_timeout"] = RELOAD_SHUTDOWN_TIMEOUT
@@ -163,17 +194,22 @@ def work(
         sys.stdout.reconfigure(line_buffering=True)  # for what handlers print
     app = _Application(dict(click.get_current_context().obj), imports, verbose, has_metrics=metrics_port is not None)
     supervises = processes is not None or reload
-    queue = Queue() if supervises and metrics_port is None else app.load()  # a supervisor needs the application only for metrics
+    # A supervisor needs the application only for metrics.
+    queue = Queue() if supervises and metrics_port is None else app.load()
     if once and queue.shards:
         raise WrongUsage(f"--once needs one --shard: {', '.join(queue.shards)}")
     if supervises or queue.shards:
         sys.exit(_supervise(app, queue, options, processes or 1, reload=reload, metrics_port=metrics_port))
     worker = app.worker(queue, options)
-    registry = parts_of(worker.queue).registry
-    isolates = worker.isolated or any(registry.handler_options(name).isolated for names in registry.queues().values() for name in names)
+    isolates = worker.isolated or _has_isolated_jobs(worker.queue)
     with app.logging(), _serving_metrics(worker.queue, metrics_port, has_children=isolates):
         exit_code = worker.run()
     _exit_if_cut_short(exit_code)
+
+
+def _has_isolated_jobs(queue: Queue) -> bool:
+    registry = parts_of(queue).registry
+    return any(registry.handler_options(name).isolated for names in registry.queues().values() for name in names)
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,8 +224,9 @@ class _Application:
     has_metrics: bool
 
     def load(self) -> Queue:
-        if self.has_metrics and os.environ.get("PROMETHEUS_MULTIPROC_DIR"):  # without it the application may choose the client's mode
-            with suppress(ImportError):  # which is reported when the port is opened
+        # Without the variable, do not import the client yet: the application may still choose its mode.
+        if self.has_metrics and os.environ.get("PROMETHEUS_MULTIPROC_DIR"):
+            with suppress(ImportError):  # reported when the port is opened
                 from .metric_files import survive_cleaning
 
                 survive_cleaning()
@@ -226,7 +263,9 @@ def _exit_if_cut_short(exit_code: int) -> None:
         os._exit(exit_code)
 
 
-def _supervise(app: _Application, queue: Queue, options: dict[str, Any], processes: int, *, reload: bool, metrics_port: int | None) -> int:
+def _supervise(
+    app: _Application, queue: Queue, options: dict[str, Any], processes: int, *, reload: bool, metrics_port: int | None
+) -> int:
     if os.name != "posix":
         raise WrongUsage("--processes, --reload and several shards need a POSIX system")
     settings = settings_of(Worker(queue, **options))
@@ -243,7 +282,8 @@ def _supervise(app: _Application, queue: Queue, options: dict[str, Any], process
         with _watching_files(group.reload) if reload else nullcontext():
             exit_code = group.run()
     if group.error is not None:
-        raise (WrongUsage if exit_code == WrongUsage.exit_code else Failure)(group.error)
+        error_class = WrongUsage if exit_code == WrongUsage.exit_code else Failure
+        raise error_class(group.error)
     return exit_code
 
 
@@ -258,7 +298,8 @@ def _work_in_group(
         app = replace(app, common_options=app.common_options | {"shard": (shard,)})
 
     def run() -> None:
-        if (queue := app.load()).shards:
+        queue = app.load()
+        if queue.shards:
             channel.send(Shards(queue.shards))
             return
         worker = app.worker(queue, options)
@@ -266,7 +307,7 @@ def _work_in_group(
             exit_code = worker.run()
         _exit_if_cut_short(exit_code)
 
-    program = Program(callback=run, invoke_without_command=True)  # which turns errors into one line
+    program = Program(callback=run, invoke_without_command=True)  # turns errors into one line
     try:
         program.invoke(click.Context(program, obj=app.common_options))
     except click.ClickException as error:
@@ -284,7 +325,9 @@ def _watching_files(on_change: Callable[[str], object]) -> Iterator[None]:
 
     def watch() -> None:
         python_files = watchfiles.PythonFilter()
-        for changes in watchfiles.watch(os.getcwd(), watch_filter=python_files, stop_event=stop, ignore_permission_denied=True):
+        for changes in watchfiles.watch(
+            os.getcwd(), watch_filter=python_files, stop_event=stop, ignore_permission_denied=True
+        ):
             on_change(os.path.relpath(min(path for _, path in changes)))
 
     thread = threading.Thread(target=watch, name="sqlqueue-reload", daemon=True)
@@ -296,7 +339,9 @@ def _watching_files(on_change: Callable[[str], object]) -> Iterator[None]:
         thread.join()
 
 
-def _serving_metrics(queue: Queue, port: int | None, *, has_children: bool, runs_jobs: bool = True) -> AbstractContextManager[None]:
+def _serving_metrics(
+    queue: Queue, port: int | None, *, has_children: bool, runs_jobs: bool = True
+) -> AbstractContextManager[None]:
     if port is None:
         return nullcontext()
     try:

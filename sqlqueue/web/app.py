@@ -1,5 +1,5 @@
 """
-The dashboard as an ASGI application: who may see and change what, and how pages are made.
+The dashboard as an ASGI application: routing, authorization and rendering.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ LONGEST_PATH = 2000
 LARGEST_FORM = 200_000
 HEADERS = {
     "Content-Security-Policy": (
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; "
-        "base-uri 'none'; frame-ancestors 'none'"
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
+        "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
     ),
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "same-origin",
@@ -62,16 +62,16 @@ HEADERS = {
 
 def dashboard(queue: Queue, *, authorize: Authorize | None = None, read_only: bool = False) -> Starlette:
     """
-    Make an application that shows a queue and changes it.
+    Create the dashboard of a queue, as an ASGI application.
 
     Args:
         queue: the queue.
-        authorize: called with each request, also as an `async def`. It returns the name of the user, or something false to refuse the
-            request. The name stands in the log beside each change.
+        authorize: called with each request; may be async. It returns the user's name, or a falsy value to deny the
+            request. The name is logged with each change.
         read_only: True to allow no changes. Then `authorize` is not needed.
 
     Raises:
-        OptionError: neither of the two is given: everybody who can reach the page could change the queue.
+        OptionError: neither `authorize` nor `read_only` is given, so anybody could change the queue.
 
     Example:
         `app.mount("/queue", dashboard(queue, authorize=lambda request: request.session.get("admin")))`
@@ -80,8 +80,10 @@ def dashboard(queue: Queue, *, authorize: Authorize | None = None, read_only: bo
         raise OptionError("dashboard(queue) needs authorize=…, a function that says who may use it, or read_only=True")
     site = _Site(queue, authorize, read_only)
     routes: list[Route | Mount] = [Route(path, partial(site.show, page)) for path, page in pages.PAGES.items()]
-    routes += [Route(path, partial(site.change, partial(_change_one, change)), methods=["POST"]) for path, change in CHANGES.items()]
-    routes += [Route(path, partial(site.change, _change_many), methods=["POST"]) for path in ("/jobs/change", "/failed/change")]
+    for path, change in CHANGES.items():
+        routes.append(Route(path, partial(site.change, partial(_change_one, change)), methods=["POST"]))
+    bulk_endpoint = partial(site.change, _change_many)
+    routes += [Route(path, bulk_endpoint, methods=["POST"]) for path in ("/jobs/change", "/failed/change")]
     routes.append(Mount("/static", StaticFiles(directory=HERE / "static")))
     return Starlette(routes=[*routes, Mount("/shards/{shard}", routes=routes)], middleware=[Middleware(_limit_paths)])
 
@@ -91,7 +93,9 @@ class _Site:
         self._queue = queue
         self._authorize = authorize
         self._read_only = read_only
-        self._templates = Environment(loader=PackageLoader("sqlqueue.web"), autoescape=True, trim_blocks=True, lstrip_blocks=True)
+        self._templates = Environment(
+            loader=PackageLoader("sqlqueue.web"), autoescape=True, trim_blocks=True, lstrip_blocks=True
+        )
         self._templates.filters |= FILTERS
         self._templates.globals |= {"version": __version__, "bulk_actions": ACTIONS}
         self._cache = Cache()
@@ -105,9 +109,11 @@ class _Site:
         return await run_in_threadpool(self._show, page, request)
 
     def _view(self, request: Request, parameters: Mapping[str, str]) -> View:
-        if (shard := request.path_params.get("shard")) not in (None, *self._queue.shards):
+        shard = request.path_params.get("shard")
+        if shard not in (None, *self._queue.shards):
             raise HTTPException(404, headers=HEADERS)
-        return View(self._queue if shard is None else self._queue.shard(shard), self._cache, request.path_params, parameters)
+        queue = self._queue if shard is None else self._queue.shard(shard)
+        return View(queue, self._cache, request.path_params, parameters)
 
     def _show(self, page: Page, request: Request) -> Response:
         view = self._view(request, request.query_params)
@@ -122,9 +128,9 @@ class _Site:
         except NotFound as error:
             rendering = ("problem.html", {"title": "Not found", "problem": str(error)})
             status = 404
-        except (OptionError, ValueError, OverflowError) as error:  # of what somebody has typed
-            what = str(error) if isinstance(error, OptionError) else "this address has a value that nothing can have"
-            rendering = ("problem.html", {"title": "Not possible", "problem": what})
+        except (OptionError, ValueError, OverflowError) as error:  # invalid user input
+            what = str(error) if isinstance(error, OptionError) else "the URL contains an invalid value"
+            rendering = ("problem.html", {"title": "Invalid request", "problem": what})
             status = 400
         except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
             rendering = ("problem.html", {"title": "Problem", "problem": describe_error(error), "live": True})
@@ -142,14 +148,27 @@ class _Site:
             query = urlencode({name: value for name, value in parameters.items() if value is not None})
             return f"{root}{target}{'?' if query else ''}{query}"
 
-        given = {"root": root, "token": token, "read_only": self._read_only, "path": path, "note": note, "query": request.query_params}
-        given |= {"view": view, "url": url, "same_page": lambda **changed: url(path, **view.parameters | changed)}
-        given |= {"shards": self._queue.shards, "top": root.rpartition("/shards/")[0] if "shard" in view.path else root}
+        given = {
+            "root": root,
+            "token": token,
+            "read_only": self._read_only,
+            "path": path,
+            "note": note,
+            "query": request.query_params,
+            "view": view,
+            "url": url,
+            "same_page": lambda **changed: url(path, **view.parameters | changed),
+            "shards": self._queue.shards,
+            "top": root.rpartition("/shards/")[0] if "shard" in view.path else root,
+        }
         given["parts"] = self._templates.get_template("parts.html").make_module(given)
         template, values = rendering
         html = self._templates.get_template(template).render(given | values)
-        response = HTMLResponse(html.encode(errors="backslashreplace"), status, HEADERS)  # JSON can hold lone surrogates
-        response.set_cookie(TOKEN, token, path=f"{root}/", httponly=True, samesite="lax", secure=request.url.scheme == "https")
+        # JSON can hold lone surrogates.
+        response = HTMLResponse(html.encode(errors="backslashreplace"), status, HEADERS)
+        response.set_cookie(
+            TOKEN, token, path=f"{root}/", httponly=True, samesite="lax", secure=request.url.scheme == "https"
+        )
         if note:
             response.delete_cookie(NOTE, path=f"{root}/")
         return response
@@ -158,7 +177,8 @@ class _Site:
         """
         Answer a form: change something and go back to the page with a note, or show the next step.
         """
-        if (user := await self._user(request)) is None or self._read_only:
+        user = await self._user(request)
+        if user is None or self._read_only:
             return PlainTextResponse("you may not change this queue", 403, HEADERS)
         body = bytearray()
         async for part in request.stream():
@@ -170,14 +190,17 @@ class _Site:
             return PlainTextResponse(refusal, 403, HEADERS)
         return await run_in_threadpool(self._change, change, request, form, user)
 
-    def _change(self, change: Callable[[View, Form, str], Rendering | str], request: Request, form: Form, user: str) -> Response:
+    def _change(
+        self, change: Callable[[View, Form, str], Rendering | str], request: Request, form: Form, user: str
+    ) -> Response:
         fields = {name: values[0] for name, values in form.items()}
         back = fields["back"] if re.fullmatch(r"/(?![/\\])[!-~]*", fields.get("back", "")) else "/"
         view = self._view(request, fields | {"back": back, "patient": "yes"})
         logged_shard.set(view.parts.database.shard)  # the thread has a copy of the request's context
         try:
             view.parts.registry.import_all()
-            if not isinstance(outcome := change(view, form, user), str):
+            outcome = change(view, form, user)
+            if not isinstance(outcome, str):
                 return self._render(request, view, outcome, 200)
             log.info("dashboard: %s: %s", user, outcome)
         except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
@@ -208,28 +231,34 @@ def _change_many(view: View, form: Form, user: str) -> Rendering | str:
 
 def _limit_paths(app: ASGIApp) -> ASGIApp:
     """
-    The router would raise for an id of thousands of digits.
+    Reject very long paths. The router would raise for an id of thousands of digits.
     """
 
     async def limited(scope: Scope, receive: Receive, send: Send) -> None:
         is_too_long = scope["type"] == "http" and len(scope["path"]) > LONGEST_PATH
-        await (PlainTextResponse("this address is too long", 414, HEADERS) if is_too_long else app)(scope, receive, send)
+        respond = PlainTextResponse("the URL is too long", 414, HEADERS) if is_too_long else app
+        await respond(scope, receive, send)
 
     return limited
 
 
 def _refusal(request: Request, token: str) -> str | None:
     """
-    Why a form does not seem to come from a page of the dashboard. Only such a page knows the token of the cookie.
+    The CSRF check: why the form is rejected, or None. Only the dashboard's own pages know the cookie's token.
     """
     known = request.cookies.get(TOKEN, "")
     headers = request.headers
     if not known or not compare_digest(known.encode(), token.encode()):
         return "this form does not come from the dashboard, or is too old: load the page again"
-    # The browser sets this header itself, and knows the public address, whatever a proxy does to Host. It omits it on plain HTTP.
+    # The browser sets this header itself, and knows the public address, whatever a proxy does to Host. It omits it on
+    # plain HTTP.
     if (site := headers.get("sec-fetch-site")) is not None:
         return None if site in ("same-origin", "none") else "this form comes from another site"
     hosts = {headers.get("host"), headers.get("x-forwarded-host", "").partition(",")[0].strip() or None}
-    if (origin := headers.get("origin")) is None or origin.partition("://")[2] in hosts:
+    origin = headers.get("origin")
+    if origin is None or origin.partition("://")[2] in hosts:
         return None
-    return "the Origin of this form is not this host. A proxy has to forward the browser's host and port in Host or X-Forwarded-Host"
+    return (
+        "the Origin of this form is not this host. "
+        "A proxy has to forward the browser's host and port in Host or X-Forwarded-Host"
+    )

@@ -1,8 +1,8 @@
 """
-Changing many jobs: count them, ask, then work in steps of about a second.
+Bulk actions: count the jobs, ask for confirmation, then work in steps of about a second.
 
-The browser asks for each step and carries the position. Nothing runs in the background, so a server that stops cannot drop the rest
-unnoticed: the page says how far it got, and can continue on any server.
+The browser asks for each step and carries the position. Nothing runs in the background, so a server that stops cannot
+drop the rest unnoticed: the page says how far it got, and can continue on any server.
 """
 
 from __future__ import annotations
@@ -49,28 +49,39 @@ class Action:
 def _cancel(queue: Queue, ids: Sequence[int]) -> int:
     cancelled = 0
     for id in ids:
-        with suppress(LockTimeout):  # reported among those that were left
+        with suppress(LockTimeout):  # the closing note counts it as unchanged
             cancelled += queue.cancel(id)
     return cancelled
 
 
 ACTIONS = {
-    "retry": Action("Retry", "retried", "They start again with their first attempt.", lambda queue, ids: queue.failed.retry(id=ids), True),
-    "forget": Action("Delete", "deleted", "This cannot be undone.", lambda queue, ids: queue.failed.forget(id=ids), True),
+    "retry": Action(
+        "Retry",
+        "retried",
+        "They start again with their first attempt.",
+        lambda queue, ids: queue.failed.retry(id=ids),
+        True,
+    ),
+    "forget": Action(
+        "Delete", "deleted", "This cannot be undone.", lambda queue, ids: queue.failed.forget(id=ids), True
+    ),
     "cancel": Action("Cancel", "cancelled", "They move to the failed jobs, where you can retry them.", _cancel, False),
-    "run": Action("Run", "made due", "They become due at once.", lambda queue, ids: sum(map(queue.run_now, ids)), False),
+    "run": Action(
+        "Run", "made due", "They become due at once.", lambda queue, ids: sum(map(queue.run_now, ids)), False
+    ),
 }
 
 
 def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     """
-    Answer a form with the question, with the progress after one more step, or with a closing note.
+    Handle a bulk form. Returns the confirmation page, the progress after one more step, or a closing note.
     """
     given = view.parameters
     if (action := ACTIONS.get(given.get("do", "retry"))) is None:
         raise OptionError(f"do must be one of {', '.join(ACTIONS)}")
     is_retry = action is ACTIONS["retry"]
-    if skips_cancelled := is_retry and given.get("skip_cancelled") == "yes":
+    skips_cancelled = is_retry and given.get("skip_cancelled") == "yes"
+    if skips_cancelled:
         action = replace(action, apply=lambda queue, ids: queue.failed.retry(id=ids, skip_cancelled=True))
     rate = _rate(given.get("rate"))
     if not ids and given.get("all") != "yes" and not given.keys() & FILTER_FIELDS:
@@ -80,17 +91,20 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
     wanted = view.filter(state=given.get("state", "failed" if action.on_failed else "queued"))
     if wanted.state == "all" or not wanted.covers(tables, table):
         raise OptionError(f"only {'failed' if action.on_failed else 'queued'} jobs can be {action.done}")
-    fields: dict[str, object] = {name: given[name] for name in (*FILTER_FIELDS, "do", "all", "back", "last_id") if name in given}
+    carried_over = (*FILTER_FIELDS, "do", "all", "back", "last_id")
+    fields: dict[str, object] = {name: given[name] for name in carried_over if name in given}
     page = {"action": action, "ids": ids, "fields": fields, "rate": rate, "back": given["back"]}
     total = 1 if len(ids) == 1 else view.integer("total")
     if total is None:
         criteria = {name: given[name] for name in FILTER_FIELDS if name in given and name != "exact"}
-        if not (total := len(ids) or _count_and_pin(view, table, wanted, fields)):
+        total = len(ids) or _count_and_pin(view, table, wanted, fields)
+        if not total:
             return "no job matches any more"
         fields["total"] = total
         # A filter for cancelled jobs asks for them on purpose.
         page["cancelled"] = _count_cancelled(view, ids, wanted) if is_retry and wanted.reason != Reason.CANCELLED else 0
-        return "bulk.html", page | {"title": f"{action.verb} {plural(total, 'job')}?", "total": total, "criteria": criteria}
+        title = f"{action.verb} {plural(total, 'job')}?"
+        return "bulk.html", page | {"title": title, "total": total, "criteria": criteria}
 
     progress = _Progress(total, *(view.integer(name) or 0 for name in ("seen", "changed", "after_id")))
     rest = replace(wanted, after_id=progress.after_id, before_id=min((view.integer("last_id") or 0) + 1, MAX_ID))
@@ -102,10 +116,12 @@ def change_many(view: View, ids: Sequence[int], user: str) -> Rendering | str:
             return _closing_note(action, progress, cancelled)
     except (SQLAlchemyError, SqlQueueError, OutOfTime) as error:
         problem = describe_error(error)
-    log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, total, action.done, f": {problem}" if problem else "")
+    detail = f": {problem}" if problem else ""
+    log.info("dashboard: %s: %d of %d jobs %s so far%s", user, progress.changed, total, action.done, detail)
     fields |= {"total": total, "seen": progress.seen, "changed": progress.changed, "after_id": progress.after_id}
     fields |= {"skip_cancelled": "yes"} if skips_cancelled else {}
-    return "bulk.html", page | {"title": f"{action.verb} {plural(total, 'job')}", "total": total, "progress": progress, "problem": problem}
+    title = f"{action.verb} {plural(total, 'job')}"
+    return "bulk.html", page | {"title": title, "total": total, "progress": progress, "problem": problem}
 
 
 @dataclass(slots=True)
@@ -118,19 +134,22 @@ class _Progress:
 
 def _count_and_pin(view: View, table: sa.Table, wanted: JobFilter, fields: dict[str, object]) -> int:
     """
-    Count the matches, and add fields that keep out jobs which are pushed or fail after the question.
+    Count the matches, and add form fields that exclude jobs which are pushed or fail after this count.
     """
     last_id = view.read(lambda connection, _: connection.scalar(sa.select(sa.func.max(table.c.id)))) or 0
     moment = view.parts.database.now()
     before = min(wanted.before or moment, moment) if wanted.state == "failed" else wanted.before
-    fields |= {name: at.isoformat() for name, at in (("since", wanted.since), ("before", before)) if at is not None} | {"last_id": last_id}
+    fields |= {name: at.isoformat() for name, at in (("since", wanted.since), ("before", before)) if at is not None}
+    fields["last_id"] = last_id
     return view.search().count(replace(wanted, before=before, before_id=min(last_id + 1, MAX_ID))).total()
 
 
 def _count_cancelled(view: View, ids: Sequence[int], wanted: JobFilter) -> int:
     if ids:
         return len(view.read(lambda connection, tables: cancelled_among(connection, tables, ids)))
-    return view.search().count(replace(wanted, reason=Reason.CANCELLED)).total() if wanted.reason in (None, Reason.CANCELLED) else 0
+    if wanted.reason not in (None, Reason.CANCELLED):
+        return 0
+    return view.search().count(replace(wanted, reason=Reason.CANCELLED)).total()
 
 
 def _closing_note(action: Action, progress: _Progress, cancelled: int) -> str:
@@ -153,7 +172,8 @@ def _step(queue: Queue, action: Action, ids: Iterator[int], progress: _Progress,
     while group := list(islice(ids, max(min(size, progress.total - progress.seen), 0))):
         began = time.monotonic()
         progress.changed += action.apply(queue, group)
-        progress.seen, progress.after_id = progress.seen + len(group), group[-1]
+        progress.seen += len(group)
+        progress.after_id = group[-1]
         if progress.seen == progress.total:
             break
         if rate is not None:
@@ -165,6 +185,7 @@ def _step(queue: Queue, action: Action, ids: Iterator[int], progress: _Progress,
 
 def _rate(text: str | None) -> float | None:
     with suppress(ValueError):
-        if (rate := float(text or 0)) == 0 or MIN_RATE <= rate <= MAX_RATE:
+        rate = float(text or 0)
+        if rate == 0 or MIN_RATE <= rate <= MAX_RATE:
             return rate or None
     raise OptionError(f"the number of jobs a second must be between {MIN_RATE} and {MAX_RATE:,}")

@@ -1,5 +1,5 @@
 """
-What the forms of the pages do. Each function returns a line for the user and for the log.
+The actions behind the pages' buttons. Each returns a message for the user and for the log.
 """
 
 from __future__ import annotations
@@ -17,30 +17,34 @@ Change: TypeAlias = Callable[[Queue, Mapping[str, Any]], str]
 
 
 def _cancel_job(queue: Queue, path: Mapping[str, Any]) -> str:
-    return f"job {path['id']} is cancelled" if queue.cancel(path["id"]) else f"job {path['id']} has ended already"
+    id = path["id"]
+    return f"job {id} cancelled" if queue.cancel(id) else f"job {id} has already ended"
 
 
 def _delete_job(queue: Queue, path: Mapping[str, Any]) -> str:
-    queue.cancel(path["id"])
-    return f"job {path['id']} is deleted" if queue.failed.forget(id=path["id"]) else f"job {path['id']} has ended already"
+    id = path["id"]
+    queue.cancel(id)
+    return f"job {id} deleted" if queue.failed.forget(id=id) else f"job {id} has already ended"
 
 
 def _run_job(queue: Queue, path: Mapping[str, Any]) -> str:
-    return f"job {path['id']} is due now" if queue.run_now(path["id"]) else f"job {path['id']} is not delayed or retrying"
+    id = path["id"]
+    return f"job {id} is due now" if queue.run_now(id) else f"job {id} is not delayed or retrying"
 
 
 def _cancel_batch(queue: Queue, path: Mapping[str, Any]) -> str:
-    return f"batch {path['id']} is cancelled" if queue.batches.cancel(path["id"]) else f"batch {path['id']} has ended already"
+    id = path["id"]
+    return f"batch {id} cancelled" if queue.batches.cancel(id) else f"batch {id} has already ended"
 
 
 def _pause_queue(queue: Queue, path: Mapping[str, Any]) -> str:
     queue.pause(path["name"])
-    return f"the queue {path['name']} is paused"
+    return f"queue {path['name']} paused"
 
 
 def _resume_queue(queue: Queue, path: Mapping[str, Any]) -> str:
     queue.resume(path["name"])
-    return f"the queue {path['name']} goes on"
+    return f"queue {path['name']} resumed"
 
 
 CHANGES: Mapping[str, Change] = {

@@ -1,5 +1,7 @@
 """
-The geometry of the chart of ended runs. Positions are percentages, so that bars stretch with the page and labels do not.
+The geometry of the chart of ended runs.
+
+Positions are percentages, so that bars stretch with the page and labels do not.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ MIDNIGHT = datetime(2000, 1, 1, tzinfo=UTC)
 @dataclass(frozen=True, slots=True)
 class Range:
     """
-    How far back a chart goes, and the minutes of a bar and between two labels.
+    A chart's time range, with the minutes per bar and between two labels.
     """
 
     length: timedelta
@@ -62,22 +64,28 @@ class Chart:
 
 def build_chart(periods: Iterable[Period], moment: datetime, span: Range) -> Chart:
     """
-    Bars begin at round times. The last one is still filling.
+    Lay out the chart. Bars begin at round times, so the last one is incomplete.
     """
     length = timedelta(minutes=span.bar_minutes)
     start = moment - (moment - MIDNIGHT) % length + length - span.length
     counts = [dict.fromkeys(SERIES, 0) for _ in range(span.length // length)]
     for period in periods:
-        if 0 <= (index := (period.at - start) // length) < len(counts):
+        index = (period.at - start) // length
+        if 0 <= index < len(counts):
             for series in SERIES:
                 counts[index][series] += getattr(period, series)
     highest = max(MAX_INTERVALS, *(sum(interval.values()) for interval in counts))
-    step = next(size for power in itertools.count() for digit in (1, 2, 5) if (size := digit * 10**power) * MAX_INTERVALS >= highest)
+    round_sizes = (digit * 10**power for power in itertools.count() for digit in (1, 2, 5))
+    step = next(size for size in round_sizes if size * MAX_INTERVALS >= highest)
     top = -(-highest // step) * step
     width = 100 / len(counts)
     starts = [start + index * length for index in range(len(counts))]
     return Chart(
-        bars=[_bar((index + 0.1) * width, starts[index], interval, top) for index, interval in enumerate(counts) if any(interval.values())],
+        bars=[
+            _bar((index + 0.1) * width, starts[index], interval, top)
+            for index, interval in enumerate(counts)
+            if any(interval.values())
+        ],
         bar_width=0.8 * width,
         x_ticks=[
             (index * width, f"{at:%H:%M}" if at.hour or at.minute else f"{at:%b} {at.day}")

@@ -12,7 +12,15 @@ from functools import partial
 
 from markupsafe import Markup
 
-from .._admin.display import format_age, format_arguments, format_duration, format_relative, format_share, run_seconds, timestamp_of
+from .._admin.display import (
+    format_age,
+    format_arguments,
+    format_duration,
+    format_relative,
+    format_share,
+    run_seconds,
+    timestamp_of,
+)
 from .._database.connections.reporting import OutOfTime
 from ..errors import SqlQueueError
 
@@ -36,7 +44,7 @@ def describe_error(error: Exception) -> str:
     """
     if isinstance(error, OutOfTime):
         return "the database took too long; the command line has no time limit"
-    return str(error) if isinstance(error, SqlQueueError) else "the database does not answer, or refuses to"
+    return str(error) if isinstance(error, SqlQueueError) else "the database is unreachable or refused the request"
 
 
 def _dotted(name: str) -> Markup:

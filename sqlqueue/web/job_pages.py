@@ -34,11 +34,17 @@ def jobs_page(view: View) -> Rendering:
     wanted = view.filter()
     if (id := view.integer("id")) is not None:
         wanted = replace(wanted, after_id=max(id - 1, 0), before_id=min(id + 1, MAX_ID))
-    actions = ["retry", "forget"] if wanted.state == "failed" else ["cancel"] if wanted.state in QUEUED_FILTERS else []
-    if wanted.state in ("delayed", "retrying"):
-        actions.insert(0, "run")
-    values = {"title": "Jobs", "tabs": TABS, "state": wanted.state, "actions": actions if id is None else [], "given": _given(view)}
+    actions = _bulk_actions(wanted.state) if id is None else []
+    values = {"title": "Jobs", "tabs": TABS, "state": wanted.state, "actions": actions, "given": _given(view)}
     return "jobs.html", values | list_jobs(view, wanted)
+
+
+def _bulk_actions(state: str) -> list[str]:
+    if state == "failed":
+        return ["retry", "forget"]
+    if state in ("delayed", "retrying"):
+        return ["run", "cancel"]
+    return ["cancel"] if state in QUEUED_FILTERS else []
 
 
 def job_counts(view: View) -> Rendering:
@@ -48,8 +54,11 @@ def job_counts(view: View) -> Rendering:
     state = view.filter().state
     view.parameters.pop("state", None)  # all tabs share one entry of the cache
     counts: dict[str, int] = {}
-    if (found := view.attempt("the counts", lambda: view.search().count(view.filter()), cached=True)) is not None:
-        counts = {tab: found[tab] for tab in TABS} | {"all": found.total(), "finished": sum(found[state] for state in FINISHED)}
+    found = view.attempt("the counts", lambda: view.search().count(view.filter()), cached=True)
+    if found is not None:
+        counts = {tab: found[tab] for tab in TABS}
+        counts["all"] = found.total()
+        counts["finished"] = sum(found[state] for state in FINISHED)
     return "tabs.html", {"tabs": TABS, "state": state, "counts": counts, "given": _given(view)}
 
 
@@ -64,8 +73,9 @@ def list_jobs(view: View, wanted: JobFilter, size: int = PAGE_SIZE) -> dict[str,
     rows: list[sa.RowMapping] = []
     if sort == "duration":
         rows = view.attempt("the longest runs", partial(view.search().longest_rows, wanted, size)) or []
-    for table in () if sort == "duration" else view.parts.reports.search().sources(wanted):
-        rows = view.attempt(names[table], partial(view.search().merge, rows, table, wanted, size + 1)) or rows
+    else:
+        for table in view.parts.reports.search().sources(wanted):
+            rows = view.attempt(names[table], partial(view.search().merge, rows, table, wanted, size + 1)) or rows
     jobs = [record_of(row, view.parts.registry) for row in rows[:size]]
     older = {"before_id": jobs[-1].id} if len(rows) > size else None
     return {"jobs": jobs, "older": older, "sort": sort, "moment": view.parts.database.now()}
@@ -88,7 +98,8 @@ def failed_page(view: View) -> Rendering:
 
     def read_page(connection: sa.Connection, tables: Tables) -> list[sa.RowMapping]:
         query = select_records(connection, tables, tables.failed).where(*where, *position)
-        return list(connection.execute(query.order_by(failed.failed_at.desc(), failed.id.desc()).limit(PAGE_SIZE + 1)).mappings())
+        query = query.order_by(failed.failed_at.desc(), failed.id.desc()).limit(PAGE_SIZE + 1)
+        return list(connection.execute(query).mappings())
 
     grouping = partial(group_failed, where=where, limit=MAX_GROUPS + 1)
     groups = None if position else view.attempt("the counts by job and error", lambda: view.read(grouping), cached=True)
@@ -115,7 +126,9 @@ def job_page(view: View) -> Rendering:
     """
     id = view.path["id"]
     if (job := view.queue.lookup(id)) is None:
-        raise NotFound(f"There is no job {id}. It finished without being kept, it was deleted, or its push was not committed.")
+        raise NotFound(
+            f"There is no job {id}. It finished without being kept, it was deleted, or its push was not committed."
+        )
     result, result_error = view.parts.reports.stored_result(id) if job.state == "done" else (None, None)
     return "job.html", {
         "title": f"Job {id}",

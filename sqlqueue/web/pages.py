@@ -1,5 +1,5 @@
 """
-The overview and the smaller pages, and the address of every page.
+The overview, the smaller pages, and the routes of all pages.
 """
 
 from __future__ import annotations
@@ -39,21 +39,24 @@ def _overview(view: View) -> Rendering:
     span = _range(view)
     workers = queue.workers()
     alive = [worker for worker in workers if worker.alive]
-    queues = queue_rows(view, moment, alive)  # first: it takes `cache_age` for the age of its own counts
+    queues = queue_rows(view, moment, alive)  # must come first: it reads `cache_age` as the age of its own counts
     recently = [view.parts.database.tables.failed.c.failed_at >= moment - timedelta(hours=1)]
     counting = partial(count_failed, where=recently, limit=None)
     grouping = partial(group_failed, where=recently, limit=TOP_N)
-    periods = view.attempt("the chart", lambda: view.read(partial(read_history, since=moment - span.length)), cached=True)
+    history = partial(read_history, since=moment - span.length)
+    backlogs = partial(largest_backlogs, limit=2 * TOP_N)
+    periods = view.attempt("the chart", lambda: view.read(history), cached=True)
+    transactions = view.read(lambda connection, _: list(database_of(connection.dialect).old_transactions(connection)))
     return "overview.html", {
         "title": "Overview",
         "live": True,
         **queues,
-        "old_transactions": view.read(lambda connection, _: list(database_of(connection.dialect).old_transactions(connection)))[:TOP_N],
+        "old_transactions": transactions[:TOP_N],
         "workers": alive,
         "dead": len(workers) - len(alive),
         "failures": view.attempt("the recent failures", lambda: view.read(grouping), cached=True),
         "failed_count": view.attempt("the number of failed jobs", lambda: view.read(counting), cached=True),
-        "fair_keys": view.attempt("the largest backlogs", lambda: view.read(partial(largest_backlogs, limit=2 * TOP_N)), cached=True),
+        "fair_keys": view.attempt("the largest backlogs", lambda: view.read(backlogs), cached=True),
         "batches": queue.batches.list(unfinished=True, limit=TOP_N),
         "schedules": queue.schedules.upcoming(TOP_N),
         "signals": view.attempt("the signals", lambda: view.read(partial(untaken_signals, limit=TOP_N)), cached=True),
@@ -70,7 +73,8 @@ def queue_rows(view: View, moment: datetime, workers: list[WorkerInfo]) -> dict[
     """
     database = view.parts.database
     exact = view.attempt("exact counts", lambda: view.read(queue_stats), cached=True)
-    found = database.read(partial(limited_stats, tables=database.tables, limit=FALLBACK_COUNT_LIMIT)) if exact is None else exact
+    capped_stats = partial(limited_stats, tables=database.tables, limit=FALLBACK_COUNT_LIMIT)
+    found = database.read(capped_stats) if exact is None else exact
     counted_ago = view.cache_age
     since = moment.replace(second=0, microsecond=0) - timedelta(minutes=4)
     done = database.read(partial(done_by_queue, tables=database.tables, since=since))
@@ -121,15 +125,19 @@ def _performance(view: View) -> Rendering:
 
 
 def _batches(view: View) -> Rendering:
-    return "batches.html", {"title": "Batches", "live": True, **_list_batches(view, view.integer("inside"), view.integer("before_id"))}
+    listed = _list_batches(view, view.integer("inside"), view.integer("before_id"))
+    return "batches.html", {"title": "Batches", "live": True, **listed}
 
 
 def _list_batches(view: View, inside: int | None, before_id: int | None) -> dict[str, Any]:
     database = view.parts.database
     batches = database.tables.batches.c
-    where = [batches.id < (before_id or MAX_ID), *([] if inside is None else [batches.batch_id == inside])]
+    where = [batches.id < (before_id or MAX_ID)]
+    if inside is not None:
+        where.append(batches.batch_id == inside)
     found = database.read(lambda connection: list_batches(connection, database.tables, *where, limit=PAGE_SIZE + 1))
-    return {"batches": found[:PAGE_SIZE], "older_batches": {"before_id": found[-2].id} if len(found) > PAGE_SIZE else None}
+    older = {"before_id": found[-2].id} if len(found) > PAGE_SIZE else None
+    return {"batches": found[:PAGE_SIZE], "older_batches": older}
 
 
 def _batch(view: View) -> Rendering:
@@ -141,7 +149,12 @@ def _batch(view: View) -> Rendering:
 
 
 def _workers(view: View) -> Rendering:
-    return "workers.html", {"title": "Workers", "live": True, "workers": view.queue.workers(), "moment": view.parts.database.now()}
+    return "workers.html", {
+        "title": "Workers",
+        "live": True,
+        "workers": view.queue.workers(),
+        "moment": view.parts.database.now(),
+    }
 
 
 PAGES: Mapping[str, Page] = {

@@ -31,25 +31,26 @@ def schedules_page(view: View) -> Rendering:
 
 
 def _pause(queue: Queue, path: Mapping[str, Any]) -> str:
-    return _outcome(path["name"], "is paused", found=queue.schedules.pause(path["name"]))
+    return _outcome(path["name"], "paused", found=queue.schedules.pause(path["name"]))
 
 
 def _resume(queue: Queue, path: Mapping[str, Any]) -> str:
-    return _outcome(path["name"], "goes on", found=queue.schedules.resume(path["name"]))
+    return _outcome(path["name"], "resumed", found=queue.schedules.resume(path["name"]))
 
 
 def _forget(queue: Queue, path: Mapping[str, Any]) -> str:
-    return _outcome(path["name"], "is deleted", found=queue.schedules.forget(path["name"]))
+    return _outcome(path["name"], "deleted", found=queue.schedules.forget(path["name"]))
 
 
 def _run(queue: Queue, path: Mapping[str, Any]) -> str:
-    if (pushed := queue.schedules.run(path["name"])).created:
-        return f"{path['name']} is pushed as job {pushed.id}"
-    return "nothing is pushed: its last run is unfinished or its key is taken"
+    pushed = queue.schedules.run(path["name"])
+    if pushed.created:
+        return f"pushed {path['name']} as job {pushed.id}"
+    return "nothing pushed: its last run is unfinished or its key is taken"
 
 
 def _outcome(name: str, what: str, *, found: bool) -> str:
-    return f"the schedule {name} {what}" if found else "there is no such schedule"
+    return f"schedule {name} {what}" if found else "there is no such schedule"
 
 
 SCHEDULE_CHANGES = {

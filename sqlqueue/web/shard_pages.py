@@ -17,7 +17,8 @@ from .view import Page, Rendering, View
 __all__ = ["ALL_SHARDS_PAGES"]
 
 MATCHES_PER_SHARD = 10
-SEARCH_TIME_LIMIT = 2 * COUNT_TIME_LIMIT / 3  # for each of the three tables, so that a slow shard still answers with what it has found
+# Applies to each of the three tables, so that a slow shard still returns partial results.
+SEARCH_TIME_LIMIT = 2 * COUNT_TIME_LIMIT / 3
 
 
 def _overview(view: View) -> Rendering:
@@ -38,15 +39,18 @@ def _total(rows: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 def _search(view: View) -> Rendering:
-    view.parameters = {name: view.parameters[name] for name in ("q", "state") if name in view.parameters}  # ids differ between shards
+    # Drop the other parameters, because ids differ between shards.
+    view.parameters = {name: view.parameters[name] for name in ("q", "state") if name in view.parameters}
     wanted = view.filter()
     found, errors = _ask(view, lambda shard: list_jobs(shard, wanted, MATCHES_PER_SHARD), SEARCH_TIME_LIMIT)
     return "shard_search.html", {"title": "Jobs of all shards", "found": found, "errors": errors}
 
 
-def _ask(view: View, ask: Callable[[View], dict[str, Any]], time_limit: float) -> tuple[dict[str, dict[str, Any]], dict[str, str]]:
+def _ask(
+    view: View, ask: Callable[[View], dict[str, Any]], time_limit: float
+) -> tuple[dict[str, dict[str, Any]], dict[str, str]]:
     """
-    The answers by shard, each with what it has `left_out`, and the errors of the other shards.
+    Query every shard. Returns the answers, each with its `left_out` list, and the errors, both by shard.
     """
 
     def run(name: str) -> dict[str, Any]:

@@ -30,20 +30,32 @@ PAGE_SIZE = 50
 TIME_LIMIT = 5.0
 PATIENT_TIME_LIMIT = 120.0
 FILTER_FIELDS = (
-    *("state", "q", "queue", "name", "name_part", "key", "fair_by", "batch"),
-    *("since", "before", "reason", "error", "error_class", "exact"),
+    "state",
+    "q",
+    "queue",
+    "name",
+    "name_part",
+    "key",
+    "fair_by",
+    "batch",
+    "since",
+    "before",
+    "reason",
+    "error",
+    "error_class",
+    "exact",
 )
 
 
 class NotFound(Exception):
     """
-    There is no such thing.
+    The requested job, batch or page does not exist.
     """
 
 
 class View:
     """
-    One request.
+    The parameters of one request, and its access to the database.
     """
 
     def __init__(self, queue: Queue, cache: Cache, path: Mapping[str, Any], parameters: Mapping[str, str]) -> None:
@@ -53,7 +65,7 @@ class View:
         self.parameters: dict[str, str] = {name: value.strip() for name, value in parameters.items() if value.strip()}
         self.time_limit: float = PATIENT_TIME_LIMIT if "patient" in self.parameters else TIME_LIMIT
         self.left_out: list[str] = []
-        """What has run into the time limit. The page says so."""
+        """The parts of the page that timed out."""
         self.cache_age: float = 0.0
         self._cache = cache
 
@@ -65,10 +77,13 @@ class View:
         A search whose time limit starts now.
         """
         database = self.parts.database
-        return Search(reporting(database.read, self.time_limit), database.tables, self.parts.registry, visible_only=True)
+        read = reporting(database.read, self.time_limit)
+        return Search(read, database.tables, self.parts.registry, visible_only=True)
 
     def read(self, operation: Callable[[sa.Connection, Tables], T]) -> T:
         """
+        Run a query within the time limit.
+
         Raises:
             OutOfTime: it took too long.
         """
@@ -79,7 +94,8 @@ class View:
         """
         The answer, or None if it takes too long. Then the page says that `what` is left out.
         """
-        key = what, self.parts.database.shard, *(self.parameters.get(name) for name in (*FILTER_FIELDS, "range", "patient"))
+        filters = [self.parameters.get(name) for name in (*FILTER_FIELDS, "range", "patient")]
+        key = (what, self.parts.database.shard, *filters)
         value, age = self._cache.get(key, compute) if cached else (unless_out_of_time(compute), 0.0)
         self.cache_age = max(self.cache_age, age)
         if value is None:
@@ -90,7 +106,8 @@ class View:
         return parse_integer(self.parameters[name], name) if name in self.parameters else None
 
     def choice(self, name: str, allowed: Collection[str], default: str) -> str:
-        if (value := self.parameters.get(name, default).lower()) not in allowed:
+        value = self.parameters.get(name, default).lower()
+        if value not in allowed:
             raise OptionError(f"{name} must be one of {', '.join(allowed)}")
         return value
 
@@ -101,7 +118,9 @@ class View:
         given = self.parameters
         same = ("state", "queue", "name", "name_part", "error", "error_class", "fair_by")
         values: dict[str, Any] = {name: given[name] for name in same if name in given}
-        values |= {name: parse_timestamp(given[name], name, now=self.parts.database.now()) for name in ("since", "before") if name in given}
+        for name in ("since", "before"):
+            if name in given:
+                values[name] = parse_timestamp(given[name], name, now=self.parts.database.now())
         values |= {
             "terms": parse_search(given.get("q", "")),
             "batch": self.integer("batch"),
@@ -117,7 +136,7 @@ class View:
 
 def parse_integer(text: str, name: str) -> int:
     """
-    Read an id or a count. One that is too large for the database becomes the largest id, which nothing has.
+    Parse an id or a count. A value too large for the database is clamped to the largest id, which no row has.
     """
     if not text.isdecimal():
         raise OptionError(f"{name} must be a whole number")

@@ -42,7 +42,7 @@ def test_a_paused_queue_waits_on_every_worker(queue: Queue, engine: Engine, data
         assert queue.paused() == ["mail"]
         assert "mail is paused: sqlqueue resume mail\n" in done("status", "--url", database.url)
         assert ran == ["other"]
-        assert done("resume", "mail", "slow", "--url", database.url) == "mail goes on\nslow is not paused\n"
+        assert done("resume", "mail", "slow", "--url", database.url) == "mail resumed\nslow is not paused\n"
         another.advance(SOON)
         assert len(ran) == 4
         assert done("pause", "mail", "--url", database.url) == "mail is paused: sqlqueue resume mail\n"
@@ -76,7 +76,7 @@ def test_workers_end_for_a_restart_and_those_in_other_programs_go_on(
         worker = Worker(queue, "default")
         ended = run_beside(worker)
         gate.await_arrivals()
-        assert done("restart", "--url", database.url) == "all workers end when their running jobs have finished\n"
+        assert done("restart", "--url", database.url) == "all workers will stop when their running jobs have finished\n"
         eventually(lambda: worker.status == "stopping")
         assert not ended.done()
         gate.open()
@@ -182,7 +182,7 @@ def test_the_status_can_be_watched(queue: Queue, database: Database) -> None:
         with subprocess.Popen(command, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **heed) as watching:
             assert watching.stdout is not None
             shown = ""
-            while "runs end in a second" not in shown:
+            while "runs per second" not in shown:
                 shown += watching.stdout.readline()
             gate.open()
             watching.send_signal(signal.SIGINT)
@@ -193,4 +193,4 @@ def test_the_status_can_be_watched(queue: Queue, database: Database) -> None:
     assert (watching.returncode, errors) == (0, "")
     first, second, *_ = re.split(r"\x1b\[\d+F\x1b\[J", shown)
     assert "1 worker with" in first
-    assert "runs end in a second" in second
+    assert "runs per second" in second

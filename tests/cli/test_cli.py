@@ -242,9 +242,9 @@ def test_no_database_at_all_is_wrong_usage(shop: Path) -> None:
     ("content", "message"),
     [
         ("[tool", "pyproject.toml cannot be read: "),
-        ("[tool.sqlqueue]\nurl = 1", "pyproject.toml: [tool.sqlqueue] can have app and url, and both are strings"),
-        ("[tool]\nsqlqueue = 1", "pyproject.toml: [tool.sqlqueue] can have app and url"),
-        ('[tool.sqlqueue]\nap = "shop:queue"', "pyproject.toml: [tool.sqlqueue] can have app and url"),
+        ("[tool.sqlqueue]\nurl = 1", "pyproject.toml: [tool.sqlqueue] accepts only app and url, and both must be strings"),
+        ("[tool]\nsqlqueue = 1", "pyproject.toml: [tool.sqlqueue] accepts only app and url"),
+        ('[tool.sqlqueue]\nap = "shop:queue"', "pyproject.toml: [tool.sqlqueue] accepts only app and url"),
         ('[tool.sqlqueue]\nurl = "env:NOT_SET"', "url in pyproject.toml: the environment variable NOT_SET is not set"),
     ],
 )
@@ -438,7 +438,7 @@ def test_the_id_option_is_repeatable_and_goes_with_positional_ids(directory, dat
     assert done("failed", command, "--id", first, "--url", database.url) == f"1 job {did}\n"
     assert done("failed", command, "--id", second, third, "--id", fourth, "--url", database.url) == f"3 jobs {did}\n"
     assert [job.id for job in queue.failed.list()] == [int(fifth)]
-    assert refused(2, "failed", command, "--id", fifth, "--all").startswith("say which jobs")
+    assert refused(2, "failed", command, "--id", fifth, "--all").startswith("select jobs in exactly one way")
 
 
 @pytest.mark.parametrize("spell", [str.lower, str.upper])
@@ -513,7 +513,7 @@ def test_forget_deletes_and_asks_before_it_deletes_all(directory: Path, database
 )
 def test_selectors_are_checked_before_anything_else(directory: Path, arguments: tuple[str, ...]) -> None:
     line = refused(2, *arguments)
-    assert line.startswith(("say which jobs: ", "--before must be a day"))
+    assert line.startswith(("select jobs in exactly one way: ", "--before must be a day"))
 
 
 # push
@@ -669,8 +669,8 @@ def test_a_dialect_goes_with_sql(directory: Path) -> None:
         (("--queue", "a,b", "--queue", "a"), "queues must not name a twice"),
         (("--queue", ","), "--queue names no queue"),
         (("--queue", ""), "--queue names no queue"),
-        (("--queue", "a b"), "--queue: 'a b' is not a queue's name; separate names with commas"),
-        (("--queue", "celery:mail"), "--queue: 'celery:mail' is not a queue's name, nor one with a whole number as its weight"),
+        (("--queue", "a b"), "--queue: 'a b' is not a queue name; separate names with commas"),
+        (("--queue", "celery:mail"), "--queue: 'celery:mail' is not a queue name; a weight must be a whole number"),
         (("--lease", "0.5"), "lease must be between 1 and 86400 seconds"),
         (("--concurrency", "0"), "concurrency must be an integer"),
         (("--max-jobs", "0"), "max_jobs must be an integer"),

@@ -103,7 +103,7 @@ def test_jobs_that_nobody_takes_are_found(
     said = findings(database, "--app", "renamed:queue")
     assert "jobs are pending on the queue mail, and no live worker takes them\n    run: sqlqueue work\n" in said
     assert "jobs named old are queued, and the application has no such job\n" in said
-    assert "1 job of dead workers wait" in said
+    assert "no live worker has taken over 1 job of dead workers" in said
 
 
 def test_a_paused_queue_and_an_application_without_its_jobs_are_found(
@@ -197,7 +197,7 @@ def test_an_engine_with_few_connections_is_found(queue: Queue, database: Databas
     )
     monkeypatch.syspath_prepend(tmp_path)
     said = run("doctor", "--app", "small_pool:queue").output
-    assert "your engine gives 3 connections at once, and a worker runs 10 jobs: transactional ones wait" in said
+    assert "your engine's pool allows 3 connections, but a worker runs 10 jobs at once: transactional jobs will wait" in said
 
 
 @pytest.mark.databases("sqlite")

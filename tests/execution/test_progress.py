@@ -105,7 +105,7 @@ def test_batches_are_listed_shown_and_cancelled(queue: Queue, engine: Engine, da
     shown = done("batches", "show", str(first), *url)
     assert re.search(r"failed +2: (\d+), \d+ \(sqlqueue failed show \1\)\n", shown)
     assert "members that have not started are skipped" in done("batches", "cancel", str(second), *url)
-    assert refused(1, "batches", "cancel", str(second), *url) == f"batch {second} is cancelled already"
+    assert refused(1, "batches", "cancel", str(second), *url) == f"batch {second} is already cancelled"
     assert refused(1, "batches", "show", "99999", *url) == "there is no batch 99999"
 
 

@@ -710,7 +710,7 @@ def test_an_old_key_is_needed_while_a_unique_key_is_held(app, reencrypt):
     rotated.queue.drain()
     assert "still needed by 0 rows and 1 unique key" in reencrypt(rotated)
     Clock(rotated.queue).advance(601)
-    assert reencrypt(rotated).endswith("can go\n")
+    assert reencrypt(rotated).endswith("can be removed\n")
 
 
 @once
@@ -718,7 +718,7 @@ def test_an_old_key_is_needed_while_a_unique_key_is_held(app, reencrypt):
 def test_a_failed_job_gets_the_new_spelling_of_its_unique_key(app, reencrypt, keys):
     first, new = app(*keys), app(NEW)
     first.queue.cancel(id := first.push(first.send.options(unique=True).bind(1, "a")).id)
-    assert reencrypt(app(NEW, OLD)).endswith("can go\n")
+    assert reencrypt(app(NEW, OLD)).endswith("can be removed\n")
     new.queue.failed.retry(id=id)
     assert new.queue.failed.count() == 0
     assert new.push(new.send.options(unique=True).bind(1, "a")) == Pushed(id, created=False)
@@ -735,7 +735,7 @@ def test_reencrypt_leaves_running_and_locked_rows_and_counts_them(app, engine, r
         report = reencrypt(rotated, "--json")
     assert (report["rewritten"], report["busy"], report["old_keys"][0]["rows"]) == (3 - busy, busy, busy)
     first.queue.complete(running)
-    assert reencrypt(rotated).endswith("can go\n")
+    assert reencrypt(rotated).endswith("can be removed\n")
 
 
 def test_reencrypt_does_not_overwrite_a_replacement(app, reencrypt, got, monkeypatch):
@@ -749,7 +749,7 @@ def test_reencrypt_does_not_overwrite_a_replacement(app, reencrypt, got, monkeyp
         return write(operation)
 
     monkeypatch.setattr(own_database(rotated.queue), "write", replace_first)
-    assert reencrypt(rotated).endswith("can go\n")
+    assert reencrypt(rotated).endswith("can be removed\n")
     app(NEW).queue.drain()
     assert got == ["fresh"]
 
@@ -781,7 +781,7 @@ def test_reencrypt_names_what_it_cannot_read_and_goes_on(app, engine, observer, 
     assert lines[0].startswith("rewrote 250 rows")
     assert lines[1] == "sqlqueue_jobs 1: its encrypted arguments were changed after they were stored"
     assert lines[2].startswith("sqlqueue_jobs 2: its arguments need the encryption key")
-    assert lines[3].endswith("lacks: stranger")
+    assert lines[3].endswith("does not define: stranger")
     assert lines[4].endswith("is still needed by 1 row and 0 unique keys")
 
 

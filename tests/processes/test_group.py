@@ -135,8 +135,8 @@ def test_a_group_that_cannot_start_fails_like_one_worker(host: Host, option: str
     ("options", "message"),
     [
         *((f"--processes {count}", "from 1 to 256, or auto") for count in ("0", "-1", "1.5", "many", "257")),
-        ("--processes 2 --once", "contradict"),
-        ("--reload --once", "contradict"),
+        ("--processes 2 --once", "cannot be used together"),
+        ("--reload --once", "cannot be used together"),
         ("--processes 2 --concurrency 0", "concurrency"),
         ("--max-time soon", "--max-time"),
         ("--max-memory much", "--max-memory"),

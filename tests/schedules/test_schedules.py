@@ -224,7 +224,7 @@ def test_schedules_are_paused_resumed_and_run_from_the_command_line(
     queue: Queue, database: Database, observer: Engine, monkeypatch: pytest.MonkeyPatch, tmp_path: Any
 ) -> None:
     url = ("--url", database.url)
-    assert done("schedules", "list", *url) == "no schedules: a worker writes those of your code when it starts\n"
+    assert done("schedules", "list", *url) == "no schedules: schedules declared in code appear once a worker has started\n"
     (tmp_path / "nightly.py").write_text(
         "from sqlqueue import Queue\nqueue = Queue()\n@queue.job(name='clean', schedule='0 3 * * *')\ndef clean(): ...\n"
     )
@@ -242,9 +242,9 @@ def test_schedules_are_paused_resumed_and_run_from_the_command_line(
     assert line.split()[:8] == ["clean", "0", "3", "*", "*", "*", "UTC", "paused"]
     assert done("schedules", "run", "clean", "--app", "nightly:queue", *url).startswith("pushed clean as job ")
     assert waiting(queue, observer) == ["clean"]
-    assert done("schedules", "resume", "clean", *url) == "clean goes on\n"
+    assert done("schedules", "resume", "clean", *url) == "clean resumed\n"
     (schedule,) = queue.schedules.list()
     assert (schedule.paused, schedule.last_job_id) == (False, next(iter(jobs_in(observer, queue))))
-    assert refused(1, "schedules", "pause", "other", *url).startswith("there is no schedule other: a worker writes")
+    assert refused(1, "schedules", "pause", "other", *url).startswith("there is no schedule other: schedules declared in code")
     with pytest.raises(OptionError, match="the code of this process has no schedule other; it has: clean"):
         queue.schedules.run("other")

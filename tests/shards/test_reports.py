@@ -65,7 +65,7 @@ def test_lists_and_changes_cover_all_shards_or_the_chosen_ones(queue):
     ):
         assert cli(command).output.endswith(f"\ntotal: {total}\n")
     cli("pause default")
-    assert cli("resume default --shard us").output == "default goes on\n"
+    assert cli("resume default --shard us").output == "default resumed\n"
     assert [queue.shard(name).paused() for name in queue.shards] == [["default"], []]
     findings = cli("doctor", 1).output
     assert re.search(r"shard eu\n.*paused.*shard us\n.*no live worker", findings, re.DOTALL)
@@ -136,7 +136,7 @@ def test_wrong_shards_and_urls_are_named(deploy, urls, monkeypatch):
     monkeypatch.delenv("SQLQUEUE_APP")
     assert "no shards" in cli(f"status --url {urls['eu']} --shard eu", 2).output
     assert cli(f"status --url {urls['eu']}").stderr == ""
-    assert "only the last --url counts" in cli(f"status --url sqlite:///missing.db --url {urls['us']}").stderr
+    assert "only the last --url is used" in cli(f"status --url sqlite:///missing.db --url {urls['us']}").stderr
 
 
 def test_a_schedule_is_found_on_the_shard_that_has_it(queue):
@@ -164,7 +164,7 @@ def test_reencrypt_covers_all_shards_and_never_lets_a_key_go_for_one(deploy, dow
     monkeypatch.setenv("SHOP_KEYS", f"{new} {old}")
     deploy(asia=down)
     output = cli("reencrypt", 1).stdout
-    assert "can go" not in output
+    assert "can be removed" not in output
     assert output.endswith("total without asia: rewritten 2, uses of encryption_keys[1] 0\n")
     monkeypatch.setenv("SHOP_KEYS", new)
     deploy()
@@ -220,7 +220,7 @@ def test_the_dashboard_has_an_overview_of_all_and_the_usual_pages_for_each(queue
     with shop.create() as app:
         client = TestClient(Starlette(routes=[Mount("/admin", dashboard(app, authorize=lambda request: "ann"))]))
         overview = " ".join(re.sub("<[^>]*>", " ", client.get("/admin/").text).split())
-        assert "asia not counted the database does not answer" in overview
+        assert "asia not counted the database is unreachable" in overview
         assert re.search(r"eu no worker 1 0 0 0 0 1 \d+ s 0 us no worker 2 0 0 0 0 1 \d+ s 0 Total without asia 3\+", overview)
         page = client.get("/admin/shards/us/jobs/2").text
         assert 'href="/admin/shards/eu/jobs"' in page

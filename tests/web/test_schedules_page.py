@@ -29,7 +29,7 @@ def test_they_are_paged_searched_run_and_deleted(page, queue):
     for text in ("report:07", "At 09:00 on Monday", "no worker was there in time"):
         expect(page.locator("tbody")).to_contain_text(text)
     assert "secret" not in page.content()
-    for button, note in (("Run now", "is pushed as job"), ("Delete", "report:07 is deleted")):
+    for button, note in (("Run now", "Pushed report:07 as job"), ("Delete", "report:07 deleted")):
         page.get_by_role("button", name=button).click()
         expect(page.locator("body")).to_contain_text(note)
     assert (queue.size("default"), queue.schedules.get("report:07")) == (1, None)

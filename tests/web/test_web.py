@@ -33,7 +33,7 @@ def text(page: Page, path: str) -> str:
 
 
 def test_the_overview_shows_queues_failures_batches_and_workers(page: Page, queue: Queue) -> None:
-    assert "No jobs. Push one, and it shows here." in text(page, "")
+    assert "No jobs. Pushed jobs appear here." in text(page, "")
     gate = Gate()
     queue.job(name="wait")(gate.pass_through)
     job = queue.job(name="fail", max_attempts=1)(lambda: 1 / 0)
@@ -48,7 +48,7 @@ def test_the_overview_shows_queues_failures_batches_and_workers(page: Page, queu
         assert "import" in shown
         assert "1\nworker" in shown
         page.get_by_role("button", name="Pause").click()
-        assert "The queue default is paused." in page.inner_text("[role=status]")
+        assert "Queue default paused." in page.inner_text("[role=status]")
         assert queue.paused() == ["default"]
         gate.open()
     page.get_by_role("button", name="Resume").click()
@@ -151,7 +151,7 @@ def test_batches_schedules_and_workers_have_pages(page: Page, queue: Queue) -> N
     assert queue.schedules.list()[0].paused
     page.get_by_role("button", name="Resume").click()
     page.get_by_role("button", name="Run now").click()
-    assert "A is pushed as job" in page.inner_text("[role=status]")
+    assert "Pushed a as job" in page.inner_text("[role=status]")
     with working(queue) as worker:
         eventually(queue.workers)
         assert worker.name in text(page, "workers")
@@ -187,7 +187,7 @@ def test_odd_addresses_and_forms_get_an_answer(queue: Queue, observer: Engine) -
     put(observer, queue, name="a", payload="damaged", headers="damaged")
     queue.drain()
     (damaged,) = queue.failed.list()
-    assert "They are not shown" in client.get(f"/failed/{damaged.id}").text
+    assert "The arguments are not shown" in client.get(f"/failed/{damaged.id}").text
     huge = 10**30
     for path, status in {
         f"/jobs/{huge}": (404,),
@@ -257,7 +257,7 @@ def test_only_who_may_do_so_sees_and_changes_anything(queue: Queue, caplog: pyte
     caplog.set_level(logging.INFO, "sqlqueue")
     changed = client.post(f"/jobs/{id}/cancel", data={"token": token[1], "back": "//elsewhere.example"}, follow_redirects=False)
     assert (changed.status_code, changed.headers["location"]) == (303, "/")
-    assert f"dashboard: ann: job {id} is cancelled" in caplog.text
+    assert f"dashboard: ann: job {id} cancelled" in caplog.text
 
 
 @pytest.mark.databases("sqlite")
@@ -274,7 +274,7 @@ def test_a_dashboard_that_is_read_only_changes_nothing(queue: Queue) -> None:
 def test_a_database_that_does_not_answer_is_a_page(queue: Queue, engine: Engine) -> None:
     answer = TestClient(dashboard(Queue(engine, prefix="missing_"), read_only=True)).get("/")
     assert answer.status_code == 503
-    assert "the database does not answer, or refuses to" in answer.text
+    assert "the database is unreachable or refused the request" in answer.text
 
 
 @pytest.mark.databases("sqlite")
