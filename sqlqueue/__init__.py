@@ -115,8 +115,8 @@ __all__ = [
     "supplies",
 ]
 
-# The module of each name except the errors. It is imported when the name is first used, so the program can set its signal handlers before
-# it loads SQLAlchemy. As the first process of a container it would ignore a SIGTERM until then.
+# The module of each name except the errors. It is imported when the name is first used, so the program can set its
+# signal handlers before it loads SQLAlchemy. As the first process of a container it would ignore a SIGTERM until then.
 _HOMES = {
     "._admin.batch_queries": ("BatchInfo",),
     "._admin.failed_queries": ("FailedGroup", "FailedJob"),

@@ -21,8 +21,8 @@ def main() -> None:
     """
     Load the program and run it.
     """
-    # Before anything is imported: that takes a while, and the kernel drops signals to the first process of a container as long as
-    # it has no handlers. They stay until the worker sets its own, because the application is imported before that.
+    # Install handlers before the slow imports: the kernel drops signals to a container's PID 1 while it has none. They
+    # stay until the worker installs its own, because the application is imported before that.
     defaults = [signal.signal(number, _stop) for number in SIGNALS]
     program = _load()
 
@@ -39,7 +39,9 @@ def main() -> None:
 
 def _load() -> Callable[..., object]:
     """
-    Import the program. Collections during the imports and at the exit find nothing in it, and would take a third of a short command.
+    Import the program with garbage collection off.
+
+    Collecting during the imports and at exit would free nothing, and take a third of a short command's time.
     """
     was_enabled = gc.isenabled()
     gc.disable()
@@ -59,10 +61,11 @@ def _is_worker() -> bool:
 
 
 def _stop(number: int, frame: FrameType | None) -> None:
-    # No exception: a module that is being imported could catch it.
+    # Exit without raising: a module that is being imported could catch the exception.
     if _is_worker():
         line = f"stopped ({signal.Signals(number).name})"
-        if "--log-format json" in " ".join(sys.argv).lower().replace("=", " "):  # the options may not have been parsed yet
+        # The options may not have been parsed yet.
+        if "--log-format json" in " ".join(sys.argv).lower().replace("=", " "):
             now = time.strftime("%Y-%m-%dT%H:%M:%S+00:00", time.gmtime())
             line = f'{{"time": "{now}", "level": "info", "logger": "sqlqueue", "message": "{line}"}}'
         os.write(2, f"{line}\n".encode())

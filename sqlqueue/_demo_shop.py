@@ -48,8 +48,10 @@ def send_receipt(context: JobContext, order_id: int, to: str) -> dict[str, str]:
     time.sleep(random.uniform(0.01, 0.08))
     if order_id % 31 == 0:
         raise ValueError("550 no such mailbox")
-    if order_id % 7 == 0 and context.attempt < 3:
-        raise TimeoutError("the mail server did not answer") if context.attempt == 1 else ConnectionError("421 try again later")
+    if order_id % 7 == 0 and context.attempt == 1:
+        raise TimeoutError("the mail server did not answer")
+    if order_id % 7 == 0 and context.attempt == 2:
+        raise ConnectionError("421 try again later")
     return {"message_id": f"<receipt-{order_id}@example.com>"}
 
 
@@ -85,12 +87,15 @@ def report_sales() -> dict[str, int]:
 
 
 def place_order(session: Session, number: int) -> None:
-    chain(charge_card.bind(number, "0000 0000 0000 0000"), send_receipt.bind(number, f"customer{number}@example.com")).push(session)
+    charge = charge_card.bind(number, "0000 0000 0000 0000")
+    receipt = send_receipt.bind(number, f"customer{number}@example.com")
+    chain(charge, receipt).push(session)
     notify_warehouse.options(ordered_by=f"warehouse-{number % 3}").push(session, number)
     if number % 5 == 0:
         ask_for_review.options(delay=600).push(session, number)
     if number % ORDERS_PER_IMPORT == 0:
-        batch([import_page.bind(page) for page in range(1, 41)], name="Catalog import", on_success=count_products.bind()).push(session)
+        pages = [import_page.bind(page) for page in range(1, 41)]
+        batch(pages, name="Catalog import", on_success=count_products.bind()).push(session)
 
 
 @contextmanager
@@ -111,7 +116,8 @@ def open_shop() -> Iterator[Queue]:
         job_log = logging.getLogger("sqlqueue.jobs")  # the failures are intended, and belong on the dashboard
         stack.callback(job_log.setLevel, job_log.level)
         job_log.setLevel(logging.CRITICAL)
-        engine = create_engine(f"sqlite:///{stack.enter_context(tempfile.TemporaryDirectory(prefix='sqlqueue-'))}/shop.db")
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="sqlqueue-"))
+        engine = create_engine(f"sqlite:///{folder}/shop.db")
         stack.callback(engine.dispose)
         with engine.connect() as connection:
             connection.exec_driver_sql("PRAGMA journal_mode=WAL")

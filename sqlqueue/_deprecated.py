@@ -1,5 +1,5 @@
 """
-Spellings of earlier releases. Each warns and calls today's code. Nothing here is ever removed.
+Deprecated names of earlier releases. Each warns and calls the current code. Nothing here is ever removed.
 
 The modules that offer these names import this one, so it imports nothing of theirs until it is called.
 """
@@ -72,7 +72,9 @@ class QueueNames:
 
     if not TYPE_CHECKING:  # so that editors do not offer them
         tables = _Moved("_database.tables", "queue.metadata, or pass the queue itself to sqlqueue.install")
-        configured = _Moved("_database.is_configured", "queue.configure(), which may be repeated with the same database")
+        configured = _Moved(
+            "_database.is_configured", "queue.configure(), which may be repeated with the same database"
+        )
         source = _Moved("_database.source", "the engine or URL that you gave the queue")
         session_factory = _Moved("_database.session_factory", "queue.begin()")
         consumer = _Moved("_database", "queue.claim() and queue.close()")
@@ -127,7 +129,8 @@ class HeadersNames:
         def read(self, function: F) -> F:
             warn("queue.headers.read", "a middleware that reads context.headers")
             _module("_telemetry.event_bus").plain_function(function, "headers.read")
-            self._readers.append(_module("_jobs.middleware").Around(lambda context: _reading(function, dict(context.headers))))
+            around = _module("_jobs.middleware").Around
+            self._readers.append(around(lambda context: _reading(function, dict(context.headers))))
             return function
 
 
@@ -138,7 +141,8 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
     manager = None
     failure = None
     try:
-        entering = (contextmanager(function) if inspect.isgeneratorfunction(function) else function)(headers)
+        make_manager = contextmanager(function) if inspect.isgeneratorfunction(function) else function
+        entering = make_manager(headers)
         entering.__enter__()
         manager = entering
     except BaseException as error:
@@ -151,9 +155,11 @@ def _reading(function: Callable[..., Any], headers: dict[str, str]) -> Iterator[
     finally:
         try:
             if manager is not None:
-                manager.__exit__(*((None, None, None) if failure is None else (type(failure), failure, failure.__traceback__)))
+                exc_info = (None, None, None) if failure is None else (type(failure), failure, failure.__traceback__)
+                manager.__exit__(*exc_info)
         except BaseException as error:
-            if error is not failure:  # only its class is logged: it may quote the job's error, and so a sensitive argument
+            if error is not failure:
+                # Log only the class: the message may quote the job's error, and so a sensitive argument.
                 _module("_telemetry.logs").log.error(
                     "headers.read, %s, raised %s", getattr(function, "__qualname__", "it"), type(error).__name__
                 )
@@ -199,7 +205,9 @@ class Operations:
 @_replaced_by("write_revision()")
 def render_operations(tables: Any) -> Operations:
     arguments = _module("install").revision_arguments(tables, None)
-    return Operations(f"migrations.upgrade({arguments})", f"migrations.downgrade({arguments})", ("from sqlqueue import migrations",))
+    return Operations(
+        f"migrations.upgrade({arguments})", f"migrations.downgrade({arguments})", ("from sqlqueue import migrations",)
+    )
 
 
 @_replaced_by("render_sql()")
@@ -209,14 +217,14 @@ def render_ddl(tables: Any, dialect_name: str) -> str:
 
 @_replaced_by("migrate(), which does nothing if they exist")
 def tables_exist(bind: Any, tables: Any) -> bool:
-    return set(_missing_tables(bind, tables)) <= set(tables.since_v4)  # programs that ask need neither of them
+    return set(_missing_tables(bind, tables)) <= set(tables.since_v4)  # callers of this predate those tables
 
 
 @_replaced_by("migrate()")
 def create_tables(engine: Any, tables: Any) -> list[str]:
     missing = _missing_tables(engine, tables)
     _module("install").migrate(engine, tables)
-    tables.metadata.create_all(engine, missing)  # one that somebody has dropped
+    tables.metadata.create_all(engine, missing)  # recreates tables that somebody has dropped
     return [table.fullname for table in missing]
 
 
@@ -240,7 +248,7 @@ def install_flags(command: F) -> F:
             command(**options)
             return
         if apply == sql or (apply and dialect) or any(options.values()):
-            raise _module("cli.app").WrongUsage("--apply stands alone, and --sql goes only with --dialect")
+            raise _module("cli.app").WrongUsage("use --apply on its own, or --sql with at most --dialect")
         # Printed, as Python hides a DeprecationWarning that a program causes in a library.
         old, new = ("--apply", "migrate") if apply else ("--sql", "migrate --sql")
         click.echo(f"DeprecationWarning: sqlqueue install {old} is deprecated: use sqlqueue {new}", err=True)
@@ -248,4 +256,5 @@ def install_flags(command: F) -> F:
 
     for flag in ("--apply", "--sql"):
         click.option(flag, is_flag=True, hidden=True)(install)
-    return cast(F, click.option("--dialect", type=click.Choice(list(_module("_database").OFFLINE_URLS)), hidden=True)(install))
+    dialects = click.Choice(list(_module("_database").OFFLINE_URLS))
+    return cast(F, click.option("--dialect", type=dialects, hidden=True)(install))

@@ -123,40 +123,44 @@ class QueueParts:
     shards: Mapping[str, Queue] = field(default_factory=dict)
     """Empty for a shard, as for a queue without any."""
     deaths: list[Death] = field(default_factory=list)
-    """Those of the open `worker_dies` blocks. A queue and its shards share the list."""
+    """The simulated deaths of open `worker_dies` blocks. A queue and its shards share the list."""
 
 
 class Queue(QueueNames):
     """
     A job queue in the application's own database.
 
-    A push needs no configuration: it goes to the database of the caller's session. Workers, reports and `begin()` need to know the
-    database. Name it here, or later with `configure`.
+    A push needs no configuration: it goes to the database of the caller's session. Workers, reports and `begin()` need
+    to know the database. Name it here, or later with `configure`.
 
     Args:
         engine: a database URL, an Engine or an AsyncEngine.
         imports: modules that register jobs. They are imported at the start of a worker, and before the first `publish`.
         metadata: the MetaData to add the tables to, for instance `Base.metadata`.
-        prefix: the beginning of the tables' names.
+        prefix: the prefix of the table names.
         schema: the schema of the tables.
-        default_queue: the queue of jobs whose push, route and decorator name none.
-        max_attempts: how often a job may start if its push, route and decorator do not say it.
-        backoff: the pause after a failed attempt if the job's route and decorator do not set one.
-        retry_on: the exceptions that are retried if the job's route and decorator do not name any. Without it, all. Not for relays.
-        timeout: how long a handler may run if its push, route and decorator do not say it. Not for relays.
-        timezone: that of cron schedules that name none, as a name or a ZoneInfo.
-        keep: for how long finished jobs and their results are kept, in seconds or as a timedelta. Without it they are deleted at once.
-        max_payload: how many bytes the arguments of one job may have as JSON.
+        default_queue: the queue of a job, unless its push, route or decorator names one.
+        max_attempts: how often a job may start, unless its push, route or decorator overrides it.
+        backoff: the delay after a failed attempt, unless the job's route or decorator overrides it.
+        retry_on: the exceptions that are retried, unless the job's route or decorator overrides it. By default, all.
+            Does not apply to relays.
+        timeout: how long a handler may run, unless its push, route or decorator overrides it. Does not apply to relays.
+        timezone: the default time zone of cron schedules, as a name or a ZoneInfo.
+        keep: for how long finished jobs and their results are kept, in seconds or as a timedelta. Without it they are
+            deleted at once.
+        max_payload: the maximum size of one job's arguments, in bytes of JSON.
         keep_failed: workers delete failed jobs after this time, in seconds or as a timedelta. Without it they stay.
-        session_factory: makes the sessions of `begin()` and of transactional handlers. An `async_sessionmaker` makes those of
-            `begin_async()` and of async handlers. Sessions of the other kind are opened on the queue's database.
-        current_session: returns the session that `enqueue` pushes in: a function, a scoped_session, or the `get` of a context variable.
+        session_factory: makes the sessions of `begin()` and of transactional handlers. An `async_sessionmaker` makes
+            those of `begin_async()` and of async handlers. Sessions of the other kind are opened on the queue's
+            database.
+        current_session: returns the session that `enqueue` pushes in: a function, a scoped_session, or the `get` of a
+            context variable.
         middleware: runs around every handler, outside of the job's own middleware. See `sqlqueue.middleware`.
-        queue_middleware: more middleware by the names of queues, as in `{"mail": […]}`. It runs around the jobs of these queues.
-        lifespan: makes an async context manager, for what all async handlers of a worker share, like an HTTP client. It is opened before
-            the first of them runs, on their event loop, and closed when the worker ends.
-        encryption_keys: `Sensitive` arguments are stored encrypted with the first, and all decrypt. Each is 32 bytes in URL-safe base64.
-            Needs the extra `encryption`.
+        queue_middleware: additional middleware for the jobs of particular queues, as in `{"mail": […]}`.
+        lifespan: returns an async context manager for resources that a worker's async handlers share, such as an HTTP
+            client. It is entered before the first of them runs, on their event loop, and exited when the worker stops.
+        encryption_keys: the keys for `Sensitive` arguments. The first encrypts, and all can decrypt. Each is 32 bytes
+            in URL-safe base64. Needs the extra `encryption`.
         shards: several databases by name instead of `engine`, each with its own tables. See `shard`.
 
     Example:
@@ -206,10 +210,10 @@ class Queue(QueueNames):
         if isinstance(imports, str):
             raise OptionError("imports must be a list of module names, got str")
         if not isinstance(queue_middleware, Mapping | None):
-            raise OptionError('queue_middleware: lists by the names of queues, as in {"mail": […]}')
+            raise OptionError('queue_middleware must map queue names to lists, as in {"mail": […]}')
         tables = build_tables(metadata, prefix=prefix, schema=schema)
-        of_handlers = {"backoff": backoff, "retry_on": retry_on, "timeout": timeout, "keep": keep}
-        defaults, code = read_options({"priority": 0, "max_attempts": max_attempts, **of_handlers})
+        handler_options = {"backoff": backoff, "retry_on": retry_on, "timeout": timeout, "keep": keep}
+        defaults, code = read_options({"priority": 0, "max_attempts": max_attempts, **handler_options})
         self._listeners = Listeners()
         self._registry = Registry(
             imports,
@@ -241,7 +245,7 @@ class Queue(QueueNames):
 
     def _build_parts(self) -> None:
         """
-        Those that each shard has for itself.
+        Build the parts that depend on the database. Each shard has its own.
         """
         self._deliveries = Deliveries(self._database, self._registry, self._listeners)
         self._reports = Reports(self._database, self._registry)
@@ -256,11 +260,19 @@ class Queue(QueueNames):
         """
         Turn a copy of the queue into one of its shards. It shares everything that does not depend on the database.
         """
-        self._database, self._listeners = self._database.on_shard(name), ShardListeners(self._listeners, name)
-        self._pusher, self._declared = self._pusher.add_shard(name, self._listeners), self._declared.on_shard(name)
+        self._database = self._database.on_shard(name)
+        self._listeners = ShardListeners(self._listeners, name)
+        self._pusher = self._pusher.add_shard(name, self._listeners)
+        self._declared = self._declared.on_shard(name)
         self._build_parts()
-        own: dict[str, Any] = {part: getattr(self, f"_{part}") for part in ("database", "listeners", "pusher", "reports")}
-        self._parts = replace(self._parts, schedules=self._declared, **own)
+        self._parts = replace(
+            self._parts,
+            database=self._database,
+            listeners=self._listeners,
+            pusher=self._pusher,
+            reports=self._reports,
+            schedules=self._declared,
+        )
         return self
 
     def __repr__(self) -> str:
@@ -283,7 +295,7 @@ class Queue(QueueNames):
         shards: Mapping[str, str | URL | Engine | AsyncEngine] | None = None,
     ) -> None:
         """
-        Set the database of the queue or its shards, and the sources of sessions and the encryption keys that are given.
+        Set the queue's database or shards and, if given, its session sources and encryption keys.
 
         Raises:
             NotConfigured: it has a different database already.
@@ -294,10 +306,10 @@ class Queue(QueueNames):
         if shards is None:
             self._database.configure(engine, session_factory=session_factory)
         elif engine is not None:
-            raise OptionError("engine, shards: give one of the two")
+            raise OptionError("engine and shards cannot be used together")
         else:
             self._database.configure_shards(shards, session_factory)
-            made = self._parts.shards or {name: copy(self)._become_shard(name) for name in shards}  # noqa: SLF001  # a Queue
+            made = self._parts.shards or {name: copy(self)._become_shard(name) for name in shards}  # noqa: SLF001
             self._parts = replace(self._parts, shards=made)
         self._registry.keyring = keyring
         if current_session is not None:
@@ -312,8 +324,10 @@ class Queue(QueueNames):
 
     def shard(self, name: str | None) -> Queue:
         """
-        One shard, as a queue with one database: for all that reads or steers, and for a worker of its own. It has the jobs, listeners
-        and settings of the whole queue. A queue without shards returns itself for None, so `context.shard` and `Pushed.shard` always fit.
+        Return one shard as a queue with a single database, for reports, administration or a worker of its own.
+
+        It shares the jobs, listeners and settings of the whole queue. A queue without shards returns itself for None,
+        so you can always pass `context.shard` or `Pushed.shard`.
 
         Raises:
             OptionError: there is no such shard.
@@ -327,14 +341,17 @@ class Queue(QueueNames):
 
     def reconfigure(self, engine: str | URL | Engine | AsyncEngine) -> None:
         """
-        Change the database of the queue while it is not in use: for programs that take a database URL from their command line.
+        Change the database of the queue while it is not in use: for programs that take a database URL from their
+        command line.
         """
         self._database.reconfigure(engine)
         self._deliveries.reset()
 
     def close(self) -> None:
         """
-        Close the queue's own connections. The application's engine stays open. A queue that is used again opens new connections.
+        Close the queue's own connections.
+
+        The application's engine stays open. A queue that is used again opens new connections.
 
         Example:
             ```python
@@ -362,7 +379,8 @@ class Queue(QueueNames):
                 send_receipt.push(session, 42)
             ```
         """
-        zope.refuse_managed(made := self._database.new_session())
+        made = self._database.new_session()
+        zope.refuse_managed(made)
         with made as session, self._database.pin(session), session.begin():
             yield session
 
@@ -381,10 +399,14 @@ class Queue(QueueNames):
                 async with session.begin():
                     yield session
 
-    def joining(self, session: AnySession | AsyncSession | async_scoped_session[Any], /) -> AbstractContextManager[None]:
+    def joining(
+        self, session: AnySession | AsyncSession | async_scoped_session[Any], /
+    ) -> AbstractContextManager[None]:
         """
-        Let Celery's and Dramatiq's sends in this block be part of the session's transaction, until that or the block ends. Afterwards each
-        commits by itself again. `enqueue` uses this session too. A job that runs inside the block does not inherit it.
+        Make Celery and Dramatiq sends in this block part of the session's transaction.
+
+        Once the transaction or the block ends, each send commits on its own again. `enqueue` uses this session too. A
+        job that runs inside the block does not inherit it.
 
         With an AsyncSession a send is checked at once, and written before the commit.
 
@@ -401,20 +423,28 @@ class Queue(QueueNames):
         """
         return self._pusher.enqueuer.joining(session)
 
-    # --- jobs -------------------------------------------------------------------------------------------------------------
+    # --- jobs ---------------------------------------------------------------------------------------------------------
 
     @overload
-    def job(self, function: TakesValue[V_contra, P, R_co], /) -> JobFunction[P, R_co, P]: ...  # type: ignore[overload-overlap]
+    def job(  # type: ignore[overload-overlap]
+        self, function: TakesValue[V_contra, P, R_co], /
+    ) -> JobFunction[P, R_co, P]: ...
     @overload
     def job(self, function: TakesContextAndValue[V_contra, P, R_co], /) -> JobFunction[P, R_co, P]: ...
     @overload
-    def job(self, function: Callable[Concatenate[JobContext, Plain, P], R_co], /) -> JobFunction[P, R_co, Concatenate[Plain, P]]: ...
+    def job(
+        self, function: Callable[Concatenate[JobContext, Plain, P], R_co], /
+    ) -> JobFunction[P, R_co, Concatenate[Plain, P]]: ...
     @overload
-    def job(self, function: Callable[Concatenate[Plain, P], R_co], /) -> JobFunction[P, R_co, Concatenate[Plain, P]]: ...
+    def job(
+        self, function: Callable[Concatenate[Plain, P], R_co], /
+    ) -> JobFunction[P, R_co, Concatenate[Plain, P]]: ...
     @overload
     def job(self, function: Callable[Concatenate[Unclear, ...], R_co], /) -> JobFunction[..., R_co, ...]: ...
     @overload
-    def job(self, function: Callable[Concatenate[JobContext, S, P], R_co], /) -> JobFunction[P, R_co, Concatenate[S, P]]: ...
+    def job(
+        self, function: Callable[Concatenate[JobContext, S, P], R_co], /
+    ) -> JobFunction[P, R_co, Concatenate[S, P]]: ...
     @overload
     def job(self, function: Callable[Concatenate[S, P], R_co], /) -> JobFunction[P, R_co, Concatenate[S, P]]: ...
     @overload
@@ -440,42 +470,46 @@ class Queue(QueueNames):
         The parameters of the function are the job's arguments, with two exceptions at the beginning:
 
         - A parameter annotated with JobContext receives the context of the run.
-        - A parameter annotated with Session (or a class derived from it) or Connection makes the handler transactional. It gets a
-          transaction, from `session_factory` or on the queue's engine. The job's completion is written in the same transaction after the
-          handler has returned. Both are rolled back when the handler raises, returns an outcome such as Release, or has lost its lease.
-          So each job takes effect once in this database. Work that the handler commits itself stays committed. An `async def`
-          handler takes an AsyncSession or AsyncConnection.
+        - A parameter annotated with Session (or a class derived from it) or Connection makes the handler transactional.
+          It gets a transaction, from `session_factory` or on the queue's engine. The job's completion is written in the
+          same transaction after the handler has returned. Both are rolled back when the handler raises, returns an
+          outcome such as Release, or has lost its lease. So each job takes effect once in this database. Work that the
+          handler commits itself stays committed. An `async def` handler takes an AsyncSession or AsyncConnection.
 
         Args:
             name: the name of the job in the database. Without it, `module.qualname` of the function.
-            schedule: push the job again and again: a cron expression as in `"0 3 * * *"`, or a timedelta. The job must not need
-                arguments. See `Queue.schedule`.
+            schedule: push the job periodically: a cron expression as in `"0 3 * * *"`, or a timedelta. The job must not
+                need arguments. See `Queue.schedule`.
             options: those of `Job.options`, and those of the handler:
 
                 - `backoff`: a policy, or a function that takes the number of the failed attempt and returns seconds.
-                - `retry_on`: an exception class or a tuple of them. The handler's other exceptions fail the job at once. `Retry`,
-                  timeouts, arguments that do not fit and lost workers are retried as usual.
-                - `on_failure`: a job that is pushed with the same arguments and headers when this one fails permanently, in the same
-                  transaction. Not for cancelled and damaged jobs.
-                - `timeout`: how long the handler may run, in seconds or as a timedelta. Then an async handler is cancelled, and
-                  JobTimeout is raised in the thread of a plain one.
+                - `retry_on`: an exception class or a tuple of them. The handler's other exceptions fail the job at
+                  once. `Retry`, timeouts, arguments that do not fit and lost workers are retried as usual.
+                - `on_failure`: a job that is pushed with the same arguments and headers when this one fails
+                  permanently, in the same transaction. Not for cancelled and damaged jobs.
+                - `timeout`: how long the handler may run, in seconds or as a timedelta. Then an async handler is
+                  cancelled, and JobTimeout is raised in the thread of a plain one.
                 - `fail_on_timeout`: True to fail the job after a timeout instead of trying again.
-                - `isolated`: True to run the handler in a child process, which a timeout or a cancellation kills. False keeps it in
-                  the worker's process also under `sqlqueue work --isolated`.
-                - `on_worker_lost`: `"retry"` or `"fail"` when the worker has died or lost the lease while it had the job.
-                - `on_deadline`: `"fail"`, or `"discard"` to delete a job that has missed its deadline, as `Discard` does.
-                - `sensitive`: the names of parameters that count as `Sensitive`, for a signature that cannot be annotated.
-                - `keep`: for how long the finished job and its result are kept, instead of the queue's `keep`. 0 keeps nothing.
+                - `isolated`: True to run the handler in a child process, which a timeout or a cancellation kills. False
+                  keeps it in the worker's process also under `sqlqueue work --isolated`.
+                - `on_worker_lost`: `"retry"` or `"fail"` when the worker has died or lost the lease while it had the
+                  job.
+                - `on_deadline`: `"fail"`, or `"discard"` to delete a job that has missed its deadline, as `Discard`
+                  does.
+                - `sensitive`: the names of parameters that count as `Sensitive`, for a signature that cannot be
+                  annotated.
+                - `keep`: for how long the finished job and its result are kept, instead of the queue's `keep`. 0 keeps
+                  nothing.
                 - `aliases`: former names of the job. Rows with these names run it.
-                - `middleware`: callables `(context, call_next)` that run around the handler, the first one outermost. See
-                  `sqlqueue.middleware`.
-                - `limit`: how many of these jobs may run at once on all workers together, 1 to 1000. Others wait in the database,
-                  which uses no attempt.
-                - `limit_key`: count them for each key separately. The key is a string, `Key(…)` that jobs share, or a function of the
-                  context that returns one of these or an integer.
+                - `middleware`: callables `(context, call_next)` that run around the handler, the first one outermost.
+                  See `sqlqueue.middleware`.
+                - `limit`: how many of these jobs may run at once on all workers together, 1 to 1000. Others wait in the
+                  database, which uses no attempt.
+                - `limit_key`: count them for each key separately. The key is a string, `Key(…)` that jobs share, or a
+                  function of the context that returns one of these or an integer.
 
         Raises:
-            RegistrationError: JSON cannot carry an argument of this type, or the name is taken.
+            RegistrationError: an argument's type cannot be serialized to JSON, or the name is taken.
             OptionError: an option is not valid.
         """
         row, code = read_options(options)
@@ -486,20 +520,29 @@ class Queue(QueueNames):
             self._registry.add(job)
             if schedule is not None:
                 if job.signature.required:
-                    raise RegistrationError(f"{known_as} needs arguments: use queue.schedule(…, {function.__name__}.bind(…))")
-                zone = self._declared.timezone
-                rule = cron_rule(known_as, schedule, default=zone) if isinstance(schedule, str) else interval_rule(known_as, schedule)
+                    raise RegistrationError(
+                        f"{known_as} needs arguments: use queue.schedule(…, {function.__name__}.bind(…))"
+                    )
+                if isinstance(schedule, str):
+                    rule = cron_rule(known_as, schedule, default=self._declared.timezone)
+                else:
+                    rule = interval_rule(known_as, schedule)
                 self._declared.add(Schedule(known_as, rule, job.bind))
             return job
 
         return register if function is None else register(function)
 
-    def chunked(self, *, size: int = 100, name: str | None = None, **options: Unpack[JobOptionValues]) -> ChunkedDecorator:
+    def chunked(
+        self, *, size: int = 100, name: str | None = None, **options: Unpack[JobOptionValues]
+    ) -> ChunkedDecorator:
         """
-        Register a function that takes a list of items. A push writes one item as a job of its own, and a worker passes up to `size` due
-        ones in one call. It does not wait for a full chunk.
+        Register a function that takes a list of items.
 
-        A context and a session may come first, as for `job`. If a call fails, the worker repeats it with fewer items to find the bad ones.
+        A push writes one item as a job of its own, and a worker passes up to `size` due ones in one call. It does not
+        wait for a full chunk.
+
+        A context and a session may come first, as for `job`. If a call fails, the worker repeats it with fewer items to
+        find the bad ones.
 
         Args:
             size: the most items in one call, 1 to 1000. A chunk also ends at 4 MiB.
@@ -507,7 +550,7 @@ class Queue(QueueNames):
             options: as for `job`, except `limit`, `limit_key`, `middleware` and `isolated`. `timeout` is for one call.
 
         Raises:
-            RegistrationError: the function does not take one list, or JSON cannot carry its items.
+            RegistrationError: the function does not take one list, or its items cannot be serialized to JSON.
             OptionError: an option is not valid here.
 
         Example:
@@ -546,10 +589,11 @@ class Queue(QueueNames):
         Args:
             name: the job name of its messages.
             destination: one of `sqlqueue.relay`, or your own.
-            queue: the queue of its messages, by default `name`. Keep other jobs out of it, so that workers can skip it during an outage.
+            queue: the queue of its messages, by default `name`. Keep other jobs out of it, so that workers can skip it
+                during an outage.
             size: the most messages in one chunk, up to 1000.
             connections: how many chunks a worker process sends at once.
-            backoff: the pause after so many failures in a row to reach the broker.
+            backoff: the delay before reconnecting, by the number of consecutive failures to reach the broker.
             max_attempts: an outage uses no attempt, but a worker's death costs one for every message that it holds.
             keep: for how long delivered messages are kept, instead of the queue's `keep`.
 
@@ -565,7 +609,15 @@ class Queue(QueueNames):
         """
         queue = check_queue_name(name, "name") if queue is None else queue
         options = read_options({"queue": queue, "backoff": backoff, "max_attempts": max_attempts, "keep": keep})
-        return add_relay(self._registry, self._pusher.root, check_job_name(name), destination, options, size=size, connections=connections)
+        return add_relay(
+            self._registry,
+            self._pusher.root,
+            check_job_name(name),
+            destination,
+            options,
+            size=size,
+            connections=connections,
+        )
 
     @overload
     def schedule(
@@ -604,20 +656,20 @@ class Queue(QueueNames):
         shard: str | None = None,
     ) -> None:
         """
-        Push a job, a chain or a batch again and again.
+        Push a job, a chain or a batch periodically.
 
-        The workers do it, each due time once for all of them together. Call this in a module that they import. At run time, use
-        `queue.schedules.set`. The header `scheduled_at` has the due time.
+        Workers push it once per due time, however many are running. Call this in a module that they import. At run
+        time, use `queue.schedules.set`. The header `scheduled_at` has the due time.
 
         Args:
-            name: a name for people and for the database.
+            name: identifies the schedule, in reports and in the database.
             what: a cron expression, and what to push. With `every`, only the latter.
             every: an interval instead of a cron expression: seconds, a timedelta, or a string such as "5m".
             timezone: the time zone of the expression, as a name or a ZoneInfo. Without it, the queue's.
-            catch_up: True to make up once for times at which no worker was there. Otherwise a time that passed more than five minutes ago
-                is skipped.
+            catch_up: True to run once for the due times that were missed while no worker was running. Otherwise a time
+                that passed more than five minutes ago is skipped.
             overlap: False to skip due times while the last job, chain or batch is unfinished.
-            shard: the only shard on which it fires. Without it, the one that its job names, or else each.
+            shard: the only shard on which it fires. By default, the shard that its job names, or else every shard.
 
         Raises:
             OptionError: the expression, the interval or the time zone is not valid.
@@ -629,15 +681,20 @@ class Queue(QueueNames):
             ```
         """
         # "UTC" was the default of earlier releases, and still yields to a CRON_TZ= prefix.
-        zone, default = (None, UTC) if timezone == "UTC" else (timezone, self._declared.timezone)
-        made = make_schedule("schedule", name, what, every, zone, default_zone=default, catch_up=catch_up, overlap=overlap)
-        if len(named := {shard, self._database.shard, *shards_in(made.work())} - {None}) > 1:
+        is_utc = timezone == "UTC"
+        zone = None if is_utc else timezone
+        default = UTC if is_utc else self._declared.timezone
+        made = make_schedule(
+            "schedule", name, what, every, zone, default_zone=default, catch_up=catch_up, overlap=overlap
+        )
+        named = {shard, self._database.shard, *shards_in(made.work())} - {None}
+        if len(named) > 1:
             raise OptionError(f"shard: schedule {name} and its jobs name different shards")
         self._declared.add(replace(made, shard=check_shard_name(named.pop())) if named else made)
 
     def route(self, job: Job[..., Any] | str, **options: Unpack[JobOptionValues]) -> None:
         """
-        Change options of a job without touching its code. They win over the decorator's, and those of a push win over them.
+        Change a job's options without touching its code. They override the decorator's, and a push overrides them.
 
         Example:
             `queue.route("reports.build", queue="heavy", max_attempts=2)`
@@ -645,15 +702,15 @@ class Queue(QueueNames):
         row, code = read_options(options)
         self._registry.route(job.name if isinstance(job, Job) else job, row, code)
 
-    # --- pushing ----------------------------------------------------------------------------------------------------------
+    # --- pushing ------------------------------------------------------------------------------------------------------
 
     @session_first
     def push_many(self, session: AnySession, jobs: Iterable[BoundJob], /) -> int:
         """
         Write many jobs in the caller's transaction, in as few statements as their size allows.
 
-        All jobs are checked before one is written. Their ids follow the order in which they are given. Unique keys are locked first and
-        in sorted order, so that two such calls cannot deadlock.
+        All jobs are checked before one is written. Their ids follow the order in which they are given. Unique keys are
+        locked first and in sorted order, so that two such calls cannot deadlock.
 
         Returns:
             How many jobs were written. A job is not written if another one holds its unique key.
@@ -671,14 +728,18 @@ class Queue(QueueNames):
         return await self._pusher.run_sync(session, "push_many", lambda sync: self.push_many(sync, jobs))
 
     @session_first
-    def push_named(self, session: AnySession, name: str, payload: Mapping[str, Any], /, **options: Unpack[PushOptionValues]) -> Pushed:
+    def push_named(
+        self, session: AnySession, name: str, payload: Mapping[str, Any], /, **options: Unpack[PushOptionValues]
+    ) -> Pushed:
         """
-        Push a job by its name, for a program that does not have its code. The payload holds the arguments as JSON values.
+        Push a job by its name, for a program that does not have its code.
 
-        If the job is registered in this process, the options of its decorator count, too.
+        The payload holds the arguments as JSON values.
+
+        If the job is registered in this process, the options of its decorator apply too.
 
         Raises:
-            ArgumentError: JSON cannot carry the payload.
+            ArgumentError: the payload cannot be serialized to JSON.
             OptionError: the name or an option is not valid.
 
         Example:
@@ -698,7 +759,9 @@ class Queue(QueueNames):
     @session_first
     def delete(self, session: AnySession, id: int, /) -> bool:
         """
-        Remove a job that is no longer needed, in the caller's transaction. It leaves no failed job, and its unique key is free.
+        Remove a job that is no longer needed, in the caller's transaction.
+
+        It leaves no failed job, and its unique key is free.
 
         The rest of its chain is dropped, and it counts as skipped in its batch.
 
@@ -717,10 +780,12 @@ class Queue(QueueNames):
     @session_first
     def once(self, session: AnySession, key: str, /, *, expire_after: float | timedelta | None = None) -> bool:
         """
-        Return True the first time that this key is used, and False after that. It keeps a handler from doing something twice.
+        Return True the first time that this key is used, and False after that.
 
-        The answer belongs to the caller's transaction: if that rolls back, the key is free again. Others that ask for the same key wait
-        for the end of the transaction. All users of the queue's tables share the keys.
+        It keeps a handler from doing something twice.
+
+        The answer belongs to the caller's transaction: if that rolls back, the key is free again. Others that ask for
+        the same key wait for the end of the transaction. All users of the queue's tables share the keys.
 
         Args:
             expire_after: seconds or a timedelta after which the key is free again. Without it, never.
@@ -739,26 +804,33 @@ class Queue(QueueNames):
         return self._pusher.once(session, key, expire_after)
 
     @session_first
-    async def once_async(self, session: AnyAsyncSession, key: str, /, *, expire_after: float | timedelta | None = None) -> bool:
+    async def once_async(
+        self, session: AnyAsyncSession, key: str, /, *, expire_after: float | timedelta | None = None
+    ) -> bool:
         """
         `once` for an AsyncSession or AsyncConnection.
         """
-        return await self._pusher.run_sync(session, "once", lambda sync: self.once(sync, key, expire_after=expire_after))
+        return await self._pusher.run_sync(
+            session, "once", lambda sync: self.once(sync, key, expire_after=expire_after)
+        )
 
     @session_first
     def signal(
         self, session: AnySession, key: str, /, value: Any = None, *, expire_after: float | timedelta = KEEP_SECONDS
     ) -> Literal["accepted", "duplicate", "late"]:
         """
-        Send a signal to the job that calls `JobContext.wait_for` with this key, in the caller's transaction. It may come before the wait.
+        Send a signal to the job that calls `JobContext.wait_for` with this key, in the caller's transaction.
+
+        It may come before the wait.
 
         Args:
-            value: what `wait_for` returns: any value that an argument without annotation can be, of at most 64 KiB as JSON.
-            expire_after: for how long the key stays used, 30 days by default. It also stays while its job is queued or failed.
+            value: what `wait_for` returns: any value allowed for an unannotated argument, up to 64 KiB as JSON.
+            expire_after: for how long the key stays used, 30 days by default. It also stays while its job is queued or
+                failed.
 
         Returns:
-            `"accepted"` if the signal is stored and no timeout can overtake it any more. `"late"` if the wait has timed out. `"duplicate"`
-            if the key has had a signal before.
+            `"accepted"` if the signal is stored and the wait can no longer time out. `"late"` if the wait has timed
+            out. `"duplicate"` if the key has already received a signal.
 
         Raises:
             NotTransactional: this connection would not commit the signal together with your work.
@@ -773,14 +845,22 @@ class Queue(QueueNames):
 
     @session_first
     async def signal_async(
-        self, session: AnyAsyncSession, key: str, /, value: Any = None, *, expire_after: float | timedelta = KEEP_SECONDS
+        self,
+        session: AnyAsyncSession,
+        key: str,
+        /,
+        value: Any = None,
+        *,
+        expire_after: float | timedelta = KEEP_SECONDS,
     ) -> Literal["accepted", "duplicate", "late"]:
         """
         `signal` for an AsyncSession or AsyncConnection.
         """
-        return await self._pusher.run_sync(session, "signal", lambda sync: self.signal(sync, key, value, expire_after=expire_after))
+        return await self._pusher.run_sync(
+            session, "signal", lambda sync: self.signal(sync, key, value, expire_after=expire_after)
+        )
 
-    # --- events -----------------------------------------------------------------------------------------------------------
+    # --- events -------------------------------------------------------------------------------------------------------
 
     def event(self, name: str, /) -> Callable[[T], T]:
         """
@@ -805,15 +885,22 @@ class Queue(QueueNames):
         return register
 
     @overload
-    def subscribe(self, event: type[E], /, *, name: str | None = None, **options: Unpack[JobOptionValues]) -> SubscriberDecorator[E]: ...
+    def subscribe(
+        self, event: type[E], /, *, name: str | None = None, **options: Unpack[JobOptionValues]
+    ) -> SubscriberDecorator[E]: ...
     @overload
-    def subscribe(self, event: str, /, *, name: str | None = None, **options: Unpack[JobOptionValues]) -> SubscriberDecorator[Any]: ...
-    def subscribe(self, event: type[Any] | str, /, *, name: str | None = None, **options: Any) -> SubscriberDecorator[Any]:
+    def subscribe(
+        self, event: str, /, *, name: str | None = None, **options: Unpack[JobOptionValues]
+    ) -> SubscriberDecorator[Any]: ...
+    def subscribe(
+        self, event: type[Any] | str, /, *, name: str | None = None, **options: Any
+    ) -> SubscriberDecorator[Any]:
         """
         Register a function as a job that is pushed for each `publish` of an event: `@queue.subscribe(OrderPaid)`.
 
-        The first parameter after context and session is the event. It is annotated with exactly this class. Others need a default.
-        A program without the class subscribes to the event's name, and annotates a class of its own that has the same fields.
+        The first parameter after context and session is the event. It is annotated with exactly this class. Others need
+        a default. A program without the class subscribes to the event's name, and annotates a class of its own that has
+        the same fields.
 
         Args:
             name: as for `job`.
@@ -837,8 +924,8 @@ class Queue(QueueNames):
         """
         Write a job for each subscriber to this event, in the caller's transaction. Each job has its own retries.
 
-        The subscribers are those to exactly its class, or to the name of the class, in this process. The modules in the queue's `imports`
-        are imported before the first event. The program imports all others.
+        Only subscribers in this process count, and only those to the event's exact class or its name. The modules in
+        the queue's `imports` are imported before the first event. You must import any others yourself.
 
         Args:
             required: raise an error if there is no subscriber.
@@ -847,7 +934,7 @@ class Queue(QueueNames):
             How many jobs were written. A job is not written if another one holds its unique key.
 
         Raises:
-            ArgumentError: JSON cannot carry a field. Nothing was written.
+            ArgumentError: a field cannot be serialized to JSON. Nothing was written.
             UnknownJob: there is no subscriber, and `required` is True.
 
         Example:
@@ -865,26 +952,32 @@ class Queue(QueueNames):
         """
         `publish` for an AsyncSession or AsyncConnection.
         """
-        return await self._pusher.run_sync(session, "publish", lambda sync: self.publish(sync, event, required=required))
+        return await self._pusher.run_sync(
+            session, "publish", lambda sync: self.publish(sync, event, required=required)
+        )
 
     @overload
     def on(self, kind: type[A], /) -> Callable[[Callable[[A], R]], Callable[[A], R]]: ...
     @overload
     def on(self, kind: type[A], second: type[B], /) -> Callable[[Callable[[A | B], R]], Callable[[A | B], R]]: ...
     @overload
-    def on(self, kind: type[A], second: type[B], third: type[C], /) -> Callable[[Callable[[A | B | C], R]], Callable[[A | B | C], R]]: ...
+    def on(
+        self, kind: type[A], second: type[B], third: type[C], /
+    ) -> Callable[[Callable[[A | B | C], R]], Callable[[A | B | C], R]]: ...
     @overload
     def on(self, *kinds: type[Event]) -> Callable[[Callable[[Any], R]], Callable[[Any], R]]: ...
     def on(self, *kinds: type[Event]) -> Callable[[Callable[[Any], R]], Callable[[Any], R]]:
         """
-        Call a function for events: `@queue.on(JobFailed)`, or `queue.on(JobFailed)(function)`. A base class stands for all events
-        below it in `sqlqueue.events`. `off` ends it.
+        Register an event listener: `@queue.on(JobFailed)`, or `queue.on(JobFailed)(function)`.
 
-        Listeners are called for the events of their own process: for pushes where something is pushed, for everything else in the worker.
-        They run in the thread of the event, which waits for them. So they should be quick: while one of them runs, the worker renews its
-        leases but settles no other job. If a listener raises an error, it is logged and changes nothing.
+        A base class matches all its subclasses in `sqlqueue.events`. `off` removes the listener.
 
-        The final events of jobs come after their outcome has been written, in this order. If the process dies in between, they are lost.
+        Listeners only see the events of their own process: push events in the producer, and all others in the worker.
+        They run synchronously in the thread that emits the event, so they should be quick: while one runs, the worker
+        renews its leases but settles no other job. An exception in a listener is logged and ignored.
+
+        The final events of jobs come after their outcome has been written, in this order. If the process dies in
+        between, they are lost.
 
         Raises:
             RegistrationError: not an event class of `sqlqueue.events`, or not a plain function.
@@ -907,11 +1000,11 @@ class Queue(QueueNames):
 
     def off(self, listener: Callable[[Any], object], /) -> None:
         """
-        Call a function for no event any more.
+        Remove a listener from all events.
         """
         self._listeners.remove(listener)
 
-    # --- claiming and settling by hand ------------------------------------------------------------------------------------
+    # --- claiming and settling by hand --------------------------------------------------------------------------------
 
     def claim(
         self,
@@ -939,7 +1032,7 @@ class Queue(QueueNames):
         """
         Delete a job that is done.
 
-        After an error of the database call it again, and `release` and `fail` as well: what was applied counts once.
+        After a database error it is safe to call this again, as it is for `release` and `fail`: each takes effect once.
 
         Raises:
             StaleDelivery: another claim holds the job, or it is gone. Nothing was changed.
@@ -947,9 +1040,11 @@ class Queue(QueueNames):
         """
         self._deliveries.complete(delivery)
 
-    def release(self, delivery: Delivery, *, delay: float | timedelta = 0, error: BaseException | str | None = None) -> None:
+    def release(
+        self, delivery: Delivery, *, delay: float | timedelta = 0, error: BaseException | str | None = None
+    ) -> None:
         """
-        Put a job back on its queue, due in `delay` seconds. With an error this was an attempt. Without an error it uses none.
+        Put a job back on its queue, due in `delay` seconds. This uses an attempt only if `error` is given.
 
         A job whose deadline comes before that fails at once.
 
@@ -981,15 +1076,15 @@ class Queue(QueueNames):
         """
         return self._deliveries.renew(delivery, lease=lease)
 
-    # --- reports ----------------------------------------------------------------------------------------------------------
+    # --- reports ------------------------------------------------------------------------------------------------------
 
     def stats(self, limit: int | None = None) -> list[QueueStats]:
         """
-        Count the jobs of each queue that has any, by the names of the queues.
+        Count the jobs of each non-empty queue, sorted by queue name.
 
         Args:
-            limit: stop counting there. A figure that equals the limit means "this many or more". Without a limit the figures are exact,
-                and the whole table is read.
+            limit: stop counting there. A figure that equals the limit means "this many or more". Without a limit the
+                figures are exact, and the whole table is read.
 
         Raises:
             OptionError: not an integer of at least 1.
@@ -1019,7 +1114,7 @@ class Queue(QueueNames):
 
     def lookup(self, id: int) -> JobRecord | None:
         """
-        What has become of a job: its state, its times, the errors of its attempts, and why it is waiting.
+        Look up a job in any state: its times, the errors of its attempts, and why it is waiting.
 
         None if it finished without `keep`, its record has expired, or its push is not committed.
         """
@@ -1033,7 +1128,9 @@ class Queue(QueueNames):
 
     def result(self, id: int, *, wait: float | timedelta = 0) -> Any:
         """
-        What a job with `keep` has returned, restored from its return annotation. Plain JSON values if this process lacks its code.
+        What a job with `keep` has returned, restored from its return annotation.
+
+        Plain JSON values if this process lacks its code.
 
         Args:
             wait: how long to wait for the job to finish. Commit its push first.
@@ -1054,7 +1151,9 @@ class Queue(QueueNames):
 
     def job_stats(self, *, since: datetime | None = None, queue: str | None = None) -> list[JobStats]:
         """
-        Runs, failures, run times and wait times by job name, the slowest first. Workers report them every ten seconds, without `keep`.
+        Runs, failures, run times and wait times by job name, the slowest first.
+
+        Workers report them every ten seconds. `keep` is not required.
 
         Args:
             since: rounded down to five minutes. The default is an hour ago. Two days are kept.
@@ -1064,17 +1163,24 @@ class Queue(QueueNames):
 
     def arguments(self, id: int) -> dict[str, JSON] | None:
         """
-        The arguments of a job that is queued, failed or kept, as JSON values. None if there is no such job. In the place of a `Sensitive`
-        one stands `"(sensitive)"`.
+        The arguments of a job that is queued, failed or kept, as JSON values. None if there is no such job.
+
+        `Sensitive` arguments are replaced by `"(sensitive)"`.
 
         Raises:
-            UnknownJob: the code of this process does not have the job, so it does not know which arguments are sensitive.
+            UnknownJob: the job is not registered in this process, which cannot tell which arguments are sensitive.
         """
         self._registry.import_all()
         return self._reports.arguments(id)
 
     def find(
-        self, *, queue: str | None = None, name: str | None = None, state: str | None = None, key: str | Key | None = None, limit: int = 50
+        self,
+        *,
+        queue: str | None = None,
+        name: str | None = None,
+        state: str | None = None,
+        key: str | Key | None = None,
+        limit: int = 50,
     ) -> list[JobInfo]:
         """
         Queued jobs, running ones included, the newest first.
@@ -1082,8 +1188,8 @@ class Queue(QueueNames):
         Args:
             queue: only jobs of this queue.
             name: only jobs with this name.
-            state: `"pending"`, `"running"`, `"delayed"`, `"retrying"` or `"blocked"`; `"waiting"` for all that no worker has, or
-                `"abandoned"` if their worker has died.
+            state: `"pending"`, `"running"`, `"delayed"`, `"retrying"` or `"blocked"`; `"waiting"` for all that no
+                worker has, or `"abandoned"` if their worker has died.
             key: only the job that holds this unique key.
             limit: how many to return.
         """
@@ -1091,7 +1197,9 @@ class Queue(QueueNames):
 
     def untaken_signals(self, limit: int = 50) -> list[SignalInfo]:
         """
-        The signals that were accepted and that no job has taken, the oldest first. Their job may have failed, or may never have existed.
+        The signals that were accepted and that no job has taken, the oldest first.
+
+        Their job may have failed, or may never have existed.
         """
         return self._reports.untaken_signals(limit)
 
@@ -1117,21 +1225,22 @@ class Queue(QueueNames):
 
     def clear(self, queue: str) -> int:
         """
-        Delete the jobs of a queue, except those that a worker has claimed or that have begun their steps. Returns how many were deleted.
+        Delete the jobs of a queue, except those that a worker has claimed or that have begun their steps. Returns how
+        many were deleted.
         """
         return self._controls.clear(queue)
 
-    # --- steering ---------------------------------------------------------------------------------------------------------
+    # --- administration -----------------------------------------------------------------------------------------------
 
     def pause(self, queue: str) -> None:
         """
-        Let all workers take no more jobs of a queue, within two seconds. Running jobs go on.
+        Stop all workers from claiming a queue's jobs, within two seconds. Running jobs are not interrupted.
         """
         self._controls.pause(queue)
 
     def resume(self, queue: str) -> bool:
         """
-        End the pause of a queue. Returns False if it is not paused.
+        Resume a paused queue. Returns False if it is not paused.
         """
         return self._controls.resume(queue)
 
@@ -1143,10 +1252,12 @@ class Queue(QueueNames):
 
     def cancel(self, id: int) -> bool:
         """
-        Move a queued job, even a running one, to the failed table, where it can be retried. Returns False if there is none with this id.
+        Move a queued job, even a running one, to the failed table, where it can be retried. Returns False if there is
+        none with this id.
 
-        If it runs, its worker learns of it within two seconds: `context.lost` is true then, and an async handler is cancelled. A plain
-        handler goes on until it looks, and what it returns is not written. An isolated job is killed.
+        If it runs, its worker learns of it within two seconds: `context.lost` is true then, and an async handler is
+        cancelled. A plain handler keeps running until it checks, and its outcome is not written. An isolated job is
+        killed.
 
         Raises:
             LockTimeout: a transaction holds the job's row, for example that of a transactional handler on SQLite.
@@ -1167,7 +1278,9 @@ class Queue(QueueNames):
 
     def restart_workers(self) -> None:
         """
-        Let all workers end after their running jobs, so that systemd or Docker starts them again. Workers inside other programs go on.
+        Stop all workers gracefully, so that systemd or Docker restarts them.
+
+        Workers embedded in other programs keep running.
         """
         self._controls.restart_workers()
 
@@ -1177,7 +1290,7 @@ class Queue(QueueNames):
         """
         return self._reports.wait_empty(timeout, queue)
 
-    # --- testing ----------------------------------------------------------------------------------------------------------
+    # --- testing ------------------------------------------------------------------------------------------------------
 
     # The kit is imported at the call, because it imports the queue, and programs that do not test should not load it.
 
@@ -1185,9 +1298,10 @@ class Queue(QueueNames):
         """
         Record the pushes of all threads inside the block, and write nothing.
 
-        Arguments, options and sizes are checked as by a real push. The session is not used: it may be a mock, or None. A push is recorded
-        even if its transaction is rolled back. The assertions fail for one whose session was closed without a commit. Unique keys and
-        those of `once` are held until the block ends. Of nested blocks the innermost records.
+        Arguments, options and sizes are checked as by a real push. The session is not used: it may be a mock, or None.
+        A push is recorded even if its transaction is rolled back. The assertions fail for one whose session was closed
+        without a commit. Unique keys and those of `once` are held until the block ends. If blocks are nested, only the
+        innermost one records.
 
         Example:
             ```python
@@ -1202,13 +1316,16 @@ class Queue(QueueNames):
 
     def inline(self, *, raise_errors: bool = True) -> AbstractContextManager[InlineRuns]:
         """
-        Run each job that is pushed inside the block once, right after the commit of its push, whatever its delay and its limits.
+        Run each job that is pushed inside the block once, right after the commit of its push, whatever its delay and
+        its limits.
 
-        Jobs from before the block are left alone, and the keys of `once` are forgotten at its end. Only chains and batches need the
-        queue's tables. The jobs of a Session on a connection that the test never commits run in that transaction.
+        Jobs from before the block are left alone, and the keys of `once` are forgotten at its end. Only chains and
+        batches need the queue's tables. The jobs of a Session on a connection that the test never commits run in that
+        transaction.
 
         Args:
-            raise_errors: raise the errors of handlers at the end of the block. The code under test does not see them, as with a worker.
+            raise_errors: raise the errors of handlers at the end of the block. The code under test does not see them,
+                as with a worker.
 
         Example:
             ```python
@@ -1232,17 +1349,19 @@ class Queue(QueueNames):
         stopping: bool = False,
     ) -> Drained:
         """
-        Run all due jobs in this thread, one after another, with a real worker that has no threads. It obeys pauses, and first pushes each
-        stored schedule that is due.
+        Run all due jobs in this thread, one after another, with a real worker that has no threads.
+
+        It obeys pauses, and first pushes each stored schedule that is due.
 
         Args:
-            on: an Engine, or a Session or Connection of the test's own. With the latter everything happens in its transaction, each step
-                and each transactional handler in a savepoint. So the test can roll it back. Without it, the queue's own database.
+            on: an Engine, or a Session or Connection of the test's own. With the latter everything happens in its
+                transaction, each step and each transactional handler in a savepoint. So the test can roll it back.
+                Without it, the queue's own database.
             queues: one name, several in order of precedence, or weights by name. Without it, all queues.
             limit: how many deliveries at most.
             lease: how long each job is claimed, in seconds or as a timedelta. 60 s if not given.
-            stopping: run each job as if its worker were shutting down. Every checkpoint and every step returns the job to the queue,
-                and the next delivery resumes it.
+            stopping: run each job as if its worker were shutting down. Every checkpoint and every step returns the job
+                to the queue, and the next delivery resumes it.
 
         Raises:
             RuntimeError: after 10,000 deliveries there still was a due job, and no limit was given.
@@ -1281,7 +1400,7 @@ class Queue(QueueNames):
 
 def parts_of(queue: Queue) -> QueueParts:
     """
-    For the layers above the queue, which hand its parts to their own. Not an attribute, so that editors do not offer it to users.
+    The queue's parts, for the layers above it. Not an attribute, so that editors do not offer it to users.
     """
     return queue._parts  # noqa: SLF001  # see above
 
@@ -1291,7 +1410,8 @@ def narrowed(queue: Queue, names: Iterable[str]) -> Queue:
     The queue for workers and reports that cover only some of its shards.
     """
     view = copy(queue)
-    view._parts = replace(parts_of(queue), shards={name: queue.shard(name) for name in names})  # noqa: SLF001  # a Queue
+    shards = {name: queue.shard(name) for name in names}
+    view._parts = replace(parts_of(queue), shards=shards)  # noqa: SLF001  # a Queue
     return view
 
 

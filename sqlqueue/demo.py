@@ -1,5 +1,6 @@
 """
-A small shop that shows what the queue promises: committed orders get their receipts, an order that was rolled back gets none.
+A small shop that shows what the queue promises: committed orders get their receipts, an order that was rolled back gets
+none.
 
 The pushes, the worker and the commands are real. Only the database is a temporary file.
 """
@@ -81,22 +82,23 @@ def run(echo: Callable[[str], object] = click.echo) -> None:
             with Session(engine) as session, session.begin():
                 echo(f"    order {place_order(session, email).id} for {email}: committed")
         with Session(engine) as session:
-            echo(f"    order {place_order(session, 'dave@example.com').id} for dave@example.com: rolled back, and its job with it")
+            order = place_order(session, "dave@example.com")
+            echo(f"    order {order.id} for dave@example.com: rolled back, and its job with it")
             session.rollback()
         _check("jobs", queue.size("default"), 3)
-        _type("status", url)
+        _run_command("status", url)
 
         echo("\nA worker runs the jobs. Carol's address is wrong. Her job is tried twice, and then it has failed:")
-        _type("work --max-jobs 4 --verbose", url)
+        _run_command("work --max-jobs 4 --verbose", url)
         _check("failed jobs", queue.failed.count(), 1)
-        _type("failed list", url)
+        _run_command("failed list", url)
 
         echo("\nSomebody corrects the address and retries the job:")
         with Session(engine) as session, session.begin():
             session.execute(select(Order).where(Order.email == "carol")).scalar_one().email = "carol@example.com"
-        _type(f"failed retry --id {queue.failed.list()[0].id}", url)
-        _type("work --max-jobs 1 --verbose", url)
-        _type("status", url)
+        _run_command(f"failed retry --id {queue.failed.list()[0].id}", url)
+        _run_command("work --max-jobs 1 --verbose", url)
+        _run_command("status", url)
 
         with Session(engine) as session:
             receipts = {order.email: order.receipts for order in session.scalars(select(Order))}
@@ -106,7 +108,7 @@ def run(echo: Callable[[str], object] = click.echo) -> None:
     echo("\nThe three committed orders got one receipt each. The one that was rolled back got none.")
 
 
-def _type(command: str, url: str) -> None:
+def _run_command(command: str, url: str) -> None:
     """
     Run a command of the program as if it were typed.
     """

@@ -3,11 +3,11 @@ Everything that sqlqueue raises on purpose.
 
     SqlQueueError
     ├── RegistrationError (TypeError)    a function that cannot be a job
-    ├── ArgumentError (TypeError)        arguments that the job or JSON cannot carry
+    ├── ArgumentError (TypeError)        arguments that do not fit the job, or cannot be serialized
     ├── OptionError (ValueError)         an option, name or setting that is not valid
     ├── UnknownJob (LookupError)         a job name that nobody registered
     ├── NotConfigured                    the queue has no database, or a different one already
-    ├── NotTransactional                 this connection cannot keep the push with the caller's work
+    ├── NotTransactional                 the push would not be part of the caller's transaction
     ├── StaleDelivery                    the delivery belongs to another claim, or to none
     ├── LockTimeout (TimeoutError)       somebody else's open transaction holds what we need
     ├── UnusableDatabase                 unreachable, or its tables or privileges are missing
@@ -63,13 +63,13 @@ class SqlQueueError(Exception):
 
 class RegistrationError(SqlQueueError, TypeError):
     """
-    A function that cannot be a job: its signature or its annotations cannot travel.
+    A function that cannot be a job: its signature or its annotations are not supported.
     """
 
 
 class ArgumentError(SqlQueueError, TypeError):
     """
-    Arguments that do not fit the job's signature or that JSON cannot carry.
+    Arguments that do not fit the job's signature, or cannot be serialized to JSON.
 
     The message names the parameter and the place inside it, never the value.
     """
@@ -105,7 +105,9 @@ class StaleDelivery(SqlQueueError):
     """
 
     def __init__(self, operation: str, job_id: int) -> None:
-        super().__init__(f"cannot {operation} job {job_id}: the delivery is stale, another claim holds the job or it is gone")
+        super().__init__(
+            f"cannot {operation} job {job_id}: the delivery is stale, another claim holds the job or it is gone"
+        )
         self.operation = operation
         self.job_id = job_id
 
@@ -150,9 +152,9 @@ class JoinFailed(SqlQueueError):
         listed = "; ".join(islice(failures.values(), 20))
         super().__init__(f"{len(failures)} of the {len(results)} children of {name!r} have no result: {listed}{more}")
         self.failures: Mapping[int, str] = failures
-        """What has become of each of them, by its index among the children."""
+        """Why each such child has no result, by its index among the children."""
         self.results: Sequence[Any] = results
-        """Those of all children, with None for the failures."""
+        """The results of all children, with None for the failures."""
 
 
 class JoinTimeout(JoinFailed, TimeoutError):
@@ -187,5 +189,6 @@ class JobNotFound(NoResult, LookupError):
 
 class ResultNotKept(NoResult):
     """
-    The job has finished without a result: it was discarded or skipped, or its return value could not be stored or restored.
+    The job has finished without a result: it was discarded or skipped, or its return value could not be stored or
+    restored.
     """

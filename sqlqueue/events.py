@@ -8,22 +8,22 @@ Events, which `queue.on` passes to listeners. No event carries values of argumen
     │   ├── JobCommitted             exists, its transaction has been committed
     │   └── DeliveryEvent            id, attempt, max_attempts, worker
     │       ├── JobProcessing        its handler is about to run
-    │       ├── JobProgressed        its handler has said how far it is
+    │       ├── JobProgressed        its handler has reported progress
     │       ├── JobTimedOut          its handler ran longer than its timeout
-    │       ├── JobAttempted         its handler has run, whatever came of it
-    │       └── FinalEvent           at most one for each delivery, after its end has been written
+    │       ├── JobAttempted         its handler has run, whatever the outcome
+    │       └── FinalEvent           at most one for each delivery, after its outcome has been written
     │           ├── JobProcessed     done
     │           ├── JobRetrying      raised, and will be tried again
     │           ├── JobReleased      put back, without costing an attempt
     │           ├── JobFailed        in the failed table
-    │           ├── JobDiscarded     deleted on its handler's word
-    │           └── JobSettlementLost  its end could not be written: somebody else has it, or it is gone
+    │           ├── JobDiscarded     deleted at its handler's request
+    │           └── JobSettlementLost  its outcome could not be written: another worker has it, or it is gone
     └── WorkerEvent                  worker, queues
         ├── WorkerStarting           is about to take its first job
         ├── WorkerLooping            polls for jobs
-        ├── SettlementFailed         could not write how jobs have ended
+        ├── SettlementFailed         could not write the outcomes of jobs
         ├── WorkerStopping           takes no more jobs
-        └── WorkerInterrupted        hands back what runs, and ends at once
+        └── WorkerInterrupted        releases its running jobs, and stops at once
 """
 
 from __future__ import annotations
@@ -94,8 +94,9 @@ class JobPushing(JobEvent):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobPushed(JobEvent):
     """
-    A job was written, in a transaction that may still be rolled back. Not told of a push that another job's unique key kept out,
-    nor of one that has replaced what a queued job is to do.
+    A job was written, in a transaction that may still be rolled back.
+
+    Not emitted if another job holds the push's unique key, or if the push has only replaced a queued job's content.
     """
 
     id: int | None
@@ -105,7 +106,9 @@ class JobPushed(JobEvent):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobCommitted(JobEvent):
     """
-    The Session that wrote a job has committed it. There is no such event for a plain Connection. A worker sees the job all the same.
+    The Session that wrote a job has committed it.
+
+    There is no such event for a plain Connection. A worker sees the job all the same.
     """
 
     id: int | None
@@ -159,7 +162,11 @@ class JobAttempted(DeliveryEvent):
 
     seconds: float
     status: str
-    """What is going to be written: done, retrying, failed, released or discarded. With a transactional handler done is written."""
+    """
+    The status to be written: done, retrying, failed, released or discarded.
+
+    For a transactional handler, done is already written.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -186,14 +193,14 @@ class JobRetrying(FinalEvent):
     """Seconds until it is due again."""
     error_class: str | None
     message: str
-    """What was raised, as text; not of a job with a `Sensitive` argument."""
+    """The exception's message. Withheld for a job with a `Sensitive` argument."""
     traceback: str | None = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobReleased(FinalEvent):
     """
-    The job is back on its queue, the attempt given back: by its handler, or because its worker had to end.
+    The job is back on its queue without using an attempt: its handler released it, or its worker had to stop.
     """
 
     delay: float
@@ -203,7 +210,9 @@ class JobReleased(FinalEvent):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobFailed(FinalEvent):
     """
-    The job is in the failed table. Also told by a claim that finds a job which must not run, as after the death of its worker.
+    The job is in the failed table.
+
+    Also emitted by a claim that finds a job which must not run, for example after its worker died.
     """
 
     reason: Reason
@@ -216,14 +225,15 @@ class JobFailed(FinalEvent):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobDiscarded(FinalEvent):
     """
-    The job was deleted because its handler said so.
+    The job was deleted at its handler's request.
     """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobSettlementLost(FinalEvent):
     """
-    The handler has run, and its outcome could not be written: the lease had ended, and another worker has the job, or it is gone.
+    The handler has run, and its outcome could not be written: the lease had ended, and another worker has the job, or
+    it is gone.
     """
 
     status: str
@@ -260,13 +270,13 @@ class WorkerLooping(WorkerEvent):
     """
 
     free: int
-    """How many it could start at once."""
+    """How many jobs it could start now."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SettlementFailed(WorkerEvent):
     """
-    The database raised an error while a worker was writing how jobs have ended. Each job still gets its final event later.
+    The database raised an error while a worker was writing outcomes. Each job still gets its final event later.
     """
 
     jobs: int

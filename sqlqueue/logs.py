@@ -19,7 +19,9 @@ STANDARD = frozenset((*vars(logging.makeLogRecord({})), "message", "asctime"))
 
 class JobFilter(logging.Filter):
     """
-    Gives each record the attributes `job_id`, `job_name`, `queue` and `attempt`. They are None outside a job. It rejects no record.
+    Gives each record the attributes `job_id`, `job_name`, `queue` and `attempt`.
+
+    They are None outside a job. It rejects no record.
 
     Add it to a handler: the filters of a logger do not see the records of its children.
 
@@ -35,18 +37,25 @@ class JobFilter(logging.Filter):
 
 class JSONFormatter(logging.Formatter):
     """
-    Writes each record as a JSON object in one line, with its job and its `extra` fields, as `sqlqueue work --log-format json` does.
+    Writes each record as a JSON object in one line, with its job and its `extra` fields, as
+    `sqlqueue work --log-format json` does.
 
     Example:
         `handler.setFormatter(JSONFormatter())`
     """
 
     def format(self, record: logging.LogRecord) -> str:
-        line: dict[str, Any] = {"time": datetime.fromtimestamp(record.created, UTC).isoformat(), "level": record.levelname.lower()}
-        line |= {"logger": record.name, "message": record.getMessage()}
+        line: dict[str, Any] = {
+            "time": datetime.fromtimestamp(record.created, UTC).isoformat(),
+            "level": record.levelname.lower(),
+            "logger": record.name,
+            "message": record.getMessage(),
+        }
         line |= {name: _for_json(value) for name, value in _job_of(record).items() if value is not None}
-        if record.exc_info and (error := record.exc_info[1]) is not None:
-            line |= {"error": type(error).__name__, "traceback": self.formatException(record.exc_info) if record.exc_info[2] else ""}
+        if record.exc_info and record.exc_info[1] is not None:
+            _, error, traceback = record.exc_info
+            line["error"] = type(error).__name__
+            line["traceback"] = self.formatException(record.exc_info) if traceback else ""
         if record.stack_info:
             line["stack"] = record.stack_info
         for name, value in vars(record).items():
@@ -59,9 +68,12 @@ class JSONFormatter(logging.Formatter):
 
 def _job_of(record: logging.LogRecord) -> dict[str, Any]:
     """
-    What the record says itself wins: it may come from another thread or process, or be about another job.
+    The record's job fields, which default to those of the running job.
+
+    The record's own take precedence: it may come from another thread or process, or be about another job.
     """
-    running = {} if (job := current_job()) is None else fields_of(job)
+    job = current_job()
+    running = {} if job is None else fields_of(job)
     return {name: getattr(record, name, running.get(name)) for name in JOB_FIELDS}
 
 

@@ -10,9 +10,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from opentelemetry import propagate, trace
 from opentelemetry.context import attach, detach
 from opentelemetry.trace import SpanKind, StatusCode
+
+from opentelemetry import propagate, trace
 
 from ._jobs.context import JobContext
 from ._jobs.failure import shortened
@@ -27,7 +28,7 @@ __all__ = ["instrument"]
 
 def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = None) -> None:
     """
-    Trace pushes and runs of a queue. Call it once, beside the queue, so that programs that push and workers both do it.
+    Trace a queue's pushes and runs. Call it once, where the queue is defined, to cover both producers and workers.
 
     The trace and its baggage travel in the headers of the job.
     Arguments are not recorded, nor the messages of errors if an argument is `Sensitive`.
@@ -51,7 +52,11 @@ def instrument(queue: Queue, *, tracer_provider: trace.TracerProvider | None = N
         with (
             _context_of_push(context.headers),
             tracer.start_as_current_span(
-                f"run {context.name}", kind=SpanKind.CONSUMER, attributes=about, record_exception=False, set_status_on_exception=False
+                f"run {context.name}",
+                kind=SpanKind.CONSUMER,
+                attributes=about,
+                record_exception=False,
+                set_status_on_exception=False,
             ) as span,
         ):
             try:
@@ -82,7 +87,7 @@ def _attributes(job: str, queue: str, operation: str, kind: str) -> dict[str, An
 @contextmanager
 def _context_of_push(headers: Mapping[str, str]) -> Iterator[None]:
     """
-    Make it current. Passing it to the span would only set the parent, and drop the baggage.
+    Make the push's trace context current. Passing it to the span would only set the parent, and drop the baggage.
     """
     token = attach(propagate.extract(headers))
     try:

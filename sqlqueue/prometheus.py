@@ -54,7 +54,7 @@ STATUSES: Mapping[type[FinalEvent], str] = {
     JobFailed: "failed",
     JobSettlementLost: "lost",
 }
-COUNTED_TO = 10_000  # at each scrape. Larger counts are cached
+COUNT_LIMIT = 10_000  # rows counted at each scrape; larger counts are cached
 MAX_REMEMBERED_QUEUES = 1000
 RUN_SECONDS_BUCKETS = (0.005, 0.025, 0.1, 0.5, 1, 5, 15, 60, 300, 1800)
 
@@ -64,8 +64,8 @@ class Metrics:
     Collects the metrics of a queue in a registry.
 
     Args:
-        queue: the queue. Runs are counted in this process, so make this in the process of the worker. If it has shards by now,
-            all metrics have the label `shard`.
+        queue: the queue. Only runs in this process are counted, so create this in the worker's process. If the queue's
+            shards are already configured, all metrics have the label `shard`.
         registry: where to collect. Without it, a new one.
 
     Example:
@@ -77,14 +77,28 @@ class Metrics:
         parts = parts_of(queue)
         shards = parts.shards or ({} if parts.database.shard is None else {parts.database.shard: queue})
         label = ["shard"] if shards else []
-        runs = Counter("sqlqueue_runs", "Ended runs. Lost ones ended after their lease.", ["name", "status", *label], registry=None)
-        seconds = Histogram(
-            "sqlqueue_run_seconds", "How long handlers have run.", ["name", *label], registry=None, buckets=RUN_SECONDS_BUCKETS
+        runs = Counter(
+            "sqlqueue_runs", "Ended runs. Lost ones ended after their lease.", ["name", "status", *label], registry=None
         )
-        errors = Counter("sqlqueue_settlement_errors", "Failed tries at writing the outcome of a job.", label, registry=self.registry)
+        seconds = Histogram(
+            "sqlqueue_run_seconds",
+            "How long handlers have run.",
+            ["name", *label],
+            registry=None,
+            buckets=RUN_SECONDS_BUCKETS,
+        )
+        errors = Counter(
+            "sqlqueue_settlement_errors", "Failed attempts to write a job's outcome.", label, registry=self.registry
+        )
 
         def on(kind: type[Event], count: Callable[..., object]) -> None:
-            queue.on(kind)(lambda event: count(event, event.shard) if event.shard in shards else None if shards else count(event))
+            def listener(event: Event) -> None:
+                if event.shard in shards:
+                    count(event, event.shard)
+                elif not shards:
+                    count(event)
+
+            queue.on(kind)(listener)
 
         on(FinalEvent, lambda event, *shard: runs.labels(event.name, STATUSES[type(event)], *shard).inc())
         on(JobAttempted, lambda event, *shard: seconds.labels(event.name, *shard).observe(event.seconds))
@@ -96,13 +110,13 @@ class Metrics:
 
     def asgi_app(self) -> Callable[..., Any]:
         """
-        An application that answers with the metrics, for FastAPI, Starlette and others. It collects them in a thread.
+        An ASGI application that serves the metrics, for FastAPI, Starlette and others. It collects them in a thread.
         """
         return _InThread(make_asgi_app(self.registry))
 
     def wsgi_app(self) -> Callable[..., Any]:
         """
-        The same for Flask and others.
+        A WSGI application that serves the metrics, for Flask and others.
         """
         app: Callable[..., Any] = make_wsgi_app(self.registry)
         return app
@@ -118,8 +132,12 @@ class _InThread:
         # Not the loop's default executor: scrapes that pile up behind a lock would fill it.
         self._executor = ThreadPoolExecutor(1, "metrics")
 
-    async def __call__(self, scope: Any, receive: Callable[[], Awaitable[Any]], send: Callable[[Any], Awaitable[None]]) -> None:
-        for message in await asyncio.wrap_future(self._executor.submit(self._respond, scope, await receive())):
+    async def __call__(
+        self, scope: Any, receive: Callable[[], Awaitable[Any]], send: Callable[[Any], Awaitable[None]]
+    ) -> None:
+        request = await receive()
+        response = await asyncio.wrap_future(self._executor.submit(self._respond, scope, request))
+        for message in response:
             await send(message)
 
     def _respond(self, scope: Any, request: Any) -> list[Any]:
@@ -175,13 +193,25 @@ class _Queues(Collector):
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
         jobs = GaugeMetricFamily("sqlqueue_jobs", "Queued jobs. Reserved ones are running.", labels=["queue", "state"])
-        oldest = GaugeMetricFamily("sqlqueue_oldest_due_seconds", "For how long the oldest job of a queue has been due.", labels=["queue"])
+        oldest = GaugeMetricFamily(
+            "sqlqueue_oldest_due_seconds", "For how long the oldest job of a queue has been due.", labels=["queue"]
+        )
         failed = GaugeMetricFamily("sqlqueue_failed_jobs", "Jobs in the failed table.")
-        workers = GaugeMetricFamily("sqlqueue_workers", "Workers by state. Dead ones are listed for ten minutes.", labels=["state"])
-        blocked = GaugeMetricFamily("sqlqueue_blocked_jobs", "Those of the delayed jobs that wait for another job.", labels=["queue"])
-        lag = GaugeMetricFamily("sqlqueue_relay_lag_seconds", "For how long the oldest unconfirmed message has been due.", labels=["name"])
-        exact = GaugeMetricFamily("sqlqueue_counts_exact", "0 if counting took too long, so that the numbers of jobs are lower bounds.")
-        keyless = GaugeMetricFamily("sqlqueue_missing_key_jobs", "Jobs that wait because a worker has lacked their encryption key.")
+        workers = GaugeMetricFamily(
+            "sqlqueue_workers", "Workers by state. Dead ones are listed for ten minutes.", labels=["state"]
+        )
+        blocked = GaugeMetricFamily(
+            "sqlqueue_blocked_jobs", "Delayed jobs that wait for another job.", labels=["queue"]
+        )
+        lag = GaugeMetricFamily(
+            "sqlqueue_relay_lag_seconds", "For how long the oldest unconfirmed message has been due.", labels=["name"]
+        )
+        exact = GaugeMetricFamily(
+            "sqlqueue_counts_exact", "0 if counting took too long, so that the numbers of jobs are lower bounds."
+        )
+        keyless = GaugeMetricFamily(
+            "sqlqueue_missing_key_jobs", "Jobs that wait because a worker has lacked their encryption key."
+        )
         is_up = 1
         try:
             moment = self._database.now()
@@ -194,10 +224,10 @@ class _Queues(Collector):
             for name, since in self._oldest_messages():
                 lag.add_metric([name], _age(since, moment))
             has_waiting = any(row.delayed or row.pending for row in stats.values())
-            count = partial(count_waiting_for_keys, tables=self._database.tables, limit=COUNTED_TO)
+            count = partial(count_waiting_for_keys, tables=self._database.tables, limit=COUNT_LIMIT)
             keyless.add_metric([], self._database.read(count) if has_waiting else 0)
             failures = self._count_failed()
-            failed.add_metric([], COUNTED_TO if failures is None else failures)
+            failed.add_metric([], COUNT_LIMIT if failures is None else failures)
             exact.add_metric([], are_stats_exact and failures is not None)
             found = self._queue.workers()
             alive = sum(worker.alive for worker in found)
@@ -212,40 +242,48 @@ class _Queues(Collector):
         """
         The counts by queue, and whether they are exact.
         """
-        stats = {row.queue: row for row in self._queue.stats(limit=COUNTED_TO)}
-        if not (large := frozenset(name for name, row in stats.items() if row.total >= COUNTED_TO)):
+        stats = {row.queue: row for row in self._queue.stats(limit=COUNT_LIMIT)}
+        large = frozenset(name for name, row in stats.items() if row.total >= COUNT_LIMIT)
+        if not large:
             return stats, True
         counted = self._count_all(large, partial(queue_stats, tables=self._database.tables))
         # A cached due time would go on ageing after its job has run.
-        stats |= {row.queue: replace(row, oldest_due=stats[row.queue].oldest_due) for row in counted or () if row.queue in large}
+        for row in counted or ():
+            if row.queue in large:
+                stats[row.queue] = replace(row, oldest_due=stats[row.queue].oldest_due)
         return stats, counted is not None
 
     def _count_failed(self) -> int | None:
-        if (count := self._queue.failed.count(limit=COUNTED_TO)) < COUNTED_TO:
+        count = self._queue.failed.count(limit=COUNT_LIMIT)
+        if count < COUNT_LIMIT:
             return count
         return self._count_all("failed", partial(count_failed, tables=self._database.tables, where=[], limit=None))
 
     def _count_all(self, key: Hashable, count: Callable[[Connection], T]) -> T | None:
         """
-        None if it takes too long.
+        Run a full count through the cache. Returns None if it takes too long.
         """
         return self._cache.get(key, lambda: reporting(self._database.read, COUNT_TIME_LIMIT)(count))[0]
 
     def _oldest_messages(self) -> Iterator[tuple[str, datetime | None]]:
         """
-        By relay. The oldest due job does not show an outage: messages are then leased, or released with a new due time.
+        The time of each relay's oldest unconfirmed message.
+
+        The oldest due job would not show an outage: messages are then leased, or released with a new due time.
         """
         registry = parts_of(self._queue).registry
         for queue, names in registry.queues().items():
             if relays := [name for name in names if name in registry.outlets]:
-                oldest = self._database.read(partial(oldest_unfinished, tables=self._database.tables, queue=queue, limit=COUNTED_TO))
+                query = partial(oldest_unfinished, tables=self._database.tables, queue=queue, limit=COUNT_LIMIT)
+                oldest = self._database.read(query)
                 yield from ((name, oldest.get(name)) for name in relays)
 
     def _with_empty_queues(self, stats: Mapping[str, QueueStats]) -> list[QueueStats]:
         """
-        Their series would otherwise vanish.
+        Add zeros for known queues that are empty, whose series would otherwise vanish.
         """
-        self._seen = dict.fromkeys([*(name for name in self._seen if name not in stats), *stats][-MAX_REMEMBERED_QUEUES:])
+        emptied = [name for name in self._seen if name not in stats]
+        self._seen = dict.fromkeys([*emptied, *stats][-MAX_REMEMBERED_QUEUES:])
         names = {*stats, *self._seen, *parts_of(self._queue).registry.queues()}
         return [stats.get(name) or QueueStats(name, 0, 0, 0, 0, None) for name in sorted(names)]
 

@@ -33,8 +33,10 @@ __all__ = ["SqlQueueIntegration"]
 
 ORIGIN = "auto.queue.sqlqueue"
 HOLDS_ARGUMENTS = re.compile(r"(jobs|batches|schedules)\b")  # the ends of our tables' names
-# What these packages call is given payloads: SQLAlchemy, drivers, the application's listeners. Others call handlers.
-PASSES_ARGUMENTS = re.compile(r"sqlqueue\._(admin|arguments|consumer|database|lifecycle|producer|schedules|workflows)\.")
+# These packages pass payloads to foreign code: SQLAlchemy, drivers, the application's listeners. Others call handlers.
+PASSES_ARGUMENTS = re.compile(
+    r"sqlqueue\._(admin|arguments|consumer|database|lifecycle|producer|schedules|workflows)\."
+)
 FROM_PAYLOAD = re.compile(r'\{\\*".*', re.DOTALL)  # from the first JSON object on, however often it was escaped
 
 _sdk: Any = sentry_sdk  # versions 2 and 3 differ in how they trace
@@ -45,7 +47,9 @@ _reported: ContextVar[set[str]] = ContextVar("sqlqueue_reported")
 
 class SqlQueueIntegration(Integration):
     """
-    Gives each run of a job its own scope and transaction, and reports its failure there. It covers all queues of the process.
+    Gives each run of a job its own scope and transaction, and reports its failure there.
+
+    It covers all queues of the process.
 
     Args:
         capture_retries: also report attempts that will be retried, as warnings.
@@ -63,7 +67,7 @@ class SqlQueueIntegration(Integration):
     def setup_once() -> None:
         tracing.tracer = _Tracer()
         add_global_event_processor(_process_event)
-        # Its lines about failures would be reported a second time, outside of the run.
+        # This logger's lines about failures would be reported a second time, outside of the run.
         getattr(sentry_logging, "ignore_logger_for_events", sentry_logging.ignore_logger)("sqlqueue.jobs")
 
 
@@ -92,7 +96,8 @@ class _Tracer:
             return
         with _clean_scope(is_untraced=False) as scope:
             scope.add_event_processor(partial(_name_job, fields_of(delivery)))
-            _reported.set(reported := set[str]())
+            reported: set[str] = set()
+            _reported.set(reported)
             if open_entry(delivery.payload) is not None:
                 scope.add_event_processor(partial(_note_error, reported))
             if is_sensitive:
@@ -114,7 +119,8 @@ class _Tracer:
             hint = None
             event["fingerprint"] = ["sqlqueue", job["job_name"], failure.error_class or str(failure.reason)]
         else:
-            event, hint = event_from_exception(error, mechanism={"type": "sqlqueue", "handled": not is_final}, **_event_options())
+            mechanism = {"type": "sqlqueue", "handled": not is_final}
+            event, hint = event_from_exception(error, mechanism=mechanism, **_event_options())
         sentry_sdk.capture_event(_name_job(job, event | {"level": "error" if is_final else "warning"}), hint)
         return True
 
@@ -138,7 +144,8 @@ def _streams_spans() -> bool:
 @contextmanager
 def _clean_scope(*, is_untraced: bool) -> Iterator[sentry_sdk.Scope]:
     """
-    A copy of the scope with the application's tags, but without the user and the breadcrumbs of whoever has started the worker.
+    A copy of the scope with the application's tags, but without the user and the breadcrumbs of whoever has started the
+    worker.
     """
     token = _is_untraced.set(is_untraced)
     try:
@@ -193,7 +200,7 @@ def _note_error(reported: set[str], event: Any, hint: Any) -> Any:
 
 def _process_event(event: Any, hint: Any) -> Any:
     """
-    Sees every event of the process, because the arguments of a push are also in the trail of the request that makes it.
+    Scrub every event of the process: a push's arguments also appear in the breadcrumbs of the request that makes it.
     """
     if _is_untraced.get():
         event["breadcrumbs"] = {"values": []}  # the worker's queries, and its lines about other jobs
@@ -209,14 +216,17 @@ def _process_event(event: Any, hint: Any) -> Any:
 
 def _remove_arguments(event: Any) -> None:
     """
-    Remove the variables of our frames and of those that we have passed arguments to, and the payloads that their errors quote.
+    Remove the variables of our frames and of those that we have passed arguments to, and the payloads that their errors
+    quote.
     """
     foreign: list[dict[str, Any]] = []
     has_passed_arguments = False
     for stack in _stacks(event):
         caller = None  # the nearest module of ours
         for frame in stack:
-            if is_ours := (module := str(frame.get("module"))).startswith("sqlqueue."):
+            module = str(frame.get("module"))
+            is_ours = module.startswith("sqlqueue.")
+            if is_ours:
                 caller = module
             if is_ours or PASSES_ARGUMENTS.match(caller or ""):
                 frame.pop("vars", None)
@@ -226,11 +236,13 @@ def _remove_arguments(event: Any) -> None:
         return
     for frame in foreign:  # the traceback of a chained error of the driver starts below our frames
         frame.pop("vars", None)
-    # SQLAlchemy lists a statement's parameters, and a server may quote the row that it has refused. A variable may hold that error.
+    # SQLAlchemy lists a statement's parameters, and a server may quote the row that it has refused. A variable may hold
+    # that error.
     for exception in event.get("exception", {}).get("values", ()):
         exception["value"] = _without_payloads(exception.get("value"))
     for frame in chain.from_iterable(_stacks(event)):
-        if isinstance(variables := frame.get("vars"), dict):
+        variables = frame.get("vars")
+        if isinstance(variables, dict):
             frame["vars"] = {name: _without_payloads(value) for name, value in variables.items()}
 
 
@@ -240,7 +252,7 @@ def _without_payloads(value: object) -> object:
 
 def _remove_values(event: Any, hint: object) -> Any:
     """
-    For a job with a `Sensitive` argument, which any variable, query or error's message may hold.
+    Remove all variables, query parameters and error messages: any of them may hold a job's `Sensitive` argument.
     """
     _remove_parameters(event, lambda statement: True)
     for frame in chain.from_iterable(_stacks(event)):
@@ -257,5 +269,6 @@ def _remove_parameters(event: Any, is_secret: Callable[[str], bool]) -> None:
 
 
 def _stacks(event: Any) -> Iterator[list[dict[str, Any]]]:
-    for value in (value for part in ("exception", "threads") for value in event.get(part, {}).get("values", ())):
-        yield (value.get("stacktrace") or {}).get("frames", [])
+    for part in ("exception", "threads"):
+        for value in event.get(part, {}).get("values", ()):
+            yield (value.get("stacktrace") or {}).get("frames", [])

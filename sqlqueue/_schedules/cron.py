@@ -24,7 +24,7 @@ NICKNAMES = {
 }
 DAYS = ("sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday")
 FIELDS = (("second", 0, 60), ("minute", 0, 60), ("hour", 0, 24), ("day", 1, 31), ("month", 1, 12), ("weekday", 0, 7))
-"""The name of each, its first value, and how many values it has."""
+"""Each field's name, first value and number of values."""
 WORDS = {"month": MONTHS, "weekday": DAYS}
 
 
@@ -39,12 +39,15 @@ def split_timezone(text: str) -> tuple[str, str | None]:
 
 def normalize(expression: str) -> str:
     """
-    What cronsim accepts stays as it is: workers of different releases compare rules as strings.
+    Rewrite an expression for cronsim.
+
+    One that cronsim already accepts stays unchanged: workers of different releases compare rules as strings.
 
     Raises:
         OptionError: an unknown nickname, or the wrong number of fields.
     """
-    if (nickname := expression.lower().removeprefix("@")) in NICKNAMES:
+    nickname = expression.lower().removeprefix("@")
+    if nickname in NICKNAMES:
         return NICKNAMES[nickname]
     if expression.startswith("@"):
         raise OptionError(f"the nicknames are @{', @'.join(NICKNAMES)}; for an interval use every=")
@@ -54,7 +57,9 @@ def normalize(expression: str) -> str:
     if len(fields) == 6 and "?" in (fields[2], fields[4]):
         raise OptionError("its last field looks like a year: leave that out")
     if len(fields) == 6 and fields[3] == "?" and fields[5][0].isdigit():
-        raise OptionError("with seconds and ?, weekday 1 is Sunday in some schedulers and Monday in others: use names, as in mon")
+        raise OptionError(
+            "with seconds and ?, weekday 1 is Sunday in some schedulers and Monday in others: use names, as in mon"
+        )
     pairs = zip(fields, FIELDS[-len(fields) :], strict=True)
     return " ".join(",".join(_normalize_term(term, *kind) for term in field.split(",")) for field, kind in pairs)
 
@@ -68,7 +73,8 @@ def _normalize_term(term: str, field: str, first: int, count: int) -> str:
         return "*"
     words = WORDS.get(field, ())
     term = re.sub(r"[A-Za-z]{4,}", lambda found: _abbreviate(found[0], words), term)
-    if not words or not (span := re.fullmatch(r"(\w+)-(\w+)", term.lower())):
+    span = re.fullmatch(r"(\w+)-(\w+)", term.lower())
+    if not words or not span:
         return term
     numbers = {spelling: number for number, word in enumerate(words, first) for spelling in (word[:3], str(number))}
     start = numbers.get(span[1])
@@ -91,10 +97,16 @@ def surprises(expression: str) -> Iterator[str]:
         yield "with six fields, the first is the second and not the minute"
     # Celery would take the days that match both.
     if len(fields) >= 5 and re.fullmatch(r"\d+-\d+", fields[-3]) and fields[-1][0] not in "*?&":
-        yield "it is due on each of these days of the month, and also on each such weekday; the first Monday of a month is mon#1"
+        yield (
+            "it is due on each of these days of the month, and also on each such weekday; "
+            "the first Monday of a month is mon#1"
+        )
     for field, (name, _, count) in zip(fields, FIELDS[-len(fields) :], strict=True):
         if (found := re.fullmatch(r"[*0]/(\d+)", field)) is None:
             continue
         step = int(found[1])
         if step > count or (count % step and name in ("second", "minute", "hour")):
-            yield f"{field} starts over when the {name}s do, so it is not every {step} {name}s; for an interval use every="
+            yield (
+                f"{field} starts over when the {name}s do, so it is not every {step} {name}s; "
+                "for an interval use every="
+            )

@@ -30,7 +30,7 @@ class DeclaredSchedules:
 
     def __init__(self, pusher: Pusher, timezone: tzinfo) -> None:
         self.timezone = timezone
-        """That of all cron schedules that name none."""
+        """The default time zone of cron schedules."""
         self.shard: str | None = None
         self._all: dict[str, Schedule] = {}
         self._has_worker = threading.Event()
@@ -40,21 +40,24 @@ class DeclaredSchedules:
     @property
     def by_name(self) -> Mapping[str, Schedule]:
         declared = self._all.copy()
-        return {name: schedule for name, schedule in declared.items() if self.shard is None or self.shards_of(schedule) <= {self.shard}}
+        if self.shard is None:
+            return declared
+        return {name: schedule for name, schedule in declared.items() if self.shards_of(schedule) <= {self.shard}}
 
     def shards_of(self, schedule: Schedule) -> set[str]:
         """
-        The shards that a schedule and its jobs name. It is asked anew each time, as a route may come after the declaration.
+        The shards that a schedule and its jobs name. Not cached, because a route may be added after the declaration.
         """
         named = [schedule.shard]
         with suppress(Exception):  # reported when it is due
             options_of = self._pusher.registry.push_options
-            named += [job.options.shard or options_of(job.name, NO_PUSH_OPTIONS).shard for job in jobs_in(schedule.work())]
+            jobs = jobs_in(schedule.work())
+            named += [job.options.shard or options_of(job.name, NO_PUSH_OPTIONS).shard for job in jobs]
         return {name for name in named if name is not None}
 
     def on_shard(self, name: str) -> DeclaredSchedules:
         """
-        A view of those that fire on a shard.
+        A view of the schedules that fire on a shard.
         """
         view = copy(self)
         view.shard = name
@@ -68,6 +71,8 @@ class DeclaredSchedules:
 
     def add(self, schedule: Schedule, *, may_be_late: bool = True) -> None:
         """
+        Declare a schedule, and warn if that seems too late for other processes to know it.
+
         Args:
             may_be_late: False if every worker is known to declare it at its start.
 
@@ -77,17 +82,19 @@ class DeclaredSchedules:
         with self._lock:
             known = self._all.get(schedule.name)
             if known is not None and (known.rule, known.shard) != (schedule.rule, schedule.shard):
-                raise RegistrationError(f"two schedules are named {schedule.name}: {known.rule.text}, and {schedule.rule.text}")
+                raise RegistrationError(
+                    f"two schedules are named {schedule.name}: {known.rule.text}, and {schedule.rule.text}"
+                )
             self._all[schedule.name] = schedule
         if known is None and may_be_late and self._is_late():
             warn(
-                f"schedule {schedule.name} was declared after start-up, so workers in other processes will never run it: declare it in "
-                "a module that they import, or store it with queue.schedules.set(session, …)"
+                f"schedule {schedule.name} was declared after start-up, so workers in other processes will never "
+                "run it: declare it in a module that they import, or store it with queue.schedules.set(session, …)"
             )
 
     def jobs(self) -> dict[str, str]:
         """
-        What each of them pushes, by its name.
+        A description of what each schedule pushes, by schedule name.
         """
         jobs = {}
         for name, schedule in self.by_name.items():
@@ -97,18 +104,23 @@ class DeclaredSchedules:
 
     def _is_late(self) -> bool:
         """
-        Guess whether the caller is code that a starting worker does not run. Application factories declare in functions, too.
+        Guess whether the caller is code that a starting worker does not run.
+
+        Application factories declare in functions, too.
         """
         frames = [frame for frame, _ in traceback.walk_stack(inspect.currentframe())]
         if any(frame.f_code.co_filename.startswith("<frozen importlib") for frame in frames):
             return False
         if any(_serves_a_request(frame) for frame in frames):
             return True
-        return not self._has_worker.is_set() and (self._pusher.has_pushed or threading.current_thread() is not threading.main_thread())
+        if self._has_worker.is_set():
+            return False
+        return self._pusher.has_pushed or threading.current_thread() is not threading.main_thread()
 
 
 def _serves_a_request(frame: FrameType) -> bool:
     parameters = set(frame.f_code.co_varnames[: frame.f_code.co_argcount])
     if {"scope", "receive", "send"} <= parameters:  # ASGI
-        return isinstance(scope := frame.f_locals.get("scope"), dict) and scope.get("type") != "lifespan"
+        scope = frame.f_locals.get("scope")
+        return isinstance(scope, dict) and scope.get("type") != "lifespan"
     return "start_response" in parameters  # WSGI

@@ -1,7 +1,8 @@
 """
 The rows of declared schedules. Workers of release 0.2 share them, and fire under the same lock.
 
-What the table of version 1 has no column for is kept as JSON in the controls table, so both versions take the same path.
+Fields that have no column in table version 1 are kept as JSON "notes" in the controls table, so all versions use the
+same code.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ __all__ = [
 ]
 
 LIVE = timedelta(minutes=2)
-"""A schedule that no worker has confirmed for this time is in nobody's code."""
+"""A schedule that no worker has confirmed for this long counts as no longer declared."""
 KEPT_FOR = timedelta(days=30)
 """How long such a schedule is kept, with its pause."""
 NOTES = "schedule:"
@@ -62,30 +63,39 @@ def lock_row(connection: sa.Connection, table: sa.Table, name: str, *, wait: boo
     """
     Lock a schedule until the transaction ends. None if it is gone or, without `wait`, locked.
     """
-    return connection.execute(database_of(connection.dialect).lock(sa.select(table).where(table.c.name == name), wait=wait)).one_or_none()
+    query = sa.select(table).where(table.c.name == name)
+    return connection.execute(database_of(connection.dialect).lock(query, wait=wait)).one_or_none()
 
 
 def list_declared(connection: sa.Connection, tables: Tables) -> list[ScheduleInfo]:
     """
-    All declared schedules that a worker has written down.
+    All declared schedules that a worker has recorded.
     """
     controls = tables.controls.c
     moment = read_clock(connection)
     found = []
-    texts = {row.name: row.value for row in connection.execute(sa.select(tables.controls).where(controls.name.like(f"{NOTES}%")))}
+    all_notes = sa.select(tables.controls).where(controls.name.like(f"{NOTES}%"))
+    texts = {row.name: row.value for row in connection.execute(all_notes)}
     for row in connection.execute(sa.select(tables.schedules)).mappings():
         notes = _decode(texts.get(_key(NOTES, row["name"])))
         shown: dict[str, Any] = {name: notes.get(name) for name in ("job", "skip_reason", "error")}
         shown["skipped_at"] = in_utc(notes["skipped_at"]) if "skipped_at" in notes else None
-        found.append(ScheduleInfo(**row, active=moment - row["seen_at"] < LIVE, description=in_words(row["rule"]), **shown))
+        is_active = moment - row["seen_at"] < LIVE
+        found.append(ScheduleInfo(**row, active=is_active, description=in_words(row["rule"]), **shown))
     return found
 
 
 def declare(
-    connection: sa.Connection, tables: Tables, schedule: Schedule, job: str | None, moment: datetime | None, *, resumes: bool
+    connection: sa.Connection,
+    tables: Tables,
+    schedule: Schedule,
+    job: str | None,
+    moment: datetime | None,
+    *,
+    resumes: bool,
 ) -> Sequence[Skip]:
     """
-    Write down a new schedule, or make its rule the one in force. Returns the times that the other rule leaves unpushed.
+    Insert a new schedule, or replace the stored rule with this one. Returns the old rule's skipped times.
 
     Args:
         resumes: this worker has run it before another rule took over.
@@ -97,15 +107,18 @@ def declare(
     moment = moment or read_clock(connection)  # after the lock, or a time that has just been pushed could be due again
     values: dict[str, Any] = {"rule": rule.text, "next_at": rule.next_after(moment), "seen_at": moment}
     if row is None:
-        if database_of(connection.dialect).insert_if_absent(connection, table, {"name": name, "paused": False, **values}):
+        new_row = {"name": name, "paused": False, **values}
+        if database_of(connection.dialect).insert_if_absent(connection, table, new_row):
             _write(connection, tables, _key(NOTES, name), {"job": job}, moment)
         return ()
     if row.rule == rule.text or (resumes and moment - row.seen_at <= LIVE):
         return ()
     notes, noted_at = _read_notes(connection, tables, name)
     if resumes or notes.get("replaced") == rule.text:
-        # A rollback. The rule's times count from the last run, skip or change of rule, so that none falls between the two rules.
-        values["next_at"] = rule.next_after(max((time for time in (row.last_at, noted_at) if time is not None), default=row.seen_at))
+        # A rollback. The rule's times count from the last run, skip or change of rule, so that none falls between the
+        # two rules.
+        since = max((time for time in (row.last_at, noted_at) if time is not None), default=row.seen_at)
+        values["next_at"] = rule.next_after(since)
     values["next_at"], skips = hand_over(row.rule, _shift(notes), row.next_at, values["next_at"], moment)
     connection.execute(sa.update(table).where(table.c.name == name).values(values))
     write_notes(connection, tables, name, moment, job=job, replaced=row.rule, shift=None, **_skip_notes(skips))
@@ -123,32 +136,43 @@ def fire_declared(
     moment: datetime,
 ) -> Firing:
     """
-    Make a plan and carry it out, and move the locked row on in the same transaction. So it happens once, however many workers try.
+    Push the due runs and advance the locked row in one transaction, so that it happens once however many workers try.
     """
     notes, _ = _read_notes(connection, tables, schedule.name)
     last = LastRun(None if row is None else row.last_job_id, bool(notes.get("is_batch")))
-    plan = plan_by(schedule.rule.shifted(shift := _shift(notes)))
+    shift = _shift(notes)
+    plan = plan_by(schedule.rule.shifted(shift))
     firing = Firing(schedule.name, schedule.work(), schedule.overlap, plan, last, shift)
     fire(connection, tables, pusher, [firing])
     if row is None:
         return firing
-    values = {"next_at": plan.next_at, **({"last_at": moment, "last_job_id": firing.last.id} if firing.has_pushed else {})}
+    values: dict[str, Any] = {"next_at": plan.next_at}
+    if firing.has_pushed:
+        values |= {"last_at": moment, "last_job_id": firing.last.id}
     connection.execute(sa.update(tables.schedules).where(tables.schedules.c.name == row.name).values(values))
-    changes: dict[str, Any] = {"job": describe_work(firing.work), "is_batch": firing.last.is_batch or None, "error": None}
+    changes: dict[str, Any] = {
+        "job": describe_work(firing.work),
+        "is_batch": firing.last.is_batch or None,
+        "error": None,
+    }
     if firing.skips or any(notes.get(name) != value for name, value in changes.items()):
         write_notes(connection, tables, row.name, moment, **changes, **_skip_notes(firing.skips))
     return firing
 
 
-def set_seen(connection: sa.Connection, tables: Tables, schedules: Sequence[Schedule], moment: datetime, *, wait: bool) -> None:
+def set_seen(
+    connection: sa.Connection, tables: Tables, schedules: Sequence[Schedule], moment: datetime, *, wait: bool
+) -> None:
     """
-    Say when these rules were last in the code of a running worker. Without `wait` it passes over locked rows.
+    Record when a running worker last declared these rules. Without `wait`, locked rows are skipped.
     """
     table = tables.schedules
-    if not (schedules := [schedule for schedule in schedules if wait or lock_row(connection, table, schedule.name)]):
+    schedules = [schedule for schedule in schedules if wait or lock_row(connection, table, schedule.name)]
+    if not schedules:
         return
     statement = sa.update(table).where(table.c.name == sa.bindparam("schedule"), table.c.rule == sa.bindparam("text"))
-    rows = [{"schedule": schedule.name, "text": schedule.rule.text} for schedule in sorted(schedules, key=lambda schedule: schedule.name)]
+    in_order = sorted(schedules, key=lambda schedule: schedule.name)
+    rows = [{"schedule": schedule.name, "text": schedule.rule.text} for schedule in in_order]
     connection.execute(statement.values(seen_at=moment), rows)
 
 
@@ -162,13 +186,14 @@ def forget_declared(connection: sa.Connection, tables: Tables, name: str) -> Non
 
 def delete_old_schedules(connection: sa.Connection, tables: Tables) -> None:
     """
-    Delete schedules that have been in nobody's code for a month, and the announcements of applications that have stopped.
+    Delete schedules that no worker has declared for a month, and the announcements of stopped applications.
     """
     schedules = tables.schedules.c
     controls = tables.controls.c
     moment = read_clock(connection)
     for name in connection.scalars(sa.select(schedules.name).where(schedules.seen_at < moment - KEPT_FOR)).all():
-        if (row := lock_row(connection, tables.schedules, name)) is not None and row.seen_at < moment - KEPT_FOR:
+        row = lock_row(connection, tables.schedules, name)
+        if row is not None and row.seen_at < moment - KEPT_FOR:
             forget_declared(connection, tables, name)
     stopped = sa.select(controls.name).where(controls.name.like(f"{APPLICATION}%"), controls.created_at < moment - LIVE)
     for name in connection.scalars(stopped).all():
@@ -180,7 +205,7 @@ def delete_old_schedules(connection: sa.Connection, tables: Tables) -> None:
 
 def announce(connection: sa.Connection, tables: Tables, jobs: Mapping[str, str], moment: datetime) -> None:
     """
-    Say what the schedules of this code push. All workers with the same code share one row.
+    Record which jobs this application's schedules push. All workers with the same code share one row.
     """
     _write(connection, tables, _key(APPLICATION, json.dumps(jobs, sort_keys=True)), jobs, moment)
 
@@ -191,12 +216,14 @@ def find_conflicts(connection: sa.Connection, tables: Tables, own: Mapping[str, 
     """
     controls = tables.controls.c
     jobs = defaultdict(set)
-    recent = sa.select(controls.value).where(controls.name.like(f"{APPLICATION}%"), controls.created_at > read_clock(connection) - LIVE)
+    since = read_clock(connection) - LIVE
+    recent = sa.select(controls.value).where(controls.name.like(f"{APPLICATION}%"), controls.created_at > since)
     for announced in (own, *map(_decode, connection.scalars(recent))):
         for name, job in announced.items():
             jobs[name].add(str(job))
+    problem = "is declared with different jobs, and each due time goes to only one of them"
     return {
-        name: f"schedule {name} is declared with different jobs, and each due time goes to only one of them: {'; '.join(sorted(found))}"
+        name: f"schedule {name} {problem}: {'; '.join(sorted(found))}"
         for name, found in sorted(jobs.items())
         if len(found) > 1
     }
@@ -210,12 +237,13 @@ def write_notes(connection: sa.Connection, tables: Tables, name: str, moment: da
     Change the notes of a locked schedule. None removes one.
     """
     notes = _read_notes(connection, tables, name)[0] | changes
-    _write(connection, tables, _key(NOTES, name), {key: value for key, value in notes.items() if value is not None}, moment)
+    kept = {key: value for key, value in notes.items() if value is not None}
+    _write(connection, tables, _key(NOTES, name), kept, moment)
 
 
 def shift_of_declared(connection: sa.Connection, tables: Tables, name: str) -> timedelta:
     """
-    See `Rule.shifted`.
+    How far a test's `Clock` has moved this schedule back. See `Rule.shifted`.
     """
     return _shift(_read_notes(connection, tables, name)[0])
 
@@ -240,11 +268,14 @@ def _skip_notes(skips: Sequence[Skip]) -> dict[str, str]:
 
 
 def _read_notes(connection: sa.Connection, tables: Tables, name: str) -> tuple[dict[str, Any], datetime | None]:
-    row = connection.execute(sa.select(tables.controls).where(tables.controls.c.name == _key(NOTES, name))).one_or_none()
+    query = sa.select(tables.controls).where(tables.controls.c.name == _key(NOTES, name))
+    row = connection.execute(query).one_or_none()
     return ({}, None) if row is None else (_decode(row.value), row.created_at)
 
 
-def _write(connection: sa.Connection, tables: Tables, key: str, content: Mapping[str, object], moment: datetime) -> None:
+def _write(
+    connection: sa.Connection, tables: Tables, key: str, content: Mapping[str, object], moment: datetime
+) -> None:
     controls = tables.controls
     values = {"value": json.dumps(content), "created_at": moment}
     if not database_of(connection.dialect).insert_or_lock(connection, controls, {"name": key, **values}):

@@ -42,7 +42,7 @@ class LastRun(NamedTuple):
 @dataclass(slots=True)
 class Firing:
     """
-    A schedule that is due. `fire` fills in what became of it.
+    A schedule that is due. `fire` fills in the result.
     """
 
     name: str
@@ -55,7 +55,7 @@ class Firing:
     has_pushed: bool = False
     skips: tuple[Skip, ...] = ()
     obstacle: int | None = None
-    """The job or batch that was in the way, if known."""
+    """The id of the job or batch that prevented the push, if known."""
 
     @property
     def result(self) -> Pushed:
@@ -83,8 +83,10 @@ def fire(connection: sa.Connection, tables: Tables, pusher: Pusher, firings: Seq
                 continue
             work = with_headers(firing.work, {"schedule": firing.name, "scheduled_at": stamp(time + firing.shift)})
             if isinstance(work, Chain) and not firing.overlap:
-                work = Batch((work,), firing.name)  # each link has a new id, and only a batch knows when the last has ended
-            if isinstance(work.links[0] if isinstance(work, Chain) else work, BoundJob):
+                # Each link has a new id, and only a batch knows when the last has ended.
+                work = Batch((work,), firing.name)
+            first = work.links[0] if isinstance(work, Chain) else work
+            if isinstance(first, BoundJob):
                 jobs.append((firing, time, work))
             elif (id := _push_batch(connection, pusher, work)) is None:
                 firing.skip(time, KEY_TAKEN, None)
@@ -103,13 +105,16 @@ def _unfinished(connection: sa.Connection, tables: Tables, runs: Sequence[LastRu
     for is_batch in {run.is_batch for run in runs}:
         query = sa.select(batches.id).where(batches.finished_at.is_(None)) if is_batch else sa.select(jobs.id)
         if ids := [run.id for run in runs if run.is_batch == is_batch and run.id is not None]:
-            found |= {LastRun(id, is_batch) for id in connection.scalars(query.where(among(query.selected_columns.id)), {"ids": ids})}
+            query = query.where(among(query.selected_columns.id))
+            found |= {LastRun(id, is_batch) for id in connection.scalars(query, {"ids": ids})}
     return found
 
 
 def _push_batch(connection: sa.Connection, pusher: Pusher, work: Workflow) -> int | None:
     """
-    Returns None if the keys of all its members are taken. It would be empty then, and succeed at once.
+    Push a batch and return its id.
+
+    Returns None if the unique keys of all its members are taken: the batch would be empty, and succeed at once.
     """
     members = list(starting(work))
     if not members or not all(job.options.unique for job in members):
@@ -126,7 +131,9 @@ def _push_batch(connection: sa.Connection, pusher: Pusher, work: Workflow) -> in
     return None if is_empty or written.pushed is None else written.pushed.id
 
 
-def _push_jobs(connection: sa.Connection, tables: Tables, pusher: Pusher, runs: Sequence[tuple[Firing, datetime, Workflow]]) -> None:
+def _push_jobs(
+    connection: sa.Connection, tables: Tables, pusher: Pusher, runs: Sequence[tuple[Firing, datetime, Workflow]]
+) -> None:
     works = [work for _, _, work in runs]
     holder = None
     ids: dict[str, int] = {}
@@ -156,18 +163,19 @@ def log_skips(name: str, skips: Iterable[Skip]) -> None:
     """
     for first, last, reason in skips:
         times = first.isoformat() if first == last else f"{first.isoformat()} to {last.isoformat()}"
-        log.log(logging.INFO if reason == PAUSED else logging.WARNING, "schedule %s skipped %s: %s", name, times, reason)
+        level = logging.INFO if reason == PAUSED else logging.WARNING
+        log.log(level, "schedule %s skipped %s: %s", name, times, reason)
 
 
 def log_wait(name: str) -> None:
     """
-    Say that a schedule has begun to wait for a lock.
+    Log that a schedule has begun to wait for a lock.
     """
     log.warning("schedule %s waits for another transaction, such as one that is pushing its unique job", name)
 
 
 def log_error(name: str, error: str) -> None:
     """
-    Say that a schedule has failed to push.
+    Log that a schedule has failed to push.
     """
     log.error("schedule %s cannot push its job, and tries again in %g s: %s", name, RETRY_AFTER.total_seconds(), error)

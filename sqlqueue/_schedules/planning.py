@@ -43,7 +43,7 @@ class Plan(NamedTuple):
 
 def plan(rule: Rule, due: datetime, moment: datetime, started: datetime, *, paused: bool, catch_up: bool) -> Plan:
     """
-    Push every time that the worker was there for. If there is none, one run stands for all that were missed.
+    Plan a run for each time that fell due while this worker was running, or else one run for all missed times.
 
     Args:
         due: the first due time that nobody has dealt with. Not after `moment`.
@@ -67,19 +67,24 @@ def plan(rule: Rule, due: datetime, moment: datetime, started: datetime, *, paus
 
 def is_waiting(retry_at: datetime | None, moment: datetime) -> bool:
     """
-    Whether a worker has lately found a lock in the way of a schedule. Then it catches up, however long the lock was held.
+    Whether a lock has recently blocked the schedule. If so it catches up, however long the lock was held.
     """
     return retry_at is not None and moment - retry_at <= MAX_LATENESS
 
 
-def hand_over(old_rule: str, shift: timedelta, due: datetime, first: datetime, moment: datetime) -> tuple[datetime, tuple[Skip, ...]]:
+def hand_over(
+    old_rule: str, shift: timedelta, due: datetime, first: datetime, moment: datetime
+) -> tuple[datetime, tuple[Skip, ...]]:
     """
-    The next due time after a change of rule, and what is skipped. The latest time that is due by the old rule is still to be pushed.
+    The next due time after a change of rule, and what is skipped.
+
+    The latest time that is due by the old rule is still to be pushed.
 
     Args:
-        shift: of the old rule. The new one starts without.
+        shift: the old rule's shift. The new rule starts without one.
         due: the next time by the old rule.
-        first: the next time by the new one. After a rollback it may have passed, and then takes the place of the old rule's.
+        first: the next time by the new one. After a rollback it may have passed, and then takes the place of the old
+            rule's.
     """
     if due > moment:
         return first, ()
@@ -90,4 +95,5 @@ def hand_over(old_rule: str, shift: timedelta, due: datetime, first: datetime, m
     last = rule.last_between(due, moment)
     if first <= moment:
         return first, (Skip(due, last, REPLACED),)
-    return last, (Skip(due, rule.last_between(due, last - timedelta.resolution), MISSED),) if due < last else ()
+    skips = (Skip(due, rule.last_between(due, last - timedelta.resolution), MISSED),) if due < last else ()
+    return last, skips

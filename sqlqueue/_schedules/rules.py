@@ -23,6 +23,7 @@ __all__ = ["EPOCH", "Rule", "cron_rule", "in_words", "interval_rule", "read_rule
 EPOCH = datetime(2000, 1, 1, tzinfo=UTC)
 MAX_INTERVAL = 366 * 86_400
 MAX_RULE_LENGTH = 190
+INTERVAL_UNITS = ((86_400, "day"), (3600, "hour"), (60, "minute"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +33,7 @@ class Rule:
     """
 
     text: str
-    """As it is stored. `read_rule` reads it."""
+    """The stored form, which `read_rule` parses."""
     words: str = field(compare=False)
     next_after: Callable[[datetime], datetime] = field(compare=False)
     """The first due time after a moment."""
@@ -43,12 +44,18 @@ class Rule:
         """
         while (following := self.next_after(due)) <= until:
             middle = following + (until - following) / 2
-            due, until = (later, until) if (later := self.next_after(middle)) <= until else (following, middle)
+            later = self.next_after(middle)
+            if later <= until:
+                due = later
+            else:
+                due = following
+                until = middle
         return due
 
     def shifted(self, shift: timedelta) -> Rule:
         """
-        The rule of a row that a test's `Clock` has moved back: all its due times come that much earlier, not only the next one.
+        The rule of a row that a test's `Clock` has moved back: all its due times come that much earlier, not only the
+        next one.
         """
         return Rule(self.text, self.words, lambda moment: self.next_after(moment + shift) - shift) if shift else self
 
@@ -64,11 +71,16 @@ def cron_rule(name: str, cron: object, timezone: object = None, *, default: tzin
         OptionError: the expression or the time zone is not valid.
     """
     if not isinstance(cron, str):
-        raise OptionError(f"schedule {name}: a cron expression is a string, got {type(cron).__name__}; for an interval use every=")
+        raise OptionError(
+            f"schedule {name}: a cron expression must be a string, got {type(cron).__name__}; "
+            "for an interval use every="
+        )
     expression, prefixed = split_timezone(cron)
     zones = [parse_timezone(given) for given in (prefixed, timezone) if given is not None] or [default]
     if str(zones[0]) != str(zones[-1]):
-        raise OptionError(f"schedule {name}: the expression says {zones[0]} and timezone= says {zones[-1]}: give one of the two")
+        raise OptionError(
+            f"schedule {name}: the expression says {zones[0]} and timezone= says {zones[-1]}: give one of the two"
+        )
     _check_length(name, expression)
     try:
         rule = _cron(normalize(expression), zones[0])
@@ -77,7 +89,8 @@ def cron_rule(name: str, cron: object, timezone: object = None, *, default: tzin
     _check_length(name, rule.text)
     for surprise in surprises(expression):
         times = [rule.next_after(EPOCH.replace(tzinfo=zones[0]) - timedelta(seconds=1))]
-        times += [second := rule.next_after(times[0]), rule.next_after(second)]
+        for _ in range(2):
+            times.append(rule.next_after(times[-1]))
         examples = ", ".join(f"{time.astimezone(zones[0]):%b %d %H:%M:%S}" for time in times)
         warn(f"schedule {name}: {expression!r} is read as «{rule.words}» ({examples}, …): {surprise}")
     return rule
@@ -85,7 +98,9 @@ def cron_rule(name: str, cron: object, timezone: object = None, *, default: tzin
 
 def _check_length(name: str, text: str) -> None:
     if len(text) > MAX_RULE_LENGTH:
-        raise OptionError(f"schedule {name}: the expression must have at most {MAX_RULE_LENGTH} characters with its time zone")
+        raise OptionError(
+            f"schedule {name}: the expression must have at most {MAX_RULE_LENGTH} characters with its time zone"
+        )
 
 
 def interval_rule(name: str, every: object, timezone: object = None) -> Rule:
@@ -96,7 +111,10 @@ def interval_rule(name: str, every: object, timezone: object = None) -> Rule:
         OptionError: the interval is not between a second and a year.
     """
     rule = _interval(every)
-    no_effect = f"schedule {name}: timezone= has no effect with every=, which counts in UTC; use a cron expression for local times"
+    no_effect = (
+        f"schedule {name}: timezone= has no effect with every=, which counts in UTC; "
+        "use a cron expression for local times"
+    )
     try:
         if timezone is not None and parse_timezone(timezone) is not UTC:
             warn(no_effect)
@@ -108,6 +126,8 @@ def interval_rule(name: str, every: object, timezone: object = None) -> Rule:
 @lru_cache(maxsize=4096)
 def read_rule(text: str) -> Rule:
     """
+    Parse a stored rule.
+
     Raises:
         OptionError: the text is damaged, or this system does not know its time zone.
     """
@@ -135,12 +155,14 @@ def _cron(expression: str, zone: tzinfo) -> Rule:
 
     def next_after(moment: datetime) -> datetime:
         times = CronSim(f"{dates} *" if weekdays else expression, moment.astimezone(zone))
-        # In UTC: in the hour that comes twice when clocks are put back, the next time may look like an earlier one.
-        return next(due for time in times if (due := time.astimezone(UTC)) > moment and (not weekdays or f"{time:%w}" in weekdays))
+        on_weekdays = (time for time in times if not weekdays or f"{time:%w}" in weekdays)
+        # Compare in UTC: in the hour that repeats when DST ends, the next local time may look like an earlier one.
+        in_utc = (time.astimezone(UTC) for time in on_weekdays)
+        return next(due for due in in_utc if due > moment)
 
     try:
         if weekdays and not re.fullmatch("[0-6](,[0-6])*", weekdays):
-            raise CronSimError("after & the weekdays are a list of the numbers 0 to 6")
+            raise CronSimError("after & the weekdays must be a list of the numbers 0 to 6")
         next_after(EPOCH)
     except (CronSimError, StopIteration, AssertionError, TypeError) as error:
         raise OptionError(str(error) or "it is never due") from None
@@ -150,7 +172,8 @@ def _cron(expression: str, zone: tzinfo) -> Rule:
 def _explain(expression: str) -> str:
     dates, _, weekdays = expression.partition(" &")
     if weekdays:
-        return f"{_explain(f'{dates} *')}, if that is a {' or '.join(DAYS[int(day)].title() for day in weekdays.split(','))}"
+        names = " or ".join(DAYS[int(day)].title() for day in weekdays.split(","))
+        return f"{_explain(f'{dates} *')}, if that is a {names}"
     fields = expression.split()
     for index, count in zip(range(len(fields) - 4, -1, -1), (24, 60, 60), strict=False):
         start, _, step = fields[index].partition("/")
@@ -170,6 +193,8 @@ def _interval(every: object) -> Rule:
     def next_after(moment: datetime) -> datetime:
         return EPOCH + ((moment - EPOCH) // interval + 1) * interval
 
-    size, unit = next((pair for pair in ((86_400, "day"), (3600, "hour"), (60, "minute")) if length % pair[0] == 0), (1, "second"))
-    number = f"{length:g}" if float(f"{length:g}") == length else f"{length:.15g}"  # the spelling of release 0.2, unless it rounds
-    return Rule(f"every {number} s", f"Every {unit}" if length == size else f"Every {length / size:.15g} {unit}s", next_after)
+    size, unit = next(((size, unit) for size, unit in INTERVAL_UNITS if length % size == 0), (1, "second"))
+    words = f"Every {unit}" if length == size else f"Every {length / size:.15g} {unit}s"
+    # Keep the format of release 0.2, unless it would round the number.
+    number = f"{length:g}" if float(f"{length:g}") == length else f"{length:.15g}"
+    return Rule(f"every {number} s", words, next_after)

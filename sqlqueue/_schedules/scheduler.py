@@ -19,7 +19,17 @@ from .._producer.pusher import Pusher
 from .._telemetry.logs import LOG_AGAIN_AFTER, log
 from ..errors import LockTimeout
 from .declared import DeclaredSchedules
-from .declared_rows import LIVE, announce, declare, find_conflicts, fire_declared, lock_row, read_clock, set_seen, write_notes
+from .declared_rows import (
+    LIVE,
+    announce,
+    declare,
+    find_conflicts,
+    fire_declared,
+    lock_row,
+    read_clock,
+    set_seen,
+    write_notes,
+)
 from .firing import RETRY_AFTER, log_error, log_skips, log_wait
 from .planning import Skip, is_waiting, plan
 from .stored_rows import clock_and_first_due, due_names, fire_due, record_error, record_wait
@@ -38,12 +48,16 @@ class Scheduler:
     """
     Fires the schedules of this process's code, and the stored ones.
 
-    During a deploy old and new code run side by side. If they disagree about a rule, that of the worker that started last is in force, as
-    long as any worker has it in its code. Only workers that agree with the database push.
+    During a deploy old and new code run side by side. If they disagree about a rule, the most recently started worker
+    wins, for as long as any worker declares its rule. Only workers whose rule matches the database's push.
     """
 
     def __init__(
-        self, database: QueueDatabase, pusher: Pusher, declared: DeclaredSchedules, clock: Callable[[], float] = time.monotonic
+        self,
+        database: QueueDatabase,
+        pusher: Pusher,
+        declared: DeclaredSchedules,
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._clock = clock
         self._database = database
@@ -53,11 +67,11 @@ class Scheduler:
         declared.note_worker()
         self._started: datetime | None = None
         self._in_force_since: dict[str, datetime] = {}
-        """For each schedule that this worker has declared, when it last did."""
+        """When this worker last declared each of its schedules."""
         self._not_before: dict[str, datetime] = {}
         """When to try again to push, after an error."""
         self._locked_at: dict[str, datetime] = {}
-        """When a lock was last in the way of a declared schedule that still waits."""
+        """When a lock last blocked each declared schedule that is still waiting."""
         self._announced: datetime | None = None
         self._conflicts: Mapping[str, str] = {}
         self._clock_offset = 0.0
@@ -65,28 +79,30 @@ class Scheduler:
 
     def try_to_run(self, stop: threading.Event) -> float:
         """
-        `run`, with errors logged: the claimer reports an outage. Returns the seconds until the next full second of the database's clock,
-        which is when schedules fall due.
+        `run`, with errors logged: the claimer reports an outage. Returns the seconds until the next full second of the
+        database's clock, which is when schedules fall due.
         """
         try:
             self.run(stop=stop)
         except Exception as error:
-            if (now := self._clock()) >= self._quiet_until:
+            now = self._clock()
+            if now >= self._quiet_until:
                 self._quiet_until = now + LOG_AGAIN_AFTER
                 is_outage = isinstance(error, sa.exc.DBAPIError) and kind_of(error).is_transient
-                (log.info if is_outage else log.warning)("schedules cannot be checked: %s", first_line(error))
+                report = log.info if is_outage else log.warning
+                report("schedules cannot be checked: %s", first_line(error))
         return 1 - (self._clock() + self._clock_offset) % 1
 
     def run(self, moment: datetime | None = None, stop: threading.Event | None = None) -> None:
         """
-        Write down what is new, and push what is due.
+        Record new schedules, and push the jobs that are due.
 
         Args:
-            moment: another time than the database's, for tests.
+            moment: overrides the database's time, for tests.
         """
         if schedules := list(self._declared.by_name.values()):
             self._run_declared(schedules, moment)
-        # After the declared ones, which must go on while a worker lacks the privilege for this newer table.
+        # Stored schedules come last: declared ones must keep firing if a worker lacks privileges on this newer table.
         clock, first_due = self._database.read(lambda connection: clock_and_first_due(connection, self._tables))
         self._clock_offset = clock.timestamp() - self._clock()
         present = moment or clock
@@ -113,23 +129,32 @@ class Scheduler:
 
     def _run_declared(self, schedules: Sequence[Schedule], moment: datetime | None) -> None:
         def read_rows(connection: sa.Connection) -> tuple[datetime, dict[str, sa.Row[Any]]]:
-            return moment or read_clock(connection), {row.name: row for row in connection.execute(sa.select(self._tables.schedules))}
+            present = moment or read_clock(connection)
+            return present, {row.name: row for row in connection.execute(sa.select(self._tables.schedules))}
 
         present, rows = self._database.read(read_rows)
-        ours = [schedule for schedule in schedules if schedule.name in rows and rows[schedule.name].rule == schedule.rule.text]
+        stored_rules = {name: row.rule for name, row in rows.items()}
+        ours = [schedule for schedule in schedules if stored_rules.get(schedule.name) == schedule.rule.text]
         if stale := [schedule for schedule in ours if present - rows[schedule.name].seen_at > CONFIRM_EVERY]:
             self._database.write(lambda connection: set_seen(connection, self._tables, stale, present, wait=False))
         jobs = cache(self._declared.jobs)
         for schedule in schedules:
             name = schedule.name
-            row = rows.get(schedule.name)
-            resumes = schedule.name in self._in_force_since
+            row = rows.get(name)
+            resumes = name in self._in_force_since
             if row is not None and row.rule == schedule.rule.text:
                 self._in_force_since.setdefault(name, present)
                 if row.next_at <= present:
                     self._fire_declared(schedule, present)
             elif row is None or not resumes or present - row.seen_at > LIVE:
-                change = partial(declare, tables=self._tables, schedule=schedule, job=jobs().get(name), moment=moment, resumes=resumes)
+                change = partial(
+                    declare,
+                    tables=self._tables,
+                    schedule=schedule,
+                    job=jobs().get(name),
+                    moment=moment,
+                    resumes=resumes,
+                )
                 log_skips(name, self._database.write(change))
                 self._in_force_since[name] = present
                 if row is not None:
@@ -149,11 +174,15 @@ class Scheduler:
                 return ()  # another worker was faster
             started = self._in_force_since[name]
             catch_up = schedule.catch_up or has_waited
-            plan_by = partial(plan, due=row.next_at, moment=moment, started=started, paused=row.paused, catch_up=catch_up)
-            return fire_declared(connection, tables, self._pusher, schedule, row=row, plan_by=plan_by, moment=moment).skips
+            plan_by = partial(
+                plan, due=row.next_at, moment=moment, started=started, paused=row.paused, catch_up=catch_up
+            )
+            firing = fire_declared(connection, tables, self._pusher, schedule, row=row, plan_by=plan_by, moment=moment)
+            return firing.skips
 
         def note(connection: sa.Connection, error: str) -> None:
-            if (row := lock_row(connection, tables.schedules, name)) is not None and row.next_at <= moment:
+            row = lock_row(connection, tables.schedules, name)
+            if row is not None and row.next_at <= moment:
                 write_notes(connection, tables, name, moment, error=error)
 
         if moment < self._not_before.get(name, moment):
@@ -167,31 +196,38 @@ class Scheduler:
         except Exception as error:
             if _is_conflict(error):  # the whole database is locked
                 raise
-            self._database.write(partial(note, error=first_line(error)))  # raises in an outage, which is not this schedule's fault
+            # In an outage this write raises too, so the schedule is not blamed.
+            self._database.write(partial(note, error=first_line(error)))
             self._not_before[name] = moment + RETRY_AFTER
             log_error(name, first_line(error))
 
     def _fire_stored(self, moment: datetime, only: Sequence[str] | None = None) -> int:
         """
-        Returns how many schedules were dealt with. A group that fails is halved until the cause stands alone.
+        Fire a group of stored schedules, and return how many were handled.
+
+        A failing group is bisected to find the cause.
         """
         database = self._database
         tables = self._tables
         try:
-            firings, errors = self._push(lambda connection: fire_due(connection, tables, self._pusher, moment, self._started, only=only))
+            firings, errors = self._push(
+                lambda connection: fire_due(connection, tables, self._pusher, moment, self._started, only=only)
+            )
         except Exception as error:
             if _is_conflict(error):  # the whole database is locked
                 raise
             if only is None or len(only) > 1:
                 names = only or database.read(lambda connection: due_names(connection, tables, moment))
-                return sum(self._fire_stored(moment, half) for half in (names[: len(names) // 2], names[len(names) // 2 :]) if half)
-            (alone,) = only
+                middle = len(names) // 2
+                return sum(self._fire_stored(moment, half) for half in (names[:middle], names[middle:]) if half)
+            (culprit,) = only
             if isinstance(error, LockTimeout):
-                if database.write(lambda connection: record_wait(connection, tables, alone, moment)):
-                    log_wait(alone)
+                if database.write(lambda connection: record_wait(connection, tables, culprit, moment)):
+                    log_wait(culprit)
                 return 1
-            firings, errors = [], {alone: first_line(error)}
-            database.write(lambda connection: record_error(connection, tables, alone, errors[alone], moment))
+            firings = []
+            errors = {culprit: first_line(error)}
+            database.write(lambda connection: record_error(connection, tables, culprit, errors[culprit], moment))
         for firing in firings:
             log_skips(firing.name, firing.skips)
         for name, text in errors.items():
@@ -200,10 +236,11 @@ class Scheduler:
 
     def _push(self, operation: Callable[[sa.Connection], T]) -> T:
         """
-        Write without waiting for locks: one thread fires all schedules, and the application may hold a unique key for any time.
+        Write without waiting for locks: one thread fires all schedules, and the application may hold a unique key for
+        any time.
 
         Raises:
-            LockTimeout: another transaction is in the way.
+            LockTimeout: another transaction holds a lock that the push needs.
         """
 
         def write(connection: sa.Connection) -> T:
@@ -212,7 +249,7 @@ class Scheduler:
                     return operation(connection)
             except Exception as error:
                 if _is_conflict(error):
-                    raise LockTimeout(first_line(error)) from error  # which is not tried again at once
+                    raise LockTimeout(first_line(error)) from error  # unlike a conflict, this is not retried at once
                 raise
 
         return self._database.write(write)

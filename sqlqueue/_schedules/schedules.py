@@ -23,10 +23,19 @@ from .._jobs.parsing import parse_timezone
 from .._jobs.registry import Registry
 from .._jobs.session_types import AnySession
 from .._jobs.workflows import Workflow, jobs_in, shards_in
-from .._producer.pusher import Pusher
+from .._producer.pusher import Pusher, writing_arguments
 from ..errors import OptionError
 from .declared import DeclaredSchedules
-from .declared_rows import LIVE, fire_declared, forget_declared, list_declared, lock_row, read_clock, shift_of_declared, write_notes
+from .declared_rows import (
+    LIVE,
+    fire_declared,
+    forget_declared,
+    list_declared,
+    lock_row,
+    read_clock,
+    shift_of_declared,
+    write_notes,
+)
 from .planning import PAUSED, Plan
 from .rules import read_rule
 from .stored_rows import encode, list_stored, remove, run_stored, shift_of_stored, store
@@ -34,7 +43,6 @@ from .values import ScheduleInfo, ScheduleRecorder, make_schedule
 
 if TYPE_CHECKING:
     from .._jobs.session_types import AnyAsyncSession
-from .._producer.pusher import writing_arguments
 
 __all__ = ["Schedules"]
 
@@ -43,10 +51,13 @@ MAX_LIMIT = 2**31 - 1
 
 class Schedules:
     """
-    Store schedules at run time, and list, pause, resume and run them together with those that `queue.schedule(…)` declares.
+    Store schedules at run time, and list, pause, resume and run them together with those that `queue.schedule(…)`
+    declares.
     """
 
-    def __init__(self, database: QueueDatabase, registry: Registry, pusher: Pusher, declared: DeclaredSchedules) -> None:
+    def __init__(
+        self, database: QueueDatabase, registry: Registry, pusher: Pusher, declared: DeclaredSchedules
+    ) -> None:
         self._declared = declared
         self._database = database
         self._tables = database.tables
@@ -67,22 +78,27 @@ class Schedules:
         """
         Create or replace a stored schedule in the caller's transaction. It runs until it is deleted.
 
-        After the session it takes the arguments of `Queue.schedule`. A schedule that is replaced keeps its pause and its last run.
+        After the session it takes the arguments of `Queue.schedule`. A schedule that is replaced keeps its pause and
+        its last run.
 
         Raises:
-            OptionError: the name, the rule or the time zone is not valid, or the code declares a schedule with this name.
+            OptionError: the name, the rule or the time zone is not valid, or the code declares a schedule with this
+                name.
             NotTransactional: this connection would not commit it together with your work.
             UnusableDatabase: the tables have version 1.
 
         Example:
             ```python
-            queue.schedules.set(session, f"report:{customer.id}", "0 9 * * mon", report.bind(customer.id), timezone=customer.zone)
+            weekly = report.bind(customer.id)
+            queue.schedules.set(session, f"report:{customer.id}", "0 9 * * mon", weekly, timezone=customer.zone)
             queue.schedules.set(session, "sync:7", sync.bind(7), every=300)
             ```
         """
         self._pusher.check_session(session, "set")
         zone = None if timezone is None else parse_timezone(timezone)
-        schedule = make_schedule("set", name, what, every, zone, default_zone=self._declared.timezone, catch_up=catch_up, overlap=overlap)
+        schedule = make_schedule(
+            "set", name, what, every, zone, default_zone=self._declared.timezone, catch_up=catch_up, overlap=overlap
+        )
         if name in self._declared.by_name:
             raise OptionError(f"name: the code declares a schedule {name}, so a stored one needs another name")
         pusher = self._pusher.routed(session, "set", shards_in(schedule.work()))
@@ -90,7 +106,8 @@ class Schedules:
         schedule = replace(schedule, work=lambda: work)
         definition = encode(schedule)
         if (recipient := pusher.recipient(session)) is None:
-            with writing_arguments(connection := pusher.connection(session, "set")):
+            connection = pusher.connection(session, "set")
+            with writing_arguments(connection):
                 require_v2(connection, self._tables, "queue.schedules.set")
                 self._pusher.check_tables(connection, jobs_in(work))
                 store(connection, self._tables, schedule, definition)
@@ -112,19 +129,26 @@ class Schedules:
         `set` for an AsyncSession or AsyncConnection.
         """
         await self._pusher.run_sync(
-            session, "set", lambda sync: self.set(sync, name, *what, every=every, timezone=timezone, catch_up=catch_up, overlap=overlap)
+            session,
+            "set",
+            lambda sync: self.set(
+                sync, name, *what, every=every, timezone=timezone, catch_up=catch_up, overlap=overlap
+            ),
         )
 
     def delete(self, session: AnySession, name: str, /) -> bool:
         """
-        Delete a stored schedule in the caller's transaction. Jobs that it has pushed stay. Returns False if there is none.
+        Delete a stored schedule in the caller's transaction.
+
+        Jobs that it has pushed stay. Returns False if there is none.
         """
         self._pusher.check_session(session, "delete")
         check_job_name(name)
         pusher = self._pusher.routed(session, "delete")
         if (recipient := pusher.recipient(session)) is not None:
             return isinstance(recipient, ScheduleRecorder) and recipient.delete_schedule(name)
-        with writing_arguments(connection := pusher.connection(session, "delete")):
+        connection = pusher.connection(session, "delete")
+        with writing_arguments(connection):
             return remove(connection, self._tables, name)
 
     async def delete_async(self, session: AnyAsyncSession, name: str, /) -> bool:
@@ -148,9 +172,11 @@ class Schedules:
         """
         return await asyncio.to_thread(self.get, name)
 
-    def list(self, *, search: str = "", failing: bool = False, limit: int | None = None, offset: int = 0) -> builtins.list[ScheduleInfo]:
+    def list(
+        self, *, search: str = "", failing: bool = False, limit: int | None = None, offset: int = 0
+    ) -> builtins.list[ScheduleInfo]:
         """
-        The declared schedules that a worker has written down, then the stored ones, each by name.
+        List the declared schedules that a worker has recorded, then the stored ones, each sorted by name.
 
         Args:
             search: only those with this in their name, in any letter case.
@@ -168,7 +194,9 @@ class Schedules:
 
         def read(connection: sa.Connection) -> builtins.list[ScheduleInfo]:
             declared = sorted(list_declared(connection, self._tables), key=lambda info: info.name)
-            declared = [info for info in declared if search.lower() in info.name.lower() and (info.error or not failing)]
+            declared = [info for info in declared if search.lower() in info.name.lower()]
+            if failing:
+                declared = [info for info in declared if info.error]
             first = declared[offset : offset + count]
             skipped = max(offset - len(declared), 0)
             return first + list_stored(
@@ -185,24 +213,29 @@ class Schedules:
         """
         check_integer(limit, "limit", most=MAX_LIMIT)
         columns = self._tables.stored_schedules.c
-        found = self._read(lambda query: query.where(~columns.paused, columns.error.is_(None)).order_by(columns.available_at).limit(limit))
+        active = (~columns.paused, columns.error.is_(None))
+        found = self._read(lambda query: query.where(*active).order_by(columns.available_at).limit(limit))
         return sorted((info for info in found if info.state == "active"), key=lambda info: info.next_at)[:limit]
 
     def pause(self, name: str) -> bool:
         """
-        Let a schedule push nothing until it is resumed. Returns False if there is none with this name.
+        Pause a schedule until it is resumed. Returns False if there is none with this name.
         """
         return self._set_paused(name, paused=True)
 
     def resume(self, name: str) -> bool:
         """
-        End the pause of a schedule. Times that have passed meanwhile are skipped. Returns False if there is none with this name.
+        Resume a paused schedule.
+
+        Times that have passed meanwhile are skipped. Returns False if there is none with this name.
         """
         return self._set_paused(name, paused=False)
 
     def run(self, name: str) -> Pushed:
         """
-        Push the job of a schedule now, also if it is paused. Its next time does not change. Unique keys and `overlap=False` apply.
+        Push the job of a schedule now, also if it is paused.
+
+        Its next time does not change. Unique keys and `overlap=False` apply.
 
         Raises:
             OptionError: it is neither stored nor in the code of this process.
@@ -216,16 +249,22 @@ class Schedules:
                 row = lock_row(connection, tables.schedules, name, wait=True)
                 moment = read_clock(connection)
                 plan = Plan((moment,), (), moment if row is None else row.next_at)
-                return fire_declared(connection, tables, self._pusher, schedule, row=row, plan_by=lambda rule: plan, moment=moment).result
-            if _is_name(name) and has_v2(connection, tables) and (row := lock_row(connection, tables.stored_schedules, name, wait=True)):
-                return run_stored(connection, tables, self._pusher, row).result
-            raise OptionError(f"the code of this process has no schedule {name}; it has: {', '.join(sorted(declared)) or 'none'}")
+                firing = fire_declared(
+                    connection, tables, self._pusher, schedule, row=row, plan_by=lambda rule: plan, moment=moment
+                )
+                return firing.result
+            if _is_name(name) and has_v2(connection, tables):
+                row = lock_row(connection, tables.stored_schedules, name, wait=True)
+                if row is not None:
+                    return run_stored(connection, tables, self._pusher, row).result
+            known = ", ".join(sorted(declared)) or "none"
+            raise OptionError(f"the code of this process has no schedule {name}; it has: {known}")
 
         return replace(self._database.write(push), shard=self._database.shard)
 
     def forget(self, name: str) -> bool:
         """
-        Delete a stored schedule, or a declared one that is in no worker's code any more. Returns False if there is none.
+        Delete a stored schedule, or one that no worker declares any more. Returns False if there is none.
 
         Raises:
             OptionError: a running worker declares it, and would write it again.
@@ -248,7 +287,9 @@ class Schedules:
         All declared schedules, then the stored ones that the query finds.
         """
         tables = self._tables
-        return self._database.read(lambda connection: list_declared(connection, tables) + list_stored(connection, tables, narrow))
+        return self._database.read(
+            lambda connection: list_declared(connection, tables) + list_stored(connection, tables, narrow)
+        )
 
     def _set_paused(self, name: str, *, paused: bool) -> bool:
         tables = self._tables
@@ -257,11 +298,16 @@ class Schedules:
             if (row := lock_row(connection, table, name, wait=True)) is None:
                 return False
             values: dict[str, Any] = {"paused": paused}
-            if row.paused and row.next_at <= (moment := read_clock(connection)):  # no worker has skipped these times yet
+            moment = read_clock(connection) if row.paused else None
+            if moment is not None and row.next_at <= moment:  # no worker has skipped these times yet
                 with suppress(OptionError):
-                    shift = shift_of_declared(connection, tables, name) if table is tables.schedules else shift_of_stored(row.payload)
+                    if table is tables.schedules:
+                        shift = shift_of_declared(connection, tables, name)
+                    else:
+                        shift = shift_of_stored(row.payload)
                     rule = read_rule(row.rule).shifted(shift)
-                    values["next_at"], last = rule.next_after(moment), rule.last_between(row.next_at, moment)
+                    last = rule.last_between(row.next_at, moment)
+                    values["next_at"] = rule.next_after(moment)
                     if table is tables.schedules:
                         write_notes(connection, tables, name, moment, skipped_at=last.isoformat(), skip_reason=PAUSED)
                     else:
@@ -270,13 +316,15 @@ class Schedules:
             return True
 
         def change_both(connection: sa.Connection) -> bool:
-            return change(connection, tables.schedules) | (has_v2(connection, tables) and change(connection, tables.stored_schedules))
+            is_declared = change(connection, tables.schedules)
+            is_stored = has_v2(connection, tables) and change(connection, tables.stored_schedules)
+            return is_declared or is_stored
 
         return _is_name(name) and self._database.write(change_both)
 
 
 def _is_name(name: object) -> bool:
     """
-    No schedule has another name, and some databases refuse to compare with one.
+    Whether this is a valid schedule name. An invalid one matches nothing, and some databases reject it in a query.
     """
     return isinstance(name, str) and JOB_NAME.fullmatch(name) is not None

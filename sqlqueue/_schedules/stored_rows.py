@@ -1,5 +1,7 @@
 """
-The rows of schedules made at run time. Each holds what it pushes, so any worker can fire it without the application's code.
+The rows of schedules made at run time.
+
+Each holds what it pushes, so any worker can fire it without the application's code.
 """
 
 from __future__ import annotations
@@ -51,8 +53,13 @@ RETRY_AFTER_LOCK = timedelta(seconds=0.5)  # at the workers' next poll
 MAX_BYTES = 256 * 1024
 TRACE_HEADERS = ("traceparent", "tracestate", "sentry-trace")
 """Not stored: every future run would join the trace of the request that made the schedule."""
-SHIFT, MAX_SHIFT_LENGTH = re.compile(r'\{"shift":(\d+),'), 40
-"""The start of a payload whose row `Clock` has moved back, in microseconds. There it costs no query, and `unpack` ignores it."""
+SHIFT = re.compile(r'\{"shift":(\d+),')
+"""
+How far `Clock` has moved a row back, in microseconds.
+
+It is kept at the start of the payload, where it costs no query and `unpack` ignores it.
+"""
+MAX_SHIFT_LENGTH = 40
 
 
 def encode(schedule: Schedule) -> dict[str, Any]:
@@ -63,13 +70,17 @@ def encode(schedule: Schedule) -> dict[str, Any]:
         OptionError: a job has a fixed time.
         ArgumentError: it is too large.
     """
-    unique: list[list[Any] | None] = []  # what `pack` leaves out: the unique options, and whether each push needs a new message id
+    # What `pack` leaves out: the unique options, and whether each push needs a new message id.
+    unique: list[list[Any] | None] = []
 
     def visit(job: BoundJob) -> BoundJob:
         options = job.options
-        key = job.options.unique
+        key = options.unique
         if options.available_at is not None or isinstance(options.deadline, datetime):
-            raise OptionError("available_at, deadline: a fixed time does not suit a job that repeats; use delay or a deadline in seconds")
+            raise OptionError(
+                "available_at, deadline: a fixed time cannot be used for a job that repeats; "
+                "use delay or a deadline in seconds"
+            )
         stored_key = {"key": key.text} if isinstance(key, Key) else key
         is_message = isinstance(job, BoundMessage)
         unique.append([stored_key, options.unique_until, options.unique_for, is_message] if key or is_message else None)
@@ -79,10 +90,19 @@ def encode(schedule: Schedule) -> dict[str, Any]:
     work = replace_jobs(schedule.work(), visit)
     payload = pack(work)
     unique_options = json.dumps(unique) if any(unique) else None
-    if (size := len(payload) + len(unique_options or "")) > MAX_BYTES:
-        raise ArgumentError(f"schedule {schedule.name} takes {size} bytes, more than {MAX_BYTES}: schedule a job that pushes the work")
-    flags = {"catch_up": schedule.catch_up, "overlap": schedule.overlap}
-    return {"rule": schedule.rule.text, "job": describe_work(work), "payload": payload, "unique_options": unique_options, **flags}
+    size = len(payload) + len(unique_options or "")
+    if size > MAX_BYTES:
+        raise ArgumentError(
+            f"schedule {schedule.name} takes {size} bytes, more than {MAX_BYTES}: schedule a job that pushes the work"
+        )
+    return {
+        "rule": schedule.rule.text,
+        "job": describe_work(work),
+        "payload": payload,
+        "unique_options": unique_options,
+        "catch_up": schedule.catch_up,
+        "overlap": schedule.overlap,
+    }
 
 
 def _decode(payload: str, unique_options: str | None, pusher: Pusher) -> Workflow:
@@ -96,7 +116,8 @@ def _decode(payload: str, unique_options: str | None, pusher: Pusher) -> Workflo
             key, until, kept_for, is_message = unique.pop() or (None, None, None, False)
             key = Key(key["key"]) if isinstance(key, dict) else key
             options = replace(job.options, unique=key, unique_until=until, unique_for=kept_for)
-            return (BoundMessage if is_message else BoundJob)(job.name, job.payload, options, pusher)
+            kind = BoundMessage if is_message else BoundJob
+            return kind(job.name, job.payload, options, pusher)
 
         return replace_jobs(work, restore)
     except (AttributeError, LookupError, TypeError, ValueError):
@@ -105,7 +126,7 @@ def _decode(payload: str, unique_options: str | None, pusher: Pusher) -> Workflo
 
 def shift_of_stored(payload: object) -> timedelta:
     """
-    See `Rule.shifted`.
+    How far a test's `Clock` has moved this schedule back. See `Rule.shifted`.
     """
     found = SHIFT.match(str(payload))
     return timedelta(microseconds=int(found[1]) if found else 0)
@@ -115,14 +136,17 @@ def shift_stored(connection: sa.Connection, tables: Tables, by: timedelta) -> No
     """
     Move the rules back, after `Clock` has moved the rows.
     """
+    if not has_v2(connection, tables):
+        return
     table = tables.stored_schedules
-    for name, payload in connection.execute(sa.select(table.c.name, table.c.payload)).all() if has_v2(connection, tables) else ():
+    for name, payload in connection.execute(sa.select(table.c.name, table.c.payload)).all():
         shifted = _with_shift(str(payload), shift_of_stored(payload) + by)
         connection.execute(sa.update(table).where(table.c.name == name).values(payload=shifted))
 
 
 def _with_shift(payload: str, shift: timedelta) -> str:
-    rest = payload[found.end() :] if (found := SHIFT.match(payload)) else payload.removeprefix("{")
+    found = SHIFT.match(payload)
+    rest = payload[found.end() :] if found else payload.removeprefix("{")
     return f'{{"shift":{shift // timedelta.resolution},{rest}' if shift else payload
 
 
@@ -136,7 +160,8 @@ def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definit
     values = {**definition, "set_at": moment, "error": None, "next_at": first, "available_at": first}
     database = database_of(connection.dialect)
     head = sa.func.substr(table.c.payload, 1, MAX_SHIFT_LENGTH).label("head")
-    current = database.lock(sa.select(table.c.rule, table.c.next_at, head).where(table.c.name == schedule.name), wait=True)
+    query = sa.select(table.c.rule, table.c.next_at, head).where(table.c.name == schedule.name)
+    current = database.lock(query, wait=True)
     while not database.insert_or_lock(connection, table, {"name": schedule.name, "paused": False, **values}):
         if (row := connection.execute(current).one_or_none()) is None:
             continue  # deleted between the two statements
@@ -148,7 +173,8 @@ def store(connection: sa.Connection, tables: Tables, schedule: Schedule, definit
             moment = read_clock(connection)  # again: a worker may have pushed `first` while this waited for the lock
             next_at, skips = hand_over(row.rule, shift, row.next_at, schedule.rule.next_after(moment), moment)
             values |= {"skipped_at": skips[0].last, "skip_reason": skips[0].reason} if skips else {}
-        connection.execute(sa.update(table).where(table.c.name == schedule.name), values | {"next_at": next_at, "available_at": next_at})
+        values |= {"next_at": next_at, "available_at": next_at}
+        connection.execute(sa.update(table).where(table.c.name == schedule.name), values)
         return
 
 
@@ -163,25 +189,28 @@ def remove(connection: sa.Connection, tables: Tables, name: str) -> bool:
     deleting = sa.delete(table).where(table.c.name == name)
     if not database.has_old_snapshots:
         return connection.execute(deleting).rowcount > 0
-    # For a missing row InnoDB locks the gap in which others store their schedules, and a plain SELECT may not see the row. So make sure
-    # that there is one.
+    # For a missing row InnoDB locks the gap in which others store their schedules, and a plain SELECT may not see the
+    # row. So make sure that there is one.
     texts = dict.fromkeys(("rule", "job", "payload"), "")
     flags = dict.fromkeys(("catch_up", "overlap", "paused"), False)
     times = dict.fromkeys(("next_at", "available_at", "set_at"), FAR)
     database.insert_or_lock(connection, table, {"name": name, **texts, **flags, **times})
-    was_there = connection.scalar(database.lock(sa.select(table.c.set_at != FAR).where(table.c.name == name), wait=True))
+    is_real = sa.select(table.c.set_at != FAR).where(table.c.name == name)
+    was_there = connection.scalar(database.lock(is_real, wait=True))
     connection.execute(deleting)
     return bool(was_there)
 
 
 def list_stored(connection: sa.Connection, tables: Tables, narrow: Callable[[Query], Query]) -> list[ScheduleInfo]:
     """
-    The stored schedules that a query finds. None on version 1.
+    The stored schedules that a query finds. Empty on table version 1.
     """
     if not has_v2(connection, tables):
         return []
     columns = tables.stored_schedules.c
-    shown = columns["name", "rule", "job", "paused", "next_at", "last_at", "last_job_id", "skipped_at", "skip_reason", "error"]
+    shown = columns[
+        "name", "rule", "job", "paused", "next_at", "last_at", "last_job_id", "skipped_at", "skip_reason", "error"
+    ]
     rows = connection.execute(narrow(sa.select(*shown, columns.set_at.label("seen_at")))).mappings()
     return [ScheduleInfo(**row, active=True, stored=True, description=in_words(row["rule"])) for row in rows]
 
@@ -190,10 +219,12 @@ def scheduled_jobs(connection: sa.Connection, tables: Tables) -> dict[str, str]:
     """
     The names of the jobs that stored schedules push, each with one of these schedules.
     """
+    if not has_v2(connection, tables):
+        return {}
     columns = tables.stored_schedules.c
-    found = dict[str, str]()
-    query = sa.select(columns.name, columns.payload).order_by(columns.name).execution_options(yield_per=MAX_IDS_PER_STATEMENT)
-    for name, payload in connection.execute(query) if has_v2(connection, tables) else ():
+    found: dict[str, str] = {}
+    query = sa.select(columns.name, columns.payload).order_by(columns.name)
+    for name, payload in connection.execute(query.execution_options(yield_per=MAX_IDS_PER_STATEMENT)):
         with suppress(ArgumentError):  # a damaged schedule reports itself when it is due
             for job in jobs_in(unpack(payload)):
                 found.setdefault(job.name, name)
@@ -202,7 +233,7 @@ def scheduled_jobs(connection: sa.Connection, tables: Tables) -> dict[str, str]:
 
 def clock_and_first_due(connection: sa.Connection, tables: Tables) -> tuple[datetime, datetime | None]:
     """
-    All that an idle worker asks: one index seek, however many schedules there are.
+    The database's time and the earliest due time. This costs an idle worker one index seek for any number of schedules.
     """
     if not has_v2(connection, tables):
         return read_clock(connection), None
@@ -225,7 +256,13 @@ def due_names(connection: sa.Connection, tables: Tables, moment: datetime) -> Se
 
 
 def fire_due(
-    connection: sa.Connection, tables: Tables, pusher: Pusher, moment: datetime, started: datetime | None, *, only: Sequence[str] | None
+    connection: sa.Connection,
+    tables: Tables,
+    pusher: Pusher,
+    moment: datetime,
+    started: datetime | None,
+    *,
+    only: Sequence[str] | None,
 ) -> tuple[list[Firing], dict[str, str]]:
     """
     Fire a group of due schedules that nobody has locked. Returns them, and the errors of those that cannot be read.
@@ -238,7 +275,8 @@ def fire_due(
     @cache
     def plan_for(shift: timedelta, text: str, due: datetime, paused: bool, catch_up: bool) -> Plan:
         rule = read_rule(text).shifted(shift)
-        return plan(rule, min(due, moment), moment, started or moment, paused=paused, catch_up=catch_up or started is None)
+        catches_up = catch_up or started is None
+        return plan(rule, min(due, moment), moment, started or moment, paused=paused, catch_up=catches_up)
 
     table = tables.stored_schedules
     database = database_of(connection.dialect)
@@ -246,20 +284,24 @@ def fire_due(
     pushing = columns["name", "payload", "unique_options", "overlap", "last_job_id", "last_is_batch"]
     timing = columns["rule", "next_at", "paused", "catch_up", "available_at", "error"]
     query = sa.select(*pushing, *timing).where(columns.available_at <= moment)
-    query = database.lock_by_key(query, table) if only else database.lock(query.order_by(columns.available_at).limit(MAX_IDS_PER_STATEMENT))
+    if only:
+        query = database.lock_by_key(query, table)
+    else:
+        query = database.lock(query.order_by(columns.available_at).limit(MAX_IDS_PER_STATEMENT))
     firings = []
     errors = {}
     for row in connection.execute(query, {"ids": list(only)} if only else {}).all():
         name, payload, unique, overlap, last_id, is_batch, rule, due, paused, catch_up, *_ = row
         try:
-            work, shift = _decode(payload, unique, pusher), shift_of_stored(payload)
+            work = _decode(payload, unique, pusher)
+            shift = shift_of_stored(payload)
             planned = plan_for(shift, rule, due, paused, catch_up or _is_waiting(row, moment))
             firings.append(Firing(name, work, overlap, planned, LastRun(last_id, bool(is_batch)), shift))
         except Exception as error:
             errors[name] = first_line(error)
             record_error(connection, tables, name, errors[name], moment)
     fire(connection, tables, pusher, firings)
-    _move_on(connection, tables, firings, moment)
+    _advance(connection, tables, firings, moment)
     return firings, errors
 
 
@@ -272,20 +314,21 @@ def run_stored(connection: sa.Connection, tables: Tables, pusher: Pusher, row: s
     last = LastRun(row.last_job_id, bool(row.last_is_batch))
     firing = Firing(row.name, work, row.overlap, Plan((moment,), (), row.next_at), last, shift_of_stored(row.payload))
     fire(connection, tables, pusher, [firing])
-    _move_on(connection, tables, [firing], moment)
+    _advance(connection, tables, [firing], moment)
     return firing
 
 
 def record_error(connection: sa.Connection, tables: Tables, name: str, error: str, moment: datetime) -> None:
     """
-    Move a schedule out of the others' way for a while. It keeps its due time.
+    Store a schedule's error and postpone it, so that it does not block the others. It keeps its due time.
     """
-    _postpone(connection, tables, name, moment, RETRY_AFTER, error=database_of(connection.dialect).storable(connection, error))
+    storable = database_of(connection.dialect).storable(connection, error)
+    _postpone(connection, tables, name, moment, RETRY_AFTER, error=storable)
 
 
 def record_wait(connection: sa.Connection, tables: Tables, name: str, moment: datetime) -> bool:
     """
-    `record_error` for a lock, which is not the schedule's fault. Returns whether it has just begun to wait.
+    Postpone a schedule that a lock has blocked, without an error. Returns whether it has just begun to wait.
     """
     before = _postpone(connection, tables, name, moment, RETRY_AFTER_LOCK, error=None)
     return before is not None and not _is_waiting(before, moment)
@@ -295,10 +338,11 @@ def _postpone(
     connection: sa.Connection, tables: Tables, name: str, moment: datetime, by: timedelta, *, error: str | None
 ) -> sa.Row[Any] | None:
     """
-    Returns the row as it was, or None if somebody else is dealing with it.
+    Delay a schedule's next try. Returns the row as it was, or None if another worker is handling it.
     """
     table = tables.stored_schedules
-    if (row := lock_row(connection, table, name)) is None or row.available_at > moment:
+    row = lock_row(connection, table, name)
+    if row is None or row.available_at > moment:
         return None
     connection.execute(sa.update(table).where(table.c.name == name).values(error=error, available_at=moment + by))
     return row
@@ -308,14 +352,15 @@ def _is_waiting(row: sa.Row[Any], moment: datetime) -> bool:
     return row.available_at > row.next_at and row.error is None and is_waiting(row.available_at, moment)
 
 
-def _move_on(connection: sa.Connection, tables: Tables, firings: Sequence[Firing], moment: datetime) -> None:
+def _advance(connection: sa.Connection, tables: Tables, firings: Sequence[Firing], moment: datetime) -> None:
     """
-    One UPDATE for all schedules with the same outcome: PyMySQL would send an executemany row by row.
+    Advance the fired rows, with one UPDATE per outcome: PyMySQL would send an executemany row by row.
     """
     table = tables.stored_schedules
     groups = defaultdict(list)
     for firing in firings:
-        groups[firing.plan.next_at, firing.has_pushed, firing.last.is_batch, max(firing.skips, default=None)].append(firing)
+        last_skip = max(firing.skips, default=None)
+        groups[firing.plan.next_at, firing.has_pushed, firing.last.is_batch, last_skip].append(firing)
     statement = sa.update(table).where(database_of(connection.dialect).among(table.c.name))
     for (next_at, has_pushed, is_batch, skip), group in groups.items():
         values: dict[str, Any] = {"next_at": next_at, "available_at": next_at, "error": None}
@@ -323,13 +368,15 @@ def _move_on(connection: sa.Connection, tables: Tables, firings: Sequence[Firing
             values |= {"skipped_at": skip.last, "skip_reason": skip.reason}
         if has_pushed:
             values |= {"last_at": moment, "last_is_batch": is_batch, "last_job_id": _last_ids(group)}
-        options = {"compiled_cache": None} if len(group) > 1 else {}  # its text never comes again
-        connection.execute(statement.values(values), {"ids": [firing.name for firing in group]}, execution_options=options)
+        options = {"compiled_cache": None} if len(group) > 1 else {}  # this SQL text never repeats
+        names = [firing.name for firing in group]
+        connection.execute(statement.values(values), {"ids": names}, execution_options=options)
 
 
 def _last_ids(group: Sequence[Firing]) -> object:
     if len(group) == 1:
         return group[0].last.id
-    # Checked names and numbers are written into the statement: a thousand parameters take longer than the rest of the firing.
+    # Checked names and numbers are written into the statement: a thousand parameters take longer than the rest of the
+    # firing.
     cases = " ".join(f"WHEN '{check_job_name(firing.name)}' THEN {firing.last.id:d}" for firing in group)
     return sa.literal_column(f"CASE name {cases} END")

@@ -22,7 +22,7 @@ MAX_DESCRIPTION_LENGTH = 190
 @dataclass(frozen=True, slots=True)
 class Schedule:
     """
-    What is pushed again and again, and when.
+    What to push periodically, and when.
     """
 
     name: str
@@ -36,7 +36,15 @@ class Schedule:
 
 
 def make_schedule(
-    method: str, name: str, what: Sequence[Any], every: object, timezone: object, *, default_zone: tzinfo, catch_up: bool, overlap: bool
+    method: str,
+    name: str,
+    what: Sequence[Any],
+    every: object,
+    timezone: object,
+    *,
+    default_zone: tzinfo,
+    catch_up: bool,
+    overlap: bool,
 ) -> Schedule:
     """
     Check the arguments of `queue.schedule` and `queue.schedules.set`.
@@ -48,7 +56,10 @@ def make_schedule(
     for option, value in (("catch_up", catch_up), ("overlap", overlap)):
         if type(value) is not bool:
             raise OptionError(f"{option} must be True or False")
-    rule = cron_rule(name, what[0], timezone, default=default_zone) if every is None else interval_rule(name, every, timezone)
+    if every is None:
+        rule = cron_rule(name, what[0], timezone, default=default_zone)
+    else:
+        rule = interval_rule(name, every, timezone)
     return Schedule(name, rule, lambda: work, catch_up, overlap)
 
 
@@ -87,7 +98,7 @@ class ScheduleInfo:
     seen_at: datetime
     """When it was set, or, to within two minutes, when a worker last had it in its code."""
     active: bool
-    """Whether the code of a running worker has it. Always true of a stored schedule."""
+    """Whether a running worker declares it. Always true for a stored schedule."""
     description: str = ""
     """The rule in words."""
     stored: bool = False
@@ -105,4 +116,8 @@ class ScheduleInfo:
         """
         One of "active", "paused", "failing" and "no worker has it".
         """
-        return "paused" if self.paused else "no worker has it" if not self.active else "failing" if self.error else "active"
+        if self.paused:
+            return "paused"
+        if not self.active:
+            return "no worker has it"
+        return "failing" if self.error else "active"

@@ -1,3 +1,3 @@
 """
-Logs, events and traces. None of them can change what becomes of a job.
+Logs, events and traces. None of them can change a job's outcome.
 """

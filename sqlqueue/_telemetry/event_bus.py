@@ -26,12 +26,13 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 Listener = Callable[[Any], object]
 SLOW_LISTENER_SECONDS = 1.0
-KINDS = tuple(kind for name in events.__all__ if not (kind := getattr(events, name)).__subclasses__())
+EVENT_CLASSES = [getattr(events, name) for name in events.__all__]
+KINDS = tuple(kind for kind in EVENT_CLASSES if not kind.__subclasses__())
 
 
 class Listeners:
     """
-    Functions by the events that they are called for.
+    The registered listeners, by event class.
     """
 
     def __init__(self) -> None:
@@ -41,25 +42,29 @@ class Listeners:
 
     def add(self, kinds: Iterable[Any], listener: Listener) -> None:
         """
-        Call a function for these events, and for those below them: once each, however often it is added.
+        Register a listener for these event classes and their subclasses. Adding it twice has no effect.
         """
-        wanted = {subclass for kind in kinds for subclass in _below(kind)}
+        wanted = {subclass for kind in kinds for subclass in _leaf_classes(kind)}
         with self._guard:
-            self.kinds = self.kinds | {
-                kind: (*known, listener) for kind in KINDS if kind in wanted and listener not in (known := self.kinds.get(kind, ()))
-            }
+            current = {kind: self.kinds.get(kind, ()) for kind in KINDS if kind in wanted}
+            added = {kind: (*known, listener) for kind, known in current.items() if listener not in known}
+            self.kinds = self.kinds | added
 
     def remove(self, listener: Listener) -> None:
         """
-        Call a function for no event any more.
+        Remove a listener from all events.
         """
         with self._guard:
             left = {kind: tuple(other for other in known if other != listener) for kind, known in self.kinds.items()}
             self.kinds = {kind: known for kind, known in left.items() if known}
 
-    def emit(self, kind: type[Event], delivery: Delivery | None = None, /, *, failure: Failure | None = None, **fields: Any) -> None:
+    def emit(
+        self, kind: type[Event], delivery: Delivery | None = None, /, *, failure: Failure | None = None, **fields: Any
+    ) -> None:
         """
-        Make an event and call its listeners, in the order in which they were registered. Errors of a listener are logged.
+        Make an event and call its listeners, in the order in which they were registered.
+
+        Errors of a listener are logged.
 
         Args:
             delivery: what the event is about. Its fields are filled in, and so are those of a failure.
@@ -77,10 +82,16 @@ class Listeners:
             began = time.monotonic()
             try:
                 listener(event)
-            except BaseException as error:  # sys.exit() of a listener ends the listener
+            except BaseException as error:  # sys.exit() in a listener must end only the listener
                 complain(f"a listener to {kind.__name__}", listener, error)
-            if (took := time.monotonic() - began) > SLOW_LISTENER_SECONDS:
-                log.warning("%s took %.1f s for a %s: everything else in its thread waited", name_of(listener), took, kind.__name__)
+            took = time.monotonic() - began
+            if took > SLOW_LISTENER_SECONDS:
+                log.warning(
+                    "%s took %.1f s for a %s: everything else in its thread waited",
+                    name_of(listener),
+                    took,
+                    kind.__name__,
+                )
 
     def emit_progress(self, delivery: Delivery, worker: str, said: Progress | None) -> None:
         if said is not None:
@@ -88,7 +99,7 @@ class Listeners:
 
     def emit_attempted(self, delivery: Delivery, worker: str, outcome: Outcome, seconds: float) -> None:
         """
-        Emit that a handler has run, and before that whether for too long.
+        Emit `JobAttempted`, preceded by `JobTimedOut` if the handler timed out.
         """
         if outcome.timed_out:
             self.emit(events.JobTimedOut, delivery, worker=worker, seconds=seconds)
@@ -96,7 +107,9 @@ class Listeners:
 
     def emit_outcome(self, delivery: Delivery, worker: str, outcome: Outcome, *, lost: bool = False) -> None:
         """
-        Emit the final event of a delivery, once its outcome is written. A delivery that was returned before it had started has none.
+        Emit the final event of a delivery, once its outcome is written.
+
+        A delivery that was returned before it had started has none.
 
         Args:
             lost: the outcome could not be written, because the job is not this delivery's any more.
@@ -114,7 +127,9 @@ class Listeners:
             case Status.RELEASED | Status.RETRYING:
                 self.emit(events.JobReleased, delivery, worker=worker, delay=outcome.delay)
             case Status.FAILED if outcome.failure is not None:
-                self.emit(events.JobFailed, delivery, worker=worker, reason=outcome.failure.reason, failure=outcome.failure)
+                self.emit(
+                    events.JobFailed, delivery, worker=worker, reason=outcome.failure.reason, failure=outcome.failure
+                )
 
 
 class ShardListeners(Listeners):
@@ -134,24 +149,28 @@ class ShardListeners(Listeners):
 
 def plain_function(function: F, what: str) -> F:
     """
+    Check that a callback is a synchronous function, and return it.
+
     Raises:
         RegistrationError: it cannot be called, or would have to be awaited.
     """
     if not callable(function):
-        raise RegistrationError(f"{what} is a function, got {type(function).__name__}")
+        raise RegistrationError(f"{what} must be a function, got {type(function).__name__}")
     for target in (function, getattr(function, "__call__", None)):  # noqa: B004  # not a test for callability
         if inspect.iscoroutinefunction(target) or inspect.isasyncgenfunction(target):
-            raise RegistrationError(f"{what} is a plain function: nobody would await {name_of(function)}")
+            raise RegistrationError(f"{what} must be a plain function, but {name_of(function)} is async")
     return function
 
 
 def complain(what: str, function: object, error: BaseException) -> None:
     """
-    Log what a function of the application has raised that must not disturb anything.
+    Log an exception from one of the application's callbacks, which is otherwise ignored.
     """
     _leave_out_context(error)
     failure = Failure.from_exception(error)
-    log.error("%s, %s, has raised, which changes nothing: %s", what, name_of(function), one_line(failure.last_error))
+    log.error(
+        "%s, %s, raised an exception, which is ignored: %s", what, name_of(function), one_line(failure.last_error)
+    )
     log.debug("%s", failure.traceback)
 
 
@@ -170,13 +189,13 @@ def _leave_out_context(error: BaseException) -> None:
 
 def name_of(function: object) -> str:
     """
-    A function's name, for people.
+    A function's name, for messages.
     """
     return str(getattr(function, "__qualname__", None) or type(function).__qualname__)
 
 
-def _below(kind: Any) -> list[type[Event]]:
+def _leaf_classes(kind: Any) -> list[type[Event]]:
     if not (isinstance(kind, type) and issubclass(kind, Event)):
         given = kind.__name__ if isinstance(kind, type) else type(kind).__name__
-        raise RegistrationError(f"a listener listens to event classes of sqlqueue.events, not to {given}")
+        raise RegistrationError(f"a listener must be registered for event classes of sqlqueue.events, got {given}")
     return [subclass for subclass in KINDS if issubclass(subclass, kind)]

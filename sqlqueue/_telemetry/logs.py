@@ -1,5 +1,5 @@
 """
-Logging that cannot decide what becomes of a job.
+Logging that cannot affect a job's outcome.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def fields_of(job: Attempt) -> dict[str, Any]:
 
 class QuietLogger:
     """
-    A logger whose handlers and filters may raise whatever they like: nothing of it reaches the caller. Huge values are truncated.
+    A logger that suppresses all exceptions from its handlers and filters, and truncates huge values.
     """
 
     def __init__(self, name: str) -> None:
@@ -47,7 +47,7 @@ class QuietLogger:
 
     def speaks(self, level: int) -> bool:
         """
-        Whether a line of this level would go anywhere.
+        Whether this level is enabled.
         """
         return self._logger.isEnabledFor(level)
 
@@ -56,7 +56,8 @@ class QuietLogger:
             if job is not None:
                 options["extra"] = fields_of(job)
             if (shard := logged_shard.get()) is not None:
-                text, options["extra"] = f"shard {shard}: {text}", {**options.get("extra", {}), "shard": shard}
+                text = f"shard {shard}: {text}"
+                options["extra"] = {**options.get("extra", {}), "shard": shard}
             self._logger.log(level, text, *map(_truncated, values), stacklevel=2, **options)
 
     def info(self, text: str, *values: object) -> None:
@@ -73,8 +74,10 @@ class QuietLogger:
 
 
 def _truncated(value: object) -> object:
-    if isinstance(value, str | BaseException) and len(text := str(value)) > LOGGED_TRACEBACK_LENGTH:
-        return clean_text(text, LOGGED_MESSAGE_LENGTH)
+    if isinstance(value, str | BaseException):
+        text = str(value)
+        if len(text) > LOGGED_TRACEBACK_LENGTH:
+            return clean_text(text, LOGGED_MESSAGE_LENGTH)
     return value
 
 
@@ -93,8 +96,9 @@ def log_ended(level: int, status: str, text: str, job: Mapping[str, Any], error:
         error: its traceback goes with the record.
     """
     name = str(_truncated(str(job["job_name"])))  # a damaged row can hold anything
-    literally = name.replace("%", "%%")
-    job_log.log(level, f"{status} %d {literally}%s", job["job_id"], text, extra={**job, "job_name": name}, exc_info=error)
+    escaped = name.replace("%", "%%")
+    extra = {**job, "job_name": name}
+    job_log.log(level, f"{status} %d {escaped}%s", job["job_id"], text, extra=extra, exc_info=error)
 
 
 def warn(message: str) -> None:
@@ -105,5 +109,5 @@ def warn(message: str) -> None:
     level = 1
     while frame is not None and frame.f_globals.get("__name__", "").startswith("sqlqueue."):
         frame = frame.f_back
-        level = level + 1
+        level += 1
     warnings.warn(message, stacklevel=level)

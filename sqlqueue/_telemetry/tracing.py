@@ -1,5 +1,7 @@
 """
-Where an error tracker hooks into pushes and runs. Its SDK is set up once for the process, so this is not a part of a queue.
+Where an error tracker hooks into pushes and runs.
+
+Its SDK is set up once for the process, so this is not a part of a queue.
 """
 
 from __future__ import annotations
@@ -28,17 +30,17 @@ class Tracer(Protocol):
 
     def untraced(self) -> AbstractContextManager[object]:
         """
-        Around the worker's own work, which belongs to no trace.
+        Wrap the worker's own work, which belongs to no trace.
         """
 
     def run(self, delivery: Delivery, *, is_sensitive: bool) -> AbstractContextManager[Callable[[], object]]:
         """
-        Around one run. Yields what marks it as failed.
+        Wrap one run. Yields a function that marks it as failed.
         """
 
     def report(self, job: Mapping[str, Any], outcome: Outcome, error: BaseException | None) -> bool:
         """
-        Report a failed attempt, if it is worth it. Returns whether it was.
+        Report a failed attempt, unless the tracer's settings exclude it. Returns whether it was reported.
         """
 
     def flush(self) -> None: ...
@@ -58,7 +60,9 @@ def untraced() -> Iterator[None]:
 
 class RunTrace:
     """
-    The trace of one run. It begins and ends in the same copy of the context variables. Nothing that the tracer raises reaches the caller.
+    The trace of one run. It begins and ends in the same copy of the context variables.
+
+    Nothing that the tracer raises reaches the caller.
     """
 
     def __init__(self, tracer: Tracer, delivery: Delivery, *, is_sensitive: bool) -> None:
@@ -69,9 +73,16 @@ class RunTrace:
             self._mark_failed = self._stack.enter_context(tracer.run(delivery, is_sensitive=is_sensitive))
 
     def end(
-        self, outcome: Outcome, error: BaseException | None = None, job: Delivery | None = None, *, may_be_killed: bool = False
+        self,
+        outcome: Outcome,
+        error: BaseException | None = None,
+        job: Delivery | None = None,
+        *,
+        may_be_killed: bool = False,
     ) -> Outcome:
         """
+        End the trace and report a failure. Returns the outcome, marked if it was reported.
+
         Args:
             error: what to report. None if the outcome is not certain to be this job's failure.
             job: whose error it is. A checkpoint may have changed the attempt since the trace began.
@@ -80,7 +91,9 @@ class RunTrace:
         with suppress(BaseException), self._stack:
             if outcome.failure is not None:
                 self._mark_failed()
-                if error is not None and job is not None and self._tracer.report(fields_of(job), outcome, shortened(error)):
+                if error is None or job is None:
+                    return outcome
+                if self._tracer.report(fields_of(job), outcome, shortened(error)):
                     outcome = replace(outcome, is_reported=True)
                     if may_be_killed:
                         self._tracer.flush()
@@ -98,7 +111,9 @@ def report_failure(job: Mapping[str, Any], outcome: Outcome) -> None:
 
 def flush_before_exit() -> None:
     """
-    Send Sentry's events, also without our integration. The SDK does that in an `atexit` handler, which `os._exit` skips.
+    Send Sentry's events, also without our integration.
+
+    The SDK does that in an `atexit` handler, which `os._exit` skips.
     """
     if (sdk := sys.modules.get("sentry_sdk")) is not None:
         with suppress(Exception):

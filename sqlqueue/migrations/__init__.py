@@ -1,9 +1,11 @@
 """
 The versions of the tables. Each version is a numbered step, which never changes after its release.
 
-`sqlqueue install` writes an Alembic revision that calls `upgrade` and `downgrade`. `sqlqueue migrate` does the same without Alembic.
+`sqlqueue install` writes an Alembic revision that calls `upgrade` and `downgrade`. `sqlqueue migrate` does the same
+without Alembic.
 
-A release must run on its own version of the tables and on the version before. So it must not need what its own step adds.
+A release must run on its own version of the tables and on the version before. So it must not need what its own step
+adds.
 """
 
 from __future__ import annotations
@@ -25,7 +27,13 @@ VERSION = len(STEPS)
 
 
 def upgrade(
-    op: Any, version: int, *, after: int = 0, unversioned: bool = False, prefix: str = "sqlqueue_", schema: str | None = None
+    op: Any,
+    version: int,
+    *,
+    after: int = 0,
+    unversioned: bool = False,
+    prefix: str = "sqlqueue_",
+    schema: str | None = None,
 ) -> None:
     """
     Bring the tables to a version. Does nothing if they have it already, and can be run again after an interruption.
@@ -33,9 +41,10 @@ def upgrade(
     Args:
         op: `alembic.op`, as in any revision.
         version: the number of the version.
-        after: the version that the tables have before, or 0 if there are none. Only used with `--sql`, which does not ask the database.
-        unversioned: the tables of release 0.1 are there before. Only used with `--sql`, too.
-        prefix: how the names of the tables begin, as given to `Queue`.
+        after: the tables' current version, or 0 if there are none. Only used with `--sql`, which does not query the
+            database.
+        unversioned: the current tables are those of release 0.1. Also only used with `--sql`.
+        prefix: the prefix of the table names, as given to `Queue`.
         schema: the schema that the tables are in, as given to `Queue`.
     """
     is_new = not after
@@ -71,7 +80,7 @@ def _create(op: Resumable, prefix: str, schema: str | None) -> None:
 
 
 def _upgrade_unversioned(op: Resumable, prefix: str, schema: str | None) -> None:
-    # Record version 0 first: half-way, the columns no longer tell.
+    # Record version 0 first: after an interruption, the columns would no longer identify it.
     op.execute(_forget_version(prefix, schema))
     record_version(op.execute, op.get_context().dialect.name, 0, prefix, schema)
     v0.upgrade(op, prefix, schema)
@@ -80,16 +89,24 @@ def _upgrade_unversioned(op: Resumable, prefix: str, schema: str | None) -> None
 
 
 def downgrade(
-    op: Any, version: int, *, after: int = 0, unversioned: bool = False, prefix: str = "sqlqueue_", schema: str | None = None
+    op: Any,
+    version: int,
+    *,
+    after: int = 0,
+    unversioned: bool = False,
+    prefix: str = "sqlqueue_",
+    schema: str | None = None,
 ) -> None:
     """
     Undo `upgrade` with the same arguments. Without `after` or `unversioned` this drops the tables with all jobs.
     """
     if not op.get_context().as_sql:
-        (_citus.fire_triggers if after else _citus.drop_triggers)(op.get_bind(), prefix, schema)
+        prepare_triggers = _citus.fire_triggers if after else _citus.drop_triggers
+        prepare_triggers(op.get_bind(), prefix, schema)
     resumable = operations_for(op, prefix, schema, start=version, end=after, is_unused=not after)
     # Releases for older tables cannot read the journal.
-    has_journal = (after or unversioned) and after < 3 <= version and resumable.may_have_column(f"{prefix}turns", "job_id")
+    keeps_tables = after or unversioned
+    has_journal = keeps_tables and after < 3 <= version and resumable.may_have_column(f"{prefix}turns", "job_id")
     if has_journal and not op.get_context().as_sql:
         _journal.restore_rows(op.get_bind(), prefix, schema)
         _journal.drop_journal(op.execute, prefix, schema)
@@ -108,7 +125,7 @@ def downgrade(
 
 def _steps(after: int, version: int) -> tuple[Any, ...]:
     if version > VERSION:
-        raise OptionError(f"version must be at most {VERSION}, got {version}: a newer release of sqlqueue knows it")
+        raise OptionError(f"version must be at most {VERSION}, got {version}: upgrade to a newer release of sqlqueue")
     return STEPS[after:version]
 
 
@@ -120,7 +137,8 @@ def find_version(connection: sa.Connection, prefix: str, schema: str | None) -> 
     inspector = sa.inspect(connection)
     if version is not None or not inspector.has_table(f"{prefix}jobs", schema):
         return version
-    return 0 if {"fair_by", "reserved_token"} <= {column["name"] for column in inspector.get_columns(f"{prefix}jobs", schema)} else None
+    columns = {column["name"] for column in inspector.get_columns(f"{prefix}jobs", schema)}
+    return 0 if {"fair_by", "reserved_token"} <= columns else None
 
 
 def recorded_version(connection: sa.Connection, prefix: str, schema: str | None) -> int | None:

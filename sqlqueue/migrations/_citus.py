@@ -1,12 +1,14 @@
 """
 Makes Citus commit the queue's rows and those of a data node together.
 
-Citus does not know the queue's tables. If a transaction writes to them and to one data node, it commits the node first and the coordinator
-afterwards. It does use two-phase commit once a statement has modified a local table that it manages, even if no row has changed. So a
-trigger deletes from such a table, which is always empty: there is no row to wait for.
+Citus does not know the queue's tables. If a transaction writes to them and to one data node, it commits the node first
+and the coordinator afterwards. It does use two-phase commit once a statement has modified a local table that it
+manages, even if no row has changed. So a trigger deletes from such a table, which is always empty: there is no row to
+wait for.
 
-The trigger is deferred, so that it can leave out the DELETE if the application ends the transaction with PREPARE TRANSACTION. Citus refuses
-to prepare one that has used any of its tables, so a prepared transaction has written to no data node.
+The trigger is deferred, so that it can leave out the DELETE if the application ends the transaction with PREPARE
+TRANSACTION. Citus refuses to prepare one that has used any of its tables, so a prepared transaction has written to no
+data node.
 
 This is not a numbered step, as Citus may be installed at any time.
 """
@@ -20,14 +22,14 @@ import sqlalchemy as sa
 from ._locking import POSTGRESQL_WAIT, alter_in_use
 
 NAME = "two_phase_commit"
-"""Of the empty table, the function and the triggers, after the prefix."""
+"""The name of the empty table, the function and the triggers, after the prefix."""
 WRITTEN_BY_CALLERS = ("jobs", "keys", "batches", "stored_schedules", "signals")
 """Whatever the queue writes in a transaction of the application, it writes to one of these."""
 
 
 class Layout(NamedTuple):
     """
-    Where a queue stands in a Citus cluster.
+    The state of a Citus cluster, and of the queue's triggers in it.
     """
 
     is_coordinator: bool
@@ -54,18 +56,21 @@ def has_citus(connection: sa.Connection) -> bool:
 
 def find_layout(connection: sa.Connection, prefix: str, schema: str | None) -> Layout | None:
     """
-    Returns None without Citus, or without tables.
+    Read the cluster's layout. Returns None without Citus, or without tables.
     """
     schema = _schema_of_jobs(connection, prefix, schema)
     return None if schema is None else _read_layout(connection, prefix, schema)
 
 
 def _read_layout(connection: sa.Connection, prefix: str, schema: str | None) -> Layout:
-    query = """
+    enabled_trigger = (
+        "SELECT FROM pg_trigger WHERE tgrelid = pg_class.oid AND tgname = :name AND tgenabled IN ('O', 'A')"
+    )
+    query = f"""
         SELECT (SELECT groupid = 0 FROM pg_dist_local_group),
             EXISTS (SELECT FROM pg_dist_node WHERE groupid = 0), EXISTS (SELECT FROM pg_dist_node WHERE groupid <> 0),
             array_agg(CAST(relname AS text) ORDER BY relname <> :jobs, relname),
-            bool_and(EXISTS (SELECT FROM pg_trigger WHERE tgrelid = pg_class.oid AND tgname = :name AND tgenabled IN ('O', 'A')))
+            bool_and(EXISTS ({enabled_trigger}))
                 AND EXISTS (SELECT FROM pg_dist_partition WHERE logicalrelid = to_regclass(:empty)
                     AND partmethod = 'n' AND repmodel <> 't'),
             EXISTS (SELECT FROM pg_class WHERE oid = to_regclass(:empty) AND relreplident <> 'f')
@@ -90,10 +95,13 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
 
 def add_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
     """
-    Create the empty table, the function and its triggers, in place of what is left of them. Does nothing unless they are missing.
+    Create the empty table, the function and its triggers, in place of what is left of them.
+
+    Does nothing unless they are missing.
     """
     if tables := unprotected_tables(connection, prefix, schema):
-        connection.exec_driver_sql(_installation(connection, prefix, _schema_of_jobs(connection, prefix, schema), tables))
+        schema = _schema_of_jobs(connection, prefix, schema)
+        connection.exec_driver_sql(_installation(connection, prefix, schema, tables))
 
 
 def render_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> str:
@@ -102,27 +110,39 @@ def render_triggers(connection: sa.Connection, prefix: str, schema: str | None) 
     """
     if not has_citus(connection):
         return ""
-    schema = _schema_of_jobs(connection, prefix, schema) or schema or connection.scalar(sa.text("SELECT current_schema()"))
+    current_schema = sa.text("SELECT current_schema()")
+    schema = _schema_of_jobs(connection, prefix, schema) or schema or connection.scalar(current_schema)
     layout = _read_layout(connection, prefix, schema)
     tables = [f"{prefix}{name}" for name in WRITTEN_BY_CALLERS]
-    if not (layout.is_coordinator and layout.knows_coordinator) or (layout.is_complete and len(layout.tables) == len(tables)):
+    can_install = layout.is_coordinator and layout.knows_coordinator
+    is_installed = layout.is_complete and len(layout.tables) == len(tables)
+    if not can_install or is_installed:
         return ""
-    steps = f"SET lock_timeout = '{POSTGRESQL_WAIT}'", _installation(connection, prefix, schema, tables), "SET lock_timeout = DEFAULT"
+    steps = (
+        f"SET lock_timeout = '{POSTGRESQL_WAIT}'",
+        _installation(connection, prefix, schema, tables),
+        "SET lock_timeout = DEFAULT",
+    )
     return "".join(f"\n{step};\n" for step in steps)
 
 
 def _installation(connection: sa.Connection, prefix: str, schema: str | None, tables: list[str]) -> str:
     name = _quoted(connection, schema, f"{prefix}{NAME}")
     trigger = _quoted(connection, None, f"{prefix}{NAME}")
-    # Only row triggers can be deferred. The setting limits them to one call in a transaction, and a savepoint's rollback undoes both.
+    # Only row triggers can be deferred. The setting limits them to one call in a transaction, and a savepoint's
+    # rollback undoes both.
+    has_fired = f"current_setting('sqlqueue.{NAME}', true) = $name${name}$name$"
+    mark_fired = f"set_config('sqlqueue.{NAME}', $name${name}$name$, true)"
     triggers = "".join(
         f"""
             CREATE CONSTRAINT TRIGGER {trigger} AFTER INSERT OR UPDATE OR DELETE ON {_quoted(connection, schema, table)}
-                INITIALLY DEFERRED FOR EACH ROW WHEN (CASE WHEN current_setting('sqlqueue.{NAME}', true) = $name${name}$name$ THEN false
-                    ELSE set_config('sqlqueue.{NAME}', $name${name}$name$, true) <> '' END) EXECUTE FUNCTION {name}();"""
+                INITIALLY DEFERRED FOR EACH ROW WHEN (CASE WHEN {has_fired} THEN false
+                    ELSE {mark_fired} <> '' END) EXECUTE FUNCTION {name}();"""
         for table in tables
     )
-    # One statement, so that it is atomic in autocommit too. SECURITY DEFINER: producers need no further privilege.
+    as_owner = "SECURITY DEFINER SET search_path = pg_catalog, pg_temp"  # so producers need no further privilege
+    is_preparing = "starts_with(upper(current_query()), 'PREPARE TRANSACTION')"
+    # One statement, so that it is atomic in autocommit too.
     # The function stays on the coordinator: Citus refuses to copy one in a transaction that has distributed a table.
     return f"""DO $install$ DECLARE propagates text := current_setting('citus.enable_ddl_propagation'); BEGIN
             {_removal(name)}
@@ -130,8 +150,8 @@ def _installation(connection: sa.Connection, prefix: str, schema: str | None, ta
             ALTER TABLE {name} REPLICA IDENTITY FULL;
             PERFORM citus_add_local_table_to_metadata($name${name}$name$);
             SET LOCAL citus.enable_ddl_propagation = off;
-            CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$ BEGIN
-                IF starts_with(upper(current_query()), 'PREPARE TRANSACTION') IS NOT TRUE THEN DELETE FROM {name}; END IF;
+            CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql {as_owner} AS $body$ BEGIN
+                IF {is_preparing} IS NOT TRUE THEN DELETE FROM {name}; END IF;
                 RETURN NULL;
             END $body$;{triggers}
             PERFORM set_config('citus.enable_ddl_propagation', propagates, true);
@@ -140,9 +160,12 @@ def _installation(connection: sa.Connection, prefix: str, schema: str | None, ta
 
 def _removal(name: str) -> str:
     """
-    Only the function proves that a table of that name is ours.
+    SQL that drops the function, its triggers and the table. Only the function proves that a table of that name is ours.
     """
-    return f"IF to_regprocedure($name${name}()$name$) IS NOT NULL THEN DROP FUNCTION {name}() CASCADE; DROP TABLE IF EXISTS {name}; END IF;"
+    return (
+        f"IF to_regprocedure($name${name}()$name$) IS NOT NULL THEN "
+        f"DROP FUNCTION {name}() CASCADE; DROP TABLE IF EXISTS {name}; END IF;"
+    )
 
 
 def drop_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
@@ -151,12 +174,15 @@ def drop_triggers(connection: sa.Connection, prefix: str, schema: str | None) ->
     """
     fire_triggers(connection, prefix, schema)
     if (schema := _schema_of_jobs(connection, prefix, schema)) is not None:
-        connection.exec_driver_sql(f"DO $drop$ BEGIN {_removal(_quoted(connection, schema, f'{prefix}{NAME}'))} END $drop$")
+        name = _quoted(connection, schema, f"{prefix}{NAME}")
+        connection.exec_driver_sql(f"DO $drop$ BEGIN {_removal(name)} END $drop$")
 
 
 def fire_triggers(connection: sa.Connection, prefix: str, schema: str | None) -> None:
     """
-    Stop deferring them in this transaction, which may have pushed: a table with a pending trigger cannot be altered or dropped.
+    Stop deferring the triggers in this transaction.
+
+    It may have pushed, and a table with a pending trigger cannot be altered or dropped.
     """
     if (schema := _schema_of_jobs(connection, prefix, schema)) is not None:
         fire = f"SET CONSTRAINTS {_quoted(connection, schema, f'{prefix}{NAME}')} IMMEDIATE"
@@ -168,15 +194,25 @@ def unprotected_tables(connection: sa.Connection, prefix: str, schema: str | Non
     The tables that `add_triggers` would change.
     """
     layout = find_layout(connection, prefix, schema)
-    return layout.tables if layout and layout.is_coordinator and layout.knows_coordinator and not layout.is_complete else []
+    if layout and layout.is_coordinator and layout.knows_coordinator and not layout.is_complete:
+        return layout.tables
+    return []
 
 
 def _schema_of_jobs(connection: sa.Connection, prefix: str, schema: str | None) -> str | None:
     """
-    None without Citus. An unqualified name could find the function of another queue further down the `search_path`.
+    The schema of the jobs table, or None without Citus.
+
+    An unqualified name could find the function of another queue further down the `search_path`.
     """
-    query = "SELECT nspname FROM pg_namespace JOIN pg_class ON relnamespace = pg_namespace.oid WHERE pg_class.oid = to_regclass(:jobs)"
-    return connection.scalar(sa.text(query), {"jobs": _quoted(connection, schema, f"{prefix}jobs")}) if has_citus(connection) else None
+    if not has_citus(connection):
+        return None
+    query = (
+        "SELECT nspname FROM pg_namespace JOIN pg_class ON relnamespace = pg_namespace.oid "
+        "WHERE pg_class.oid = to_regclass(:jobs)"
+    )
+    found: str | None = connection.scalar(sa.text(query), {"jobs": _quoted(connection, schema, f"{prefix}jobs")})
+    return found
 
 
 def _quoted(connection: sa.Connection, schema: str | None, name: str) -> str:

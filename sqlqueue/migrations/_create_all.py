@@ -13,8 +13,8 @@ import sqlalchemy as sa
 from . import VERSION, _citus, record_version
 from ._catalog import qualified
 
-# A claim rewrites the row it takes: free space on the page lets the new version of each stay beside the old one, and vacuum must come
-# while the dead rows are a part of the backlog, not a part of all that has ever passed through.
+# A claim updates its row, and free space lets the new row version stay on the same page. Vacuum must run often enough
+# to keep dead rows in proportion to the backlog, not to all jobs that have ever passed through.
 POSTGRESQL_STORAGE = ", ".join(
     (
         "fillfactor = 50",
@@ -37,13 +37,15 @@ def complete_create_all(jobs: sa.Table, controls: sa.Table) -> None:
 
 def _record_version(controls: sa.Table, connection: sa.Connection, **_: Any) -> None:
     """
-    Say which version `create_all` has made.
+    Record the version that `create_all` has created.
     """
     prefix = controls.name.removesuffix("controls")
     record_version(connection.execute, connection.dialect.name, VERSION, prefix, connection.schema_for_object(controls))
 
 
-def _on_citus(change: Callable[..., None], jobs: sa.Table, _: sa.MetaData, connection: sa.Connection, **event: Any) -> None:
+def _on_citus(
+    change: Callable[..., None], jobs: sa.Table, _: sa.MetaData, connection: sa.Connection, **event: Any
+) -> None:
     """
     Take part in a `create_all` or `drop_all` that includes the jobs table.
     """
@@ -53,11 +55,16 @@ def _on_citus(change: Callable[..., None], jobs: sa.Table, _: sa.MetaData, conne
 
 def _set_storage(jobs: sa.Table, connection: sa.Connection, **_: Any) -> None:
     """
-    Leave space for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every supported SQLAlchemy.
+    Leave space for a second version of each job on PostgreSQL. CREATE TABLE cannot carry these options on every
+    supported SQLAlchemy.
     """
     if connection.dialect.name != "postgresql":
         return
-    table, index = (qualified(connection, jobs, name) for name in (jobs.name, f"{jobs.name}_pkey"))
+    table = qualified(connection, jobs, jobs.name)
+    index = qualified(connection, jobs, f"{jobs.name}_pkey")
     # IF EXISTS: the application's naming convention may have given the index another name.
-    for statement in (f"ALTER TABLE {table} SET ({POSTGRESQL_STORAGE})", f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)"):
+    for statement in (
+        f"ALTER TABLE {table} SET ({POSTGRESQL_STORAGE})",
+        f"ALTER INDEX IF EXISTS {index} SET (fillfactor = 50)",
+    ):
         connection.execute(sa.DDL(statement))  # type: ignore[no-untyped-call,unused-ignore]  # SQLAlchemy's

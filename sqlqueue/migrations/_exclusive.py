@@ -30,9 +30,10 @@ def exclusive_transaction(engine: sa.Engine, prefix: str, schema: str | None) ->
     It polls, because a wait in the database would be cut short by lock timeouts.
     """
     with engine.connect() as connection, ExitStack() as after_commit:
-        name = hashlib.sha256(f"sqlqueue {schema or engine.dialect.default_schema_name}.{prefix}".encode()).hexdigest()[:15]
+        scope = f"sqlqueue {schema or engine.dialect.default_schema_name}.{prefix}"
+        name = hashlib.sha256(scope.encode()).hexdigest()[:15]
         if engine.dialect.name != "sqlite":
-            connection.execution_options(isolation_level="READ COMMITTED")  # to see what the one before has done
+            connection.execution_options(isolation_level="READ COMMITTED")  # to see the previous lock holder's changes
         until = time.monotonic() + PATIENCE  # on SQLite any transaction may hold the lock
         for tries in itertools.count():
             if engine.dialect.name == "sqlite":
@@ -47,12 +48,14 @@ def exclusive_transaction(engine: sa.Engine, prefix: str, schema: str | None) ->
             if not tries:
                 _logger.warning("waiting for another process that migrates or has locked the database")
             time.sleep(LOCK_RETRY_PAUSE)
-        migrating = after_commit.enter_context(_beside(connection)) if engine.dialect.name == "postgresql" else connection
+        migrating = connection
+        if engine.dialect.name == "postgresql":
+            migrating = after_commit.enter_context(_second_connection(connection))
         yield migrating
         migrating.commit()
 
 
-def _beside(holder: sa.Connection) -> sa.Connection:
+def _second_connection(holder: sa.Connection) -> sa.Connection:
     """
     A second connection to migrate on: building an index commits, which would end the lock.
     """

@@ -25,7 +25,10 @@ _logger = logging.getLogger("sqlqueue")
 @contextmanager
 def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexes | ScriptedIndexes]:
     """
-    Commits the migration's transaction, since CONCURRENTLY cannot run in one. That is not needed for a table that nobody else can use.
+    Yield an object that changes a table's indexes, concurrently if possible.
+
+    That commits the migration's transaction, since CONCURRENTLY cannot run in one. A table that nobody else can use
+    needs neither.
     """
     context = op.get_context()
     blocking = Indexes(op, table, schema, "")
@@ -34,11 +37,12 @@ def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexe
     elif context.as_sql:
         with context.autocommit_block():
             yield ScriptedIndexes(op, table)
-    elif (connection := op.get_bind()).in_nested_transaction() or connection.scalar(sa.text(IS_NEW), {"table": blocking.table}):
+    elif op.get_bind().in_nested_transaction() or op.get_bind().scalar(sa.text(IS_NEW), {"table": blocking.table}):
         yield blocking
     elif _transaction.is_under_lock(op):
         yield _in_transaction(op, table, schema, "the migration seems to run under a lock")
     else:
+        connection = op.get_bind()
         schema = _transaction.find_schema(connection, blocking.table)  # the commit may change the search_path
         settings = _transaction.commit_for_settings(connection)
         if settings.keys() & _transaction.ROLES:
@@ -51,15 +55,18 @@ def changing_indexes(op: Any, table: str, schema: str | None) -> Iterator[Indexe
 
 
 def _in_transaction(op: Any, table: str, schema: str | None, reason: str) -> Indexes:
-    _logger.warning("%s, so %s is locked while its indexes are built; «sqlqueue migrate» builds them concurrently", reason, table)
-    _locking.alter_in_use(op, [table], schema, lambda: None)  # takes the lock without a long wait, during which pushes would queue
+    _logger.warning(
+        "%s, so %s is locked while its indexes are built; «sqlqueue migrate» builds them concurrently", reason, table
+    )
+    # Take the lock in short tries: during one long wait, pushes would queue behind it.
+    _locking.alter_in_use(op, [table], schema, lambda: None)
     return Indexes(op, table, schema, "")
 
 
 @contextmanager
 def _autocommit(connection: sa.Connection) -> Iterator[None]:
     """
-    Through the driver: Alembic's `autocommit_block` fails where env.py has begun the transaction itself.
+    Switch the driver to autocommit. Alembic's `autocommit_block` fails if env.py has begun the transaction itself.
     """
     driver: Any = connection.connection.dbapi_connection
     before = driver.autocommit
@@ -75,7 +82,9 @@ def _autocommit(connection: sa.Connection) -> Iterator[None]:
 @contextmanager
 def _waiting_for_transactions(connection: sa.Connection) -> Iterator[None]:
     """
-    A concurrent build waits for all older transactions, and holds nobody up meanwhile. A short `lock_timeout` would only make it fail.
+    Extend the session's `lock_timeout`, if it has one.
+
+    A concurrent build waits for all older transactions without blocking anybody, so a short timeout only makes it fail.
     """
     before = connection.exec_driver_sql("SHOW lock_timeout").scalar_one()
     has_timeout = before != "0"
@@ -86,7 +95,9 @@ def _waiting_for_transactions(connection: sa.Connection) -> Iterator[None]:
     except sa.exc.DBAPIError as error:
         if not _locking.is_lock_error(error.orig):
             raise
-        raise UnusableDatabase("an index cannot be built while an older transaction is open: let it end, and migrate again") from None
+        raise UnusableDatabase(
+            "an index cannot be built while an older transaction is open: let it end, and migrate again"
+        ) from None
     finally:
         if has_timeout and not connection.invalidated:
             connection.exec_driver_sql(f"SET lock_timeout = '{before}'")
@@ -119,15 +130,17 @@ class Indexes:
             self.create(new, f"{columns} WHERE {where}" if where else columns)
             self.drop(name)
             self._op.execute(f"ALTER INDEX {self._qualified(new)} RENAME TO {self._quote(name)}")
-        elif self._exists(new, "true"):  # of an interrupted change in the other direction
+        elif self._exists(new, "true"):  # left by an interrupted change in the other direction
             self.drop(new)
 
     def drop(self, name: str) -> None:
         self._op.execute(f"DROP INDEX{self._concurrently} IF EXISTS {self._qualified(name)}")
 
     def _exists(self, name: str, condition: str) -> bool:
+        if self._op.get_context().as_sql:
+            return False
         query = sa.text(f"SELECT {condition} FROM pg_index WHERE indexrelid = to_regclass(:name)")
-        return not self._op.get_context().as_sql and bool(self._op.get_bind().scalar(query, {"name": self._qualified(name)}))
+        return bool(self._op.get_bind().scalar(query, {"name": self._qualified(name)}))
 
     def _qualified(self, name: str) -> str:
         return ".".join(self._quote(part) for part in (self._schema, name) if part)

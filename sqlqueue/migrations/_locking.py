@@ -1,5 +1,7 @@
 """
-Alters tables that are in use. While an ALTER TABLE waits for an open transaction, every push queues behind it, so it must not wait long.
+Alters tables that are in use.
+
+While an ALTER TABLE waits for an open transaction, every push queues behind it, so it must not wait long.
 """
 
 from __future__ import annotations
@@ -34,12 +36,14 @@ def alter_in_use(op: Any, tables: Sequence[str], schema: str | None, alter: Call
     if context.dialect.name == "sqlite":  # a writer that waits holds nobody up
         alter()
     elif context.as_sql:
-        setting, value = ("lock_timeout", f"'{POSTGRESQL_WAIT}'") if is_postgresql else ("lock_wait_timeout", str(MYSQL_WAIT))
+        setting = "lock_timeout" if is_postgresql else "lock_wait_timeout"
+        value = f"'{POSTGRESQL_WAIT}'" if is_postgresql else str(MYSQL_WAIT)
         op.execute(f"SET {setting} = {value}")
         alter()
         op.execute(f"SET {setting} = DEFAULT")
     elif is_postgresql:
-        names = ", ".join(context.dialect.identifier_preparer.format_table(sa.table(name, schema=schema)) for name in tables)
+        format_table = context.dialect.identifier_preparer.format_table
+        names = ", ".join(format_table(sa.table(name, schema=schema)) for name in tables)
         _repeat(lambda: _try_on_postgresql(op.get_bind(), names, alter), tables)
     else:
         _repeat(lambda: _try_on_mysql(op.get_bind(), alter), tables)
@@ -56,7 +60,9 @@ def _repeat(attempt: Callable[[], None], tables: Sequence[str]) -> None:
             if not is_lock_error(error.orig):
                 raise
         if time.monotonic() >= until:
-            raise UnusableDatabase(f"{problem}: let it end, or stop workers with long transactional jobs, and migrate again")
+            raise UnusableDatabase(
+                f"{problem}: let it end, or stop workers with long transactional jobs, and migrate again"
+            )
         if not has_logged:
             _logger.warning("%s: the migration keeps trying for %g s", problem, PATIENCE)
             has_logged = True
@@ -73,7 +79,8 @@ def _try_on_postgresql(connection: sa.Connection, tables: str, alter: Callable[[
     try:
         with connection.begin_nested() if in_transaction else nullcontext():
             if in_transaction:
-                # Autovacuum only yields to a waiter after deadlock_timeout. This lock waits for that, and blocks no reads or writes.
+                # Autovacuum only yields to a waiter after deadlock_timeout. This lock waits for that, and blocks no
+                # reads or writes.
                 set_timeout("5s")
                 connection.exec_driver_sql(f"LOCK TABLE {tables} IN SHARE UPDATE EXCLUSIVE MODE")
             set_timeout(POSTGRESQL_WAIT)

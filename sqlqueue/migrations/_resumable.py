@@ -1,6 +1,7 @@
 """
-Alembic's operations for migrations that may be interrupted. MySQL and MariaDB commit each DDL statement, so a second run has to skip
-what the first one did.
+Alembic's operations for migrations that may be interrupted.
+
+MySQL and MariaDB commit each DDL statement, so a second run has to skip what the first one did.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ class Resumable:
     Stands in for `alembic.op`, and skips changes that the database has already.
 
     Args:
-        assumed: for `--sql`, which has no database to inspect: the names of the tables and indexes that exist. Without it nothing is
-            skipped there.
+        assumed: for `--sql`, which has no database to inspect: the names of the tables and indexes that exist. Without
+            it nothing is skipped there.
         is_unused: no process uses the tables, as they are being created, dropped, or upgraded from release 0.1.
     """
 
@@ -36,11 +37,14 @@ class Resumable:
         return getattr(self._op, name)
 
     def create_table(self, name: str, *columns: sa.Column[Any], **options: Any) -> Any:
-        if not (name in self._assumed if self._is_offline else self._has_table(name)):
+        exists = name in self._assumed if self._is_offline else self._has_table(name)
+        if not exists:
             return self._op.create_table(name, *columns, **options)
-        if not self._is_offline and (missing := {column.name for column in columns} - self._columns(name)):
+        missing = set() if self._is_offline else {column.name for column in columns} - self._columns(name)
+        if missing:
             raise UnusableDatabase(
-                f"a table {name} exists, but has no column {min(missing)}: if it is yours, give the queue another prefix"
+                f"a table {name} exists, but has no column {min(missing)}: "
+                "if it is yours, give the queue another prefix"
             )
         return sa.table(name, schema=self._schema)
 
@@ -50,7 +54,8 @@ class Resumable:
             self._op.drop_table(name, schema=self._schema)
 
     def create_index(self, name: str, table: str, columns: Sequence[str], **options: Any) -> None:
-        if not (name in self._assumed if self._is_offline else self._has_index(name, table)):
+        exists = name in self._assumed if self._is_offline else self._has_index(name, table)
+        if not exists:
             self._op.create_index(name, table, columns, **options)
 
     def drop_index(self, name: str, table: str, **_: Any) -> None:
@@ -87,9 +92,10 @@ class Resumable:
         connection = self._op.get_bind()
         master = sa.table("sqlite_master", sa.column("name"), sa.column("sql"), schema=self._schema)
         counters = sa.table("sqlite_sequence", sa.column("name"), sa.column("seq"), schema=self._schema)
-        counts = "AUTOINCREMENT" in connection.scalar(sa.select(master.c.sql).where(master.c.name == table))
+        definition = connection.scalar(sa.select(master.c.sql).where(master.c.name == table))
+        options = {"sqlite_autoincrement": "AUTOINCREMENT" in definition}
         last_id = connection.scalar(sa.select(counters.c.seq).where(counters.c.name == table))
-        with self._op.batch_alter_table(table, self._schema, "always", table_kwargs={"sqlite_autoincrement": counts}) as batch:
+        with self._op.batch_alter_table(table, self._schema, "always", table_kwargs=options) as batch:
             batch.drop_column(column)
         if last_id is not None:
             connection.execute(sa.delete(counters).where(counters.c.name == table))

@@ -1,8 +1,9 @@
 """
 Scripts that change PostgreSQL's tables while they are in use, and that may fail at any statement.
 
-psql goes on after an error, and concurrent builds cannot share a transaction. So whatever cannot be undone first checks that the statements
-before it have worked, and the script can be run again. `\\set ON_ERROR_STOP` would be a syntax error in every other client.
+psql goes on after an error, and concurrent builds cannot share a transaction. So whatever cannot be undone first checks
+that the statements before it have worked, and the script can be run again. `\\set ON_ERROR_STOP` would be a syntax
+error in every other client.
 """
 
 from __future__ import annotations
@@ -17,7 +18,14 @@ from ._resumable import Resumable
 
 
 def operations_for(
-    op: Any, prefix: str, schema: str | None, assumed: Sequence[str] = (), *, start: int, end: int, is_unused: bool = False
+    op: Any,
+    prefix: str,
+    schema: str | None,
+    assumed: Sequence[str] = (),
+    *,
+    start: int,
+    end: int,
+    is_unused: bool = False,
 ) -> Resumable:
     """
     What the steps from the version `start` to `end` get in place of `op`.
@@ -42,7 +50,10 @@ class Script(Resumable):
 
     def _begin_at(self, version: int) -> None:
         low, high = sorted((version, self._end))
-        other = f"SELECT FROM {self._controls} WHERE name = 'schema_version' AND CAST(value AS integer) NOT BETWEEN {low} AND {high}"
+        other = (
+            f"SELECT FROM {self._controls} "
+            f"WHERE name = 'schema_version' AND CAST(value AS integer) NOT BETWEEN {low} AND {high}"
+        )
         self.expected = {f"version {version} of the tables": f"NOT EXISTS ({other})"}
         """Conditions in SQL, by their description."""
 
@@ -59,7 +70,8 @@ class Script(Resumable):
         self._op.add_column(table, column, schema=self._schema, if_not_exists=True)
 
     def record(self, version: int, update: sa.Update) -> None:
-        self.run_checked(str(update.compile(dialect=self._op.get_context().dialect, compile_kwargs={"literal_binds": True})))
+        compiled = update.compile(dialect=self._op.get_context().dialect, compile_kwargs={"literal_binds": True})
+        self.run_checked(str(compiled))
         self._begin_at(version)
 
     def run_checked(self, *statements: str) -> None:
@@ -67,15 +79,22 @@ class Script(Resumable):
         Execute the statements together, or raise an error, which also keeps Alembic from recording its revision.
         """
         # No line of the block ends with a semicolon, since simple clients split a script there.
-        cases = "".join(f"    WHEN NOT {condition} THEN {_literal(what)}\n" for what, condition in self.expected.items())
-        stop = "IF unmet IS NOT NULL THEN RAISE USING MESSAGE = 'expected ' || unmet || ': fix the first error, and run this again'; END IF"
-        self._op.execute(f"DO $$ DECLARE unmet text DEFAULT CASE\n{cases}END; BEGIN {'; '.join((stop, *statements))}; END $$")
+        cases = "".join(
+            f"    WHEN NOT {condition} THEN {_literal(what)}\n" for what, condition in self.expected.items()
+        )
+        stop = (
+            "IF unmet IS NOT NULL THEN "
+            "RAISE USING MESSAGE = 'expected ' || unmet || ': fix the first error, and run this again'; END IF"
+        )
+        body = "; ".join((stop, *statements))
+        self._op.execute(f"DO $$ DECLARE unmet text DEFAULT CASE\n{cases}END; BEGIN {body}; END $$")
 
     def expect_index(self, name: str, condition: str = "indisvalid") -> None:
         self.expected[f"a valid index {name}"] = self.has_index(name, condition)
 
     def has_index(self, name: str, condition: str = "true") -> str:
-        return f"EXISTS (SELECT FROM pg_index WHERE indexrelid = to_regclass({_literal(self.qualified(name))}) AND {condition})"
+        index = _literal(self.qualified(name))
+        return f"EXISTS (SELECT FROM pg_index WHERE indexrelid = to_regclass({index}) AND {condition})"
 
     def qualified(self, name: str) -> str:
         return ".".join(self.quote(part) for part in (self._schema, name) if part)
@@ -87,7 +106,9 @@ class Script(Resumable):
 
 class ScriptedIndexes:
     """
-    `Indexes` for a script. A concurrent drop cannot be conditional, so it only gets an index that a checked statement has renamed.
+    `Indexes` for a script.
+
+    A concurrent drop cannot be conditional, so it only gets an index that a checked statement has renamed.
     """
 
     def __init__(self, script: Script, table: str) -> None:
@@ -118,7 +139,7 @@ class ScriptedIndexes:
 
     def _retire(self, name: str, *then: str) -> None:
         old = f"{name}_old"
-        self.drop(old)  # of an earlier run
+        self.drop(old)  # left by an earlier run
         self._script.run_checked(self._rename(name, old), *then)
         self.drop(old)
 

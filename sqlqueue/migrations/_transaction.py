@@ -1,5 +1,6 @@
 """
-What an Alembic project may have tied to its transaction on PostgreSQL, and a concurrent index build would end or wait for.
+Finds the locks and settings of an Alembic transaction on PostgreSQL, which a concurrent index build would end or wait
+for.
 """
 
 from __future__ import annotations
@@ -13,8 +14,8 @@ HAS_OWN_LOCK = "sqlqueue_has_own_lock"
 """An execution option: no env.py is involved, and whoever waits for this migration holds no snapshot."""
 ROLES = ("session_authorization", "role")  # in this order, as the first resets the second
 
-# The lock may be on a second connection, and a replica may begin to wait for it at any time. Role and address are all that tells that
-# connection from others. Workers hold shared advisory locks, and Citus uses higher values of objsubid.
+# The lock may be on a second connection, and a replica may begin to wait for it at any time. Role and address are all
+# that tells that connection from others. Workers hold shared advisory locks, and Citus uses higher values of objsubid.
 IS_LOCKED = """
     SELECT EXISTS (
         SELECT FROM pg_locks JOIN pg_stat_activity AS holder USING (pid), pg_stat_activity AS own
@@ -27,25 +28,38 @@ IS_LOCKED = """
 
 def is_under_lock(op: Any) -> bool:
     """
-    Whether replicas seem to take turns under a lock. A commit may end it, and a concurrent build deadlocks with those who wait for it.
+    Whether replicas seem to take turns under a lock.
+
+    A commit may end it, and a concurrent build deadlocks with those who wait for it.
     """
     context = op.get_context()
     connection = op.get_bind()
-    versions = context.dialect.identifier_preparer.format_table(sa.table(context.version_table, schema=context.version_table_schema))
-    return not connection.get_execution_options().get(HAS_OWN_LOCK) and bool(connection.scalar(sa.text(IS_LOCKED), {"versions": versions}))
+    if connection.get_execution_options().get(HAS_OWN_LOCK):
+        return False
+    version_table = sa.table(context.version_table, schema=context.version_table_schema)
+    versions = context.dialect.identifier_preparer.format_table(version_table)
+    return bool(connection.scalar(sa.text(IS_LOCKED), {"versions": versions}))
 
 
 def find_schema(connection: sa.Connection, table: str) -> str:
-    query = "SELECT nspname FROM pg_namespace JOIN pg_class ON relnamespace = pg_namespace.oid WHERE pg_class.oid = to_regclass(:table)"
+    query = (
+        "SELECT nspname FROM pg_namespace JOIN pg_class ON relnamespace = pg_namespace.oid "
+        "WHERE pg_class.oid = to_regclass(:table)"
+    )
     return str(connection.execute(sa.text(query), {"table": table}).scalar_one())
 
 
 def commit_for_settings(connection: sa.Connection) -> dict[str, str]:
     """
-    Commit, and return what SET LOCAL had set. The server tells that from SET in no other way, and does not list custom settings.
+    Commit, and return what SET LOCAL had set.
+
+    There is no other way to tell SET LOCAL from SET. The server does not list custom settings.
     """
     names = "SELECT name FROM pg_settings WHERE source = 'session' AND NOT starts_with(name, 'transaction_')"
-    query = sa.text("SELECT name, current_setting(name) FROM unnest(CAST(:names AS text[])) WITH ORDINALITY AS s (name, n) ORDER BY n")
+    query = sa.text(
+        "SELECT name, current_setting(name) "
+        "FROM unnest(CAST(:names AS text[])) WITH ORDINALITY AS s (name, n) ORDER BY n"
+    )
     values = {"names": [*connection.scalars(sa.text(names)), *ROLES]}
     driver: Any = connection.connection.dbapi_connection
     before = connection.execute(query, values).all()
@@ -56,7 +70,7 @@ def commit_for_settings(connection: sa.Connection) -> dict[str, str]:
 
 def set_locally(connection: sa.Connection, settings: Mapping[str, str]) -> None:
     """
-    Never for the session, which a pooler may give to others.
+    Apply settings to the transaction only, because a pooler may give the session to others.
     """
     for name, value in settings.items():
         connection.execute(sa.select(sa.func.set_config(name, value, True)))

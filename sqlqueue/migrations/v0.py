@@ -43,7 +43,9 @@ def upgrade(op: Resumable, prefix: str, schema: str | None) -> None:
 
 def upgrade_keys(op: Any, prefix: str, schema: str | None, *, mixed: bool = False) -> None:
     """
-    Rename `once:key` to `once:/key`, and the state of tripped circuit breakers. Run it in the transaction that records the version.
+    Rename `once:key` to `once:/key`, and the state of tripped circuit breakers.
+
+    Run it in the transaction that records the version.
 
     Hashed keys cannot be renamed. `Queue.once` looks for them under their old names.
 
@@ -58,10 +60,17 @@ def upgrade_keys(op: Any, prefix: str, schema: str | None, *, mixed: bool = Fals
     op.execute(sa.update(keys).where(is_old).values(key=_renamed(keys, ONCE, UNPREFIXED)))
     if mixed:
         # DISTINCT makes MySQL materialize the subquery. It refuses to read the table that it deletes from.
-        new = sa.select(_renamed(keys, f"{ONCE}/", UNPREFIXED).label("name")).where(_starts(keys, f"{ONCE}/")).distinct().subquery()
+        new = (
+            sa.select(_renamed(keys, f"{ONCE}/", UNPREFIXED).label("name"))
+            .where(_starts(keys, f"{ONCE}/"))
+            .distinct()
+            .subquery()
+        )
         op.execute(sa.delete(keys).where(keys.c.key.in_(sa.select(new.c.name))))
     fits = sa.func.length(keys.c.key) < 190
-    op.execute(sa.update(keys).where(_starts(keys, UNPREFIXED), fits).values(key=_renamed(keys, UNPREFIXED, f"{ONCE}/")))
+    op.execute(
+        sa.update(keys).where(_starts(keys, UNPREFIXED), fits).values(key=_renamed(keys, UNPREFIXED, f"{ONCE}/"))
+    )
     op.execute(sa.update(keys).where(_starts(keys, "exceptions:"), keys.c.owner == "open").values(owner="closed"))
 
 
@@ -77,7 +86,9 @@ def downgrade(op: Resumable, prefix: str, schema: str | None) -> None:
         op.drop_column(f"{prefix}{table}", column)
     for table in ("jobs", "failed_jobs"):
         op.add_column(f"{prefix}{table}", sa.Column("fair_by", v1.ascii_text(190), nullable=False, server_default=""))
-    op.create_index(f"{prefix}jobs_ready", f"{prefix}jobs", ("queue", "priority", "fair_by", "available_at", "id"), schema=schema)
+    op.create_index(
+        f"{prefix}jobs_ready", f"{prefix}jobs", ("queue", "priority", "fair_by", "available_at", "id"), schema=schema
+    )
 
     keys = _keys(prefix, schema)
     is_readable = _starts(keys, f"{ONCE}/") & ~_starts(keys, f"{ONCE}/sha256:")

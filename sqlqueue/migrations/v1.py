@@ -37,7 +37,9 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
 
     def index(table: str, name: str, *columns: str, is_rare: bool = False) -> None:
         # Where an index can leave rows out, rows without a value in a column that few of them use have no entry.
-        partial = dict.fromkeys(("postgresql_where", "sqlite_where"), sa.column(columns[0]).is_not(None)) if is_rare else {}
+        partial = (
+            dict.fromkeys(("postgresql_where", "sqlite_where"), sa.column(columns[0]).is_not(None)) if is_rare else {}
+        )
         op.create_index(f"{prefix}{name}", f"{prefix}{table}", columns, schema=schema, **partial)
 
     # <tables>
@@ -186,7 +188,8 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
         quote = op.get_context().dialect.identifier_preparer
         op.execute(
             f"ALTER TABLE {quote.format_table(jobs)} SET (fillfactor = 50, autovacuum_vacuum_scale_factor = 0.02,"
-            " autovacuum_vacuum_threshold = 500, autovacuum_analyze_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0)"
+            " autovacuum_vacuum_threshold = 500, autovacuum_analyze_scale_factor = 0.05,"
+            " autovacuum_vacuum_cost_delay = 0)"
         )
         place = "" if schema is None else f"{quote.quote_schema(schema)}."
         op.execute(f"ALTER INDEX IF EXISTS {place}{quote.quote(f'{prefix}jobs_pkey')} SET (fillfactor = 50)")
@@ -196,5 +199,16 @@ def downgrade(op: Any, prefix: str, schema: str | None) -> None:
     """
     Drop the tables and all jobs in them.
     """
-    for name in ("history", "schedules", "batch_changes", "batches", "turns", "controls", "workers", "keys", "failed_jobs", "jobs"):
+    for name in (
+        "history",
+        "schedules",
+        "batch_changes",
+        "batches",
+        "turns",
+        "controls",
+        "workers",
+        "keys",
+        "failed_jobs",
+        "jobs",
+    ):
         op.drop_table(f"{prefix}{name}", schema=schema)

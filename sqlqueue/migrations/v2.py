@@ -1,7 +1,9 @@
 """
-Version 2: finished jobs, statistics by job name, the errors of earlier attempts, checkpoints, and schedules made at run time.
+Version 2: finished jobs, statistics by job name, the errors of earlier attempts, checkpoints, and schedules made at run
+time.
 
-It only adds tables and nullable columns, so no row is rewritten and release 0.2 keeps working. Released with 0.3, and frozen.
+It only adds tables and nullable columns, so no row is rewritten and release 0.2 keeps working. Released with 0.3, and
+frozen.
 """
 
 from __future__ import annotations
@@ -26,7 +28,9 @@ def upgrade(op: Any, prefix: str, schema: str | None) -> None:
         op.create_table(f"{prefix}{name}", *columns, schema=schema, **OPTIONS)
 
     def index(table: str, name: str, *columns: str, is_rare: bool = False) -> None:
-        partial = dict.fromkeys(("postgresql_where", "sqlite_where"), sa.column(columns[0]).is_not(None)) if is_rare else {}
+        partial = (
+            dict.fromkeys(("postgresql_where", "sqlite_where"), sa.column(columns[0]).is_not(None)) if is_rare else {}
+        )
         op.create_index(f"{prefix}{table}_{name}", f"{prefix}{table}", columns, schema=schema, **partial)
 
     def add_columns() -> None:

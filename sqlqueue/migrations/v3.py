@@ -1,8 +1,8 @@
 """
 Version 3: the fair key of a job, and on PostgreSQL an index of ready jobs that no statement by id can use.
 
-After an ANALYZE of the empty table all indexes look equally cheap, and the planner read all of `jobs_ready` for one id. Now that index is
-partial. Its condition is true for every row, but only statements that name the queue imply it.
+After an ANALYZE of the empty table all indexes look equally cheap, and the planner read all of `jobs_ready` for one id.
+Now that index is partial. Its condition is true for every row, but only statements that name the queue imply it.
 """
 
 from __future__ import annotations
@@ -20,8 +20,9 @@ FAIR_KEY = ascii_text(276).with_variant(sa.String(276, collation="C"), "postgres
 FAIR = ("fair_key", "available_at", "id")
 HAS_KEY = "fair_key IS NOT NULL"
 READY = "(queue, priority, available_at, id)"
-# Release 0.3 searches for lanes without a WHERE, so it needs a full index. The expressions hide the other columns from the planner. They
-# give the tree the height of `jobs_ready`: claims would prefer a shallower one, and sort a whole lane.
+# Release 0.3 searches for lanes without a WHERE, so it needs a full index. The expressions hide the other columns from
+# the planner. They give the tree the height of `jobs_ready`: claims would prefer a shallower one, and sort a whole
+# lane.
 LANES = "(queue, priority, GREATEST(available_at), (id + 0)) WITH (fillfactor = 80)"
 
 

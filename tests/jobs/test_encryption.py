@@ -706,7 +706,7 @@ def test_an_old_key_is_needed_while_a_unique_key_is_held(app, reencrypt):
     first.push(first.send.options(unique=True).bind(1, "a"), first.send.options(unique=True, unique_for=600).bind(1, "b"))
     rotated.push(rotated.send.options(unique=True, delay=9000).bind(1, "c"))
     output = reencrypt(rotated)
-    assert ("still needed by 0 rows and 2 unique keys" in output, "end: 1 unique key" in output) == (True, True)
+    assert ("still needed by 0 rows and 2 unique keys" in output, "1 unique key from before encryption" in output) == (True, True)
     rotated.queue.drain()
     assert "still needed by 0 rows and 1 unique key" in reencrypt(rotated)
     Clock(rotated.queue).advance(601)

@@ -156,7 +156,7 @@ def test_only_plain_functions_can_listen() -> None:
     async def later(event: Event) -> None: ...
 
     for listener in (later, 5):
-        with pytest.raises(RegistrationError, match="a listener is a"):
+        with pytest.raises(RegistrationError, match="a listener must be a"):
             Queue().on(JobFailed)(listener)  # type: ignore[arg-type]
     with pytest.raises(RegistrationError, match="at least one"):
         Queue().on()
@@ -180,7 +180,7 @@ def test_what_a_listener_raises_is_logged_and_the_others_hear_it_too(error: Base
     assert heard.names == ["JobPushing"]
     [record] = caplog.records
     assert record.levelno == logging.ERROR
-    assert "broken, has raised, which changes nothing" in record.message
+    assert "broken, raised an exception, which is ignored" in record.message
     assert type(error).__name__ in record.message
     assert "\n" not in record.message
 

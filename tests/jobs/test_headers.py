@@ -109,7 +109,7 @@ def test_a_fill_that_fails_is_logged_and_the_push_goes_on(
     push(queue, "look", headers={"own": "1"})
     assert headers_of(observer, queue) == [{"tenant": "a", "own": "1"}]
     assert "headers.fill, " in caplog.text
-    assert "which changes nothing" in caplog.text
+    assert "which is ignored" in caplog.text
 
 
 def test_headers_that_are_too_long_together_do_without_the_function(

@@ -250,7 +250,7 @@ def test_a_listener_that_raises_while_the_error_is_handled(queue: Queue, caplog:
         queue.fail(delivery, error)
         with queue.begin() as session:
             login.push(session, "again")
-    assert caplog.text.count("has raised, which changes nothing") == 3
+    assert caplog.text.count("raised an exception, which is ignored") == 3
     assert "hunter2" not in caplog.text
 
 
@@ -305,7 +305,7 @@ def test_log_lines_and_events(queue: Queue, login: Job[..., None], caplog: pytes
         login.push(session, "hunter2", CARD, password="hunter2")
     work_off(queue)
     assert "login" in caplog.text
-    assert "broken, has raised" in caplog.text
+    assert "broken, raised an exception" in caplog.text
     assert told
     assert "hunter2" not in caplog.text
     assert "hunter2" not in repr(told)

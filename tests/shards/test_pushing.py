@@ -195,7 +195,7 @@ def test_what_needs_a_shard_says_so(queue):
         ({"shards": {"e u": "sqlite:///a.db"}}, "each key"),
         ({"shards": {"eu": None}}, "shard eu: engine must be"),
         ({"shards": {"eu": "sqlite:///a.db", "us": "sqlite:///a.db"}}, "eu and us are the same"),
-        ({"shards": {"eu": "sqlite:///a.db"}, "engine": "sqlite:///b.db"}, "one of the two"),
+        ({"shards": {"eu": "sqlite:///a.db"}, "engine": "sqlite:///b.db"}, "cannot be used together"),
     ],
 )
 def test_bad_shards_are_refused(options, message):
