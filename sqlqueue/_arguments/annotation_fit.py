@@ -18,7 +18,7 @@ WIDER: dict[Any, tuple[type, ...]] = {bool: (int, float), int: (float,)}
 
 def fits(source: Any, target: Any, levels: int = MAX_LEVELS) -> bool:
     """
-    Whether every value that is stored as `source` comes back the same as `target`. False where that cannot be told.
+    Whether every value that is stored as `source` decodes unchanged as `target`. False if that is not certain.
     """
     if source == target:
         return True
@@ -51,7 +51,8 @@ def _member_fits(source: Any, target: Any, levels: int) -> bool:
     kind = get_origin(source) or source
     other = get_origin(target) or target
     for kinds, bare in ((LISTS, (Any,)), (MAPPINGS, (Any, Any))):
-        if kind in kinds and other in kinds and (issubclass(kind, other) or not issubclass(str, kind)):  # an Iterable[str] may be a str
+        # An Iterable[str] may be a str.
+        if kind in kinds and other in kinds and (issubclass(kind, other) or not issubclass(str, kind)):
             parts = get_args(source) or bare
             others = get_args(target) or bare
             if kinds is MAPPINGS and parts[0] != others[0] and parts[0] is not str:

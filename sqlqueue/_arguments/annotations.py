@@ -26,7 +26,7 @@ __all__ = [
 
 class UnsupportedAnnotation(Exception):
     """
-    JSON cannot carry the values of this annotation. The message says why, without the name of the parameter.
+    Values of this annotation cannot be serialized. The message says why, without the name of the parameter.
     """
 
 
@@ -39,7 +39,8 @@ def parts_of(annotation: Any, seen: list[Any]) -> Iterator[Any]:
     seen.append(annotation)
     yield annotation
     parts = [typing.get_origin(annotation), *typing.get_args(annotation)]
-    if is_alias(annotation) and typing.get_origin(annotation) is None:  # with arguments, a recursive one would never end
+    # Expanding a recursive alias with its type arguments would never end.
+    if is_alias(annotation) and typing.get_origin(annotation) is None:
         parts.append(alias_value(annotation))
     elif isinstance(annotation, NewType):
         parts.append(annotation.__supertype__)
@@ -59,7 +60,7 @@ def is_row(kind: Any) -> bool:
 
 
 def is_alias(annotation: Any) -> bool:
-    # By name: `type X = …` needs Python 3.12, typing_extensions has a class of its own before.
+    # Compared by name: `type X = …` needs Python 3.12, and typing_extensions has its own class for older versions.
     return type(typing.get_origin(annotation) or annotation).__name__ == "TypeAliasType"
 
 
@@ -103,12 +104,13 @@ def unwrap(annotation: Any) -> Any:
 
 
 def is_typed_dict(kind: type) -> bool:
-    return issubclass(kind, dict) and hasattr(kind, "__required_keys__")  # is_typeddict() does not know those of typing_extensions
+    # typing.is_typeddict() does not recognize the TypedDict of typing_extensions.
+    return issubclass(kind, dict) and hasattr(kind, "__required_keys__")
 
 
 def evaluate(annotation: Any, names: dict[str, Any], local: Mapping[str, Any] | None = None) -> Any:
     """
-    Find what the names in an annotation stand for.
+    Resolve the names in an annotation.
     """
     holder = types.SimpleNamespace(__annotations__={"it": annotation})
     return typing.get_type_hints(holder, names, local or {}, include_extras=True)["it"]

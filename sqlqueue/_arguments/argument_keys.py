@@ -25,8 +25,9 @@ MAX_PLAIN_DIGITS = 100  # longer decimals are written with an exponent
 
 def arguments_key(payload: str, serializer_of: Callable[[str], Serializer | None], defaults: Mapping[str, Any]) -> str:
     """
-    The key that all equal arguments share. Arguments with their default value are left out, so a job keeps its key when its function
-    gains a parameter.
+    The key that all equal arguments share.
+
+    Arguments with their default value are left out, so a job keeps its key when its function gains a parameter.
     """
     arguments = _spellings(payload, serializer_of)
     for name in arguments.keys() & defaults.keys():
@@ -35,7 +36,7 @@ def arguments_key(payload: str, serializer_of: Callable[[str], Serializer | None
                 default = _spellings(to_json({name: serializer.encode(defaults[name])}), serializer_of)[name]
                 if _text(default) == _text(arguments[name]):
                     del arguments[name]
-    # Arguments with a type table stand apart, so that no plain JSON has their key.
+    # Arguments with a type table are nested separately, so that their key cannot collide with that of plain JSON.
     plain = {name: spelling for name, (is_typed, spelling) in arguments.items() if not is_typed}
     typed = {name: spelling for name, (is_typed, spelling) in arguments.items() if is_typed}
     return _digest(plain | {RESERVED: typed} if typed else plain)
@@ -96,7 +97,7 @@ def _canonical(written: JSON, serializer: Serializer | None) -> JSON:
 
 def _unified(written: Any, value: Any, *, in_model: bool) -> Any:
     """
-    The JSON of `value`, spelled as for all values that are equal to it.
+    The canonical JSON of `value`, which all equal values share.
     """
     if type(written) not in JSON_TYPES:  # left to _tagged
         return written
@@ -107,7 +108,8 @@ def _unified(written: Any, value: Any, *, in_model: bool) -> Any:
         value = {name: getattr(value, name) for name in written}
     if isinstance(written, dict) and isinstance(value, Mapping):
         values = [value[name] for name in written] if written.keys() <= value.keys() else value.values()
-        written = {name: _unified(written[name], original, in_model=in_model) for name, original in zip(written, values, strict=True)}
+        pairs = zip(written, values, strict=True)
+        written = {name: _unified(written[name], original, in_model=in_model) for name, original in pairs}
     elif isinstance(written, list) and isinstance(value, Set):
         written = sorted(map(_with_whole_numbers, written), key=_text)
     elif isinstance(written, list):

@@ -20,7 +20,18 @@ from typing import Any
 from uuid import UUID
 
 from .annotations import UnsupportedAnnotation, is_row
-from .json_codecs import JSON, JSON_TYPES, STR_CODEC, Codec, Misfit, WrongType, any_json, checked_container, scalar_codec, type_name
+from .json_codecs import (
+    JSON,
+    JSON_TYPES,
+    STR_CODEC,
+    Codec,
+    Misfit,
+    WrongType,
+    any_json,
+    checked_container,
+    scalar_codec,
+    type_name,
+)
 
 __all__ = ["BUILTIN_CODECS", "enum_codec", "exact_seconds", "pydantic_codec", "record_codec"]
 
@@ -32,7 +43,7 @@ def _guarded(step: Callable[[Any], Any], value: object, failure: str, form: str 
         raise
     except Exception as error:
         fault = type_name(error)
-    # Raised here, outside of the handler: errors of others like to quote the value, and must not be chained.
+    # Raised outside the except block: errors of other libraries often quote the value, and must not be chained.
     raise Misfit(f"{failure} ({fault})" + (f": write it as in {form}" if form else ""))
 
 
@@ -57,7 +68,9 @@ def _converted(kind: type, write: Callable[[Any], JSON], read: Callable[[Any], A
 
     def decode(value: JSON, levels: int) -> Any:
         if type(value) not in reads:
-            encode(value, levels)  # refuses all but what a type table has restored: the job was pushed by name, or before the annotation
+            # Accept only a value that a type table has restored: the job was pushed by name, or before its parameter
+            # was annotated.
+            encode(value, levels)
             return value
         return _guarded(read, value, f"cannot be restored as {kind.__name__}", FORMS.get(kind))
 
@@ -72,8 +85,11 @@ def _finite(value: Decimal) -> Decimal:
 
 def _write_datetime(value: datetime) -> str:
     text = datetime.isoformat(value)
-    if value.year != int(text[:4]):  # pandas fills the base class with a placeholder for NaT, and for years out of its range
-        raise Misfit(f"is a {type_name(value)} that has no date between the years 1 and 9999: pass None for a missing value")
+    # pandas fills the base class with a placeholder for NaT, and for years out of its range.
+    if value.year != int(text[:4]):
+        raise Misfit(
+            f"is a {type_name(value)} that has no date between the years 1 and 9999: pass None for a missing value"
+        )
     return text
 
 
@@ -109,12 +125,13 @@ def _write_timedelta(value: timedelta) -> float | str:
 def _read_timedelta(seconds: float | str) -> timedelta:
     if not isinstance(seconds, str):
         return timedelta(seconds=seconds)
-    if (found := re.fullmatch(r"(-?[0-9]{1,15})(?:\.([0-9]{1,6}))?", seconds)) is None:  # release 0.1 wrote every duration like this
+    found = re.fullmatch(r"(-?[0-9]{1,15})(?:\.([0-9]{1,6}))?", seconds)  # release 0.1 wrote every duration like this
+    if found is None:
         raise WrongType(seconds, "not timedelta")
     return timedelta(microseconds=int(found[1] + (found[2] or "").ljust(6, "0")))
 
 
-# The methods of the base types, as subclasses may write themselves otherwise.
+# These use the methods of the base types, because subclasses may override the formatting.
 BUILTIN_CODECS: Mapping[Any, Codec] = {
     None: scalar_codec("None", type(None)),
     type(None): scalar_codec("None", type(None)),
@@ -130,7 +147,9 @@ BUILTIN_CODECS: Mapping[Any, Codec] = {
     timedelta: dataclasses.replace(
         _converted(timedelta, _write_timedelta, _read_timedelta, int, float, str), reads=frozenset((int, float))
     ),
-    Decimal: _converted(Decimal, lambda value: Decimal.__str__(_finite(value)), lambda text: _finite(Decimal(text)), str),
+    Decimal: _converted(
+        Decimal, lambda value: Decimal.__str__(_finite(value)), lambda text: _finite(Decimal(text)), str
+    ),
     UUID: _converted(UUID, UUID.__str__, UUID, str),
     bytes: _converted(bytes, lambda value: b64encode(value).decode(), lambda text: b64decode(text, validate=True), str),
 }
@@ -139,13 +158,13 @@ BUILTIN_CODECS: Mapping[Any, Codec] = {
 def enum_codec(kind: type[Enum]) -> Codec:
     kinds = {type(member._value_) for member in kind}
     if not kinds <= {str, int, float, bool}:
-        raise UnsupportedAnnotation(f"the enum {kind.__name__} has members whose value is no str, int, float or bool")
+        raise UnsupportedAnnotation(f"the values of the enum {kind.__name__} must be str, int, float or bool")
     return _converted(kind, lambda member: member._value_, kind, *kinds)
 
 
 def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str], untyped: Codec) -> Codec:
     """
-    A dataclass, which is restored through its constructor, or a TypedDict.
+    The codec of a dataclass, which is restored through its constructor, or of a TypedDict.
 
     Args:
         untyped: the codec of entries that a TypedDict does not declare.
@@ -156,14 +175,15 @@ def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str], unt
         if missing := next((name for name in fields if name in required and name not in values), None):
             raise Misfit(f"has no {missing}")
         if not values.keys() <= fields.keys() and not issubclass(kind, dict):  # a TypedDict may have more
-            raise Misfit(f"has an entry that is no field of {kind.__name__}")
+            raise Misfit(f"has an entry that is not a field of {kind.__name__}")
         converted = {}
         for name, item in values.items():
             try:
                 entry = getattr(fields.get(name, untyped), way)(item, levels - 1)
                 converted[name if name in fields else STR_CODEC.encode(name, levels)] = entry
             except Misfit as misfit:
-                misfit.place = f".{name if name in fields else {len(converted)}}{misfit.place}"  # an unknown key may be secret
+                label = name if name in fields else f"{{{len(converted)}}}"  # an unknown key may be secret
+                misfit.place = f".{label}{misfit.place}"
                 raise
         return converted
 
@@ -172,11 +192,14 @@ def record_codec(kind: Any, fields: Mapping[str, Codec], required: Set[str], unt
         return convert("encode", {name: getattr(value, name) for name in fields}, levels)
 
     def restore(value: JSON, levels: int) -> Any:
-        return _guarded(lambda values: kind(**values), convert("decode", value, levels), f"cannot be restored as {kind.__name__}")
+        decoded = convert("decode", value, levels)
+        return _guarded(lambda values: kind(**values), decoded, f"cannot be restored as {kind.__name__}")
 
     if issubclass(kind, dict):
         restores = any(field.restores for field in fields.values())
-        return Codec(kind.__name__, partial(convert, "encode"), partial(convert, "decode"), frozenset((dict,)), restores)
+        encode = partial(convert, "encode")
+        decode = partial(convert, "decode")
+        return Codec(kind.__name__, encode, decode, frozenset((dict,)), restores)
     return Codec(kind.__name__, write, restore, frozenset((dict,)))
 
 
@@ -191,7 +214,9 @@ def pydantic_codec(annotation: Any, untyped: Codec) -> Codec:
     try:
         from pydantic import TypeAdapter
     except ImportError:
-        raise UnsupportedAnnotation(f"values of type {name} cannot be restored from JSON, unless pydantic 2 is installed") from None
+        raise UnsupportedAnnotation(
+            f"values of type {name} cannot be restored from JSON, unless pydantic 2 is installed"
+        ) from None
     try:
         adapter: Any = TypeAdapter(annotation)
     except NameError:  # not defined yet
@@ -218,13 +243,12 @@ def pydantic_codec(annotation: Any, untyped: Codec) -> Codec:
         restored = decode(stored, levels)
         return bool(_guarded(lambda value: _is_same(value, restored), value, "cannot be compared"))
 
-    def dump(value: Any, levels: int) -> Any:
+    def dump_python(value: Any) -> Any:
         # pydantic's warnings quote the value.
-        dumped = _guarded(
-            lambda value: adapter.dump_python(value, mode="json", round_trip=True, by_alias=not reads_names, warnings=False),
-            value,
-            f"cannot be written as {name}",
-        )
+        return adapter.dump_python(value, mode="json", round_trip=True, by_alias=not reads_names, warnings=False)
+
+    def dump(value: Any, levels: int) -> Any:
+        dumped = _guarded(dump_python, value, f"cannot be written as {name}")
         written = any_json(dumped, levels)
         # A SecretStr is written as asterisks, an excluded field not at all, NaN as null.
         if not comes_back(value, written, levels):
@@ -235,7 +259,7 @@ def pydantic_codec(annotation: Any, untyped: Codec) -> Codec:
         text = None
         with suppress(TypeError):  # a type table has restored a part of it
             text = json.dumps(value) if type(value) in JSON_TYPES else None
-        # From text: there a strict model takes a UUID or datetime, too.
+        # Prefer JSON text, in which even a strict model accepts a string for a UUID or datetime.
         return adapter.validate_python(value, **names) if text is None else adapter.validate_json(text, **names)
 
     def decode(value: JSON, levels: int) -> Any:
@@ -247,7 +271,8 @@ def pydantic_codec(annotation: Any, untyped: Codec) -> Codec:
 
 def _is_same(value: Any, restored: Any) -> bool:
     """
-    Compare a value with what came back from JSON. A model may have lost its private attributes, and the fields of a subclass.
+    Compare a value with what came back from JSON. A model may have lost its private attributes, and the fields of a
+    subclass.
     """
     kind = type(restored)
     if not hasattr(kind, "model_fields"):

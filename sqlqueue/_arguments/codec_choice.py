@@ -27,14 +27,16 @@ MAPPINGS = (dict, abc.Mapping, abc.MutableMapping)
 
 
 def is_untyped(annotation: Any) -> bool:
+    if annotation is inspect.Parameter.empty or annotation is Any or annotation is object:
+        return True
     # A ForwardRef is left where an alias refers to itself: `Tree = "int | list[Tree]"`
-    return (
-        annotation is inspect.Parameter.empty or annotation is Any or annotation is object or isinstance(annotation, TypeVar | ForwardRef)
-    )
+    return isinstance(annotation, TypeVar | ForwardRef)
 
 
 def codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
     """
+    Build the codec for an annotation.
+
     Args:
         known: the codecs of classes and aliases that are being read. One may refer to itself.
     """
@@ -42,8 +44,10 @@ def codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
         return UNTYPED_CODEC
     is_class = isinstance(annotation, type)
     for kind, codec in BUILTIN_CODECS.items():
-        # While freezegun holds the clock, `datetime` is a class of its own, to which all datetimes belong.
-        if annotation is kind or (is_class and isinstance(kind, type) and issubclass(annotation, kind) and issubclass(kind, annotation)):
+        if annotation is kind:
+            return codec
+        # freezegun replaces `datetime` with a class that counts as both its subclass and its superclass.
+        if is_class and isinstance(kind, type) and issubclass(annotation, kind) and issubclass(kind, annotation):
             return codec
     if is_alias(annotation):
         return _read_alias(annotation, known)
@@ -57,7 +61,7 @@ def codec_for(annotation: Any, known: dict[Any, Codec]) -> Codec:
 
 def _reference(name: str, annotation: Any, known: dict[Any, Codec], reads: frozenset[type], *, restores: bool) -> Codec:
     """
-    Stands for a class or alias inside itself. Its own codec is not in `known` yet, so that is looked up at each use.
+    The codec of a recursive reference. The real codec is not in `known` yet, so it is looked up at each use.
     """
 
     def encode(value: Any, levels: int) -> Any:
@@ -77,11 +81,13 @@ def _read_alias(annotation: Any, known: dict[Any, Codec]) -> Codec:
     if annotation in known:
         return known[annotation]
 
-    # A union inside a recursive alias needs the JSON types of the alias itself. Start with none, and repeat until they stop growing.
+    # A union inside a recursive alias needs the JSON types of the alias itself. Start with none, and repeat until they
+    # stop growing.
     reference = _reference(alias.__name__, annotation, known, frozenset(), restores=False)
     while True:
         codec = codec_for(value, known | {annotation: reference})
-        grown = dataclasses.replace(reference, reads=reference.reads | codec.reads, restores=reference.restores or codec.restores)
+        reads = reference.reads | codec.reads
+        grown = dataclasses.replace(reference, reads=reads, restores=reference.restores or codec.restores)
         if grown == reference:
             known[annotation] = codec
             return codec
@@ -100,8 +106,9 @@ def _read_form(annotation: Any, of: Callable[[Any], Codec]) -> Codec:  # noqa: P
     if origin is Annotated or name in ("Required", "NotRequired", "ReadOnly", "Final"):
         return of(parts[0])
     if (origin is Literal or name == "Literal") and {type(part) for part in parts} <= JSON_TYPES:
-        kinds = [type(part) for part in parts]  # 1 and True are equal, and not the same
-        return scalar_codec(f"Literal[{', '.join(map(repr, parts))}]", *kinds, values=list(zip(kinds, parts, strict=True)))
+        kinds = [type(part) for part in parts]  # 1 equals True, so the types are compared too
+        values = list(zip(kinds, parts, strict=True))
+        return scalar_codec(f"Literal[{', '.join(map(repr, parts))}]", *kinds, values=values)
     if origin in (Union, types.UnionType):
         return _read_union(annotation, [of(part) for part in parts])
     if origin in (*LISTS, *MAPPINGS) and not parts:  # typing.List
@@ -131,7 +138,8 @@ def _read_class(kind: Any, of: Callable[[Any], Codec]) -> Codec:
         return sequence_codec(kind, UNTYPED_CODEC)
     if kind in MAPPINGS:
         return dict_codec(kind.__name__, UNTYPED_KEY_CODEC, UNTYPED_CODEC)
-    if kind is getattr(sys.modules.get("pydantic.networks"), "EmailStr", None):  # its values are of type str, to type checkers as well
+    # The values of EmailStr are plain strings, to type checkers as well.
+    if kind is getattr(sys.modules.get("pydantic.networks"), "EmailStr", None):
         return STR_CODEC
     if issubclass(kind, Enum):
         return enum_codec(kind)
@@ -144,10 +152,14 @@ def _read_class(kind: Any, of: Callable[[Any], Codec]) -> Codec:
         if parameters.keys() != {field.name for field in dataclasses.fields(kind)}:
             raise UnsupportedAnnotation(f"the constructor of {kind.__name__} takes other arguments than its fields")
         required = {name for name, parameter in parameters.items() if parameter.default is inspect.Parameter.empty}
-        hints = {name: Optional[hints[name]] if parameter.default is None else hints[name] for name, parameter in parameters.items()}  # noqa: UP045
+        hints = {
+            name: Optional[hints[name]] if parameter.default is None else hints[name]  # noqa: UP045
+            for name, parameter in parameters.items()
+        }
     else:
         # `__required_keys__` does not know of NotRequired where a module has `from __future__ import annotations`.
-        optional = {name for name, hint in hints.items() if getattr(typing.get_origin(hint), "_name", "") == "NotRequired"}
+        origins = {name: typing.get_origin(hint) for name, hint in hints.items()}
+        optional = {name for name, origin in origins.items() if getattr(origin, "_name", "") == "NotRequired"}
         required = kind.__required_keys__ - optional
     codecs = {}
     for name, hint in hints.items():

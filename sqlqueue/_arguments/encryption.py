@@ -1,8 +1,8 @@
 """
 Encrypts arguments in a payload, with Fernet. The format is stored, so it must not change.
 
-The secret arguments and their type tables make up a payload of their own. Its token stands under the reserved key, as "encrypted", behind
-the id of its key. Each of them keeps a placeholder, so that whoever has no key still sees its name.
+The secret arguments and their type tables form an inner payload. It is stored as `<key id>:<token>` in the "encrypted"
+entry of the reserved key. Each secret argument leaves a placeholder, so that its name is visible without the key.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from .serialization import HIDDEN, RESERVED, from_json, to_json
 __all__ = ["KEYED_PREFIX", "Keyring", "MissingKey", "TamperedValue", "is_encrypted"]
 
 ENTRY = "encrypted"
-# Quotes come from files of variables and from print(bytes). Splitting a quoted list at its commas leaves a key with only one.
+# Quotes come from .env files and from print(bytes). Splitting a quoted list at its commas leaves unpaired quotes.
 KEY = re.compile(r"""(?:b?["'])?(?P<digits>[A-Za-z0-9_+/-]+)=?["']?""")
 KEY_DIGITS = 43
 STORED = re.compile(r"(?P<id>[0-9a-f]{16}):(?P<token>[A-Za-z0-9_=-]+)")
 KEYED_PREFIX = "unique-hmac:"
-MAX_KEYS = 10  # a push with unique=True looks for its key under each
+MAX_KEYS = 10  # a push with unique=True looks up one spelling of its key for each encryption key
 
 
 class MissingKey(NotConfigured):
@@ -54,7 +54,7 @@ class Keyring:
         secrets = [] if keys is None else _checked(keys)
         self._keys = None if keys is None else tuple(keys)
         self.ids: list[str] = [_derive(secret, "id", 8).hex() for secret in secrets]
-        """They name the keys in stored values, and reveal nothing about them."""
+        """Identify the keys in stored values, without revealing anything about them."""
         self._ciphers = [_cipher(secret) for secret in secrets]
         self._hashes = [hmac.new(_derive(secret, "unique"), digestmod="sha256") for secret in secrets]
 
@@ -66,7 +66,9 @@ class Keyring:
 
     def encrypt(self, text: str, may_show: Callable[[str], bool]) -> str:
         """
-        Encrypt the arguments that may not be shown. A partly encrypted payload that these keys cannot open stays as it is.
+        Encrypt the arguments that may not be shown.
+
+        A partly encrypted payload that these keys cannot open stays as it is.
         """
         payload = from_json(text)
         secret = [name for name in payload if name != RESERVED and not may_show(name)]
@@ -113,7 +115,8 @@ class Keyring:
         """
         spellings = []
         for id, start in zip(self.ids, self._hashes, strict=True):
-            (digest := start.copy()).update(unique_key.encode())
+            digest = start.copy()
+            digest.update(unique_key.encode())
             spellings.append(f"{KEYED_PREFIX}{id}:{digest.hexdigest()}")
         return spellings
 
@@ -123,8 +126,10 @@ class Keyring:
         inner = {name: payload[name] for name in secret}
         if secret_types := {name: types.pop(name) for name in secret if name in types}:  # they repeat the keys of dicts
             inner[RESERVED] = {"types": secret_types}
-        entries |= {"types": types} if types else {}
-        entries[ENTRY] = f"{self.ids[0]}:{self._ciphers[0].encrypt(to_json(inner).encode()).decode()}"
+        if types:
+            entries["types"] = types
+        token = self._ciphers[0].encrypt(to_json(inner).encode()).decode()
+        entries[ENTRY] = f"{self.ids[0]}:{token}"
         return to_json({**payload, **dict.fromkeys(secret, HIDDEN), RESERVED: entries})
 
     def _open(self, payload: Mapping[str, Any]) -> dict[str, Any]:
@@ -136,12 +141,15 @@ class Keyring:
                 with suppress(InvalidToken):
                     return from_json(cipher.decrypt(stored["token"]).decode())
             if stored["id"] not in self.ids:
-                raise MissingKey(f"its arguments need the encryption key with the id {stored['id']}, which is not in encryption_keys")
+                raise MissingKey(
+                    f"its arguments need the encryption key with the id {stored['id']}, which is not in encryption_keys"
+                )
         raise TamperedValue("its encrypted arguments were changed after they were stored")
 
 
 def is_encrypted(payload: Mapping[str, Any]) -> bool:
-    return isinstance(entries := payload.get(RESERVED), dict) and ENTRY in entries
+    entries = payload.get(RESERVED)
+    return isinstance(entries, dict) and ENTRY in entries
 
 
 def _merged(payload: Mapping[str, Any], inner: Mapping[str, Any]) -> dict[str, Any]:
@@ -149,16 +157,17 @@ def _merged(payload: Mapping[str, Any], inner: Mapping[str, Any]) -> dict[str, A
     if RESERVED in inner:
         entries["types"] = entries.get("types", {}) | inner[RESERVED]["types"]
     arguments = {name: value for name, value in {**payload, **inner}.items() if name != RESERVED}
-    return {RESERVED: entries} | arguments if entries else arguments  # first, as a task's payload has to begin with it
+    return {RESERVED: entries} | arguments if entries else arguments  # a task's payload must begin with RESERVED
 
 
 def _checked(keys: object) -> list[bytes]:
-    # An empty list is most likely an empty variable of the environment, which must not turn encryption off.
+    # An empty list most likely comes from an empty environment variable, which must not turn encryption off.
     if not isinstance(keys, list | tuple) or not 1 <= len(keys) <= MAX_KEYS:
         raise OptionError(f"encryption_keys must be a list of 1 to {MAX_KEYS} keys, or None for no encryption")
     secrets: list[bytes] = []
     for index, key in enumerate(keys):
-        if (secret := _decoded(key, f"encryption_keys[{index}]")) in secrets:
+        secret = _decoded(key, f"encryption_keys[{index}]")
+        if secret in secrets:
             raise OptionError(f"encryption_keys[{index}] is the same as encryption_keys[{secrets.index(secret)}]")
         secrets.append(secret)
     return secrets

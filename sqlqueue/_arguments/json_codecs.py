@@ -1,5 +1,5 @@
 """
-Codecs for what JSON has itself: scalars, lists, dicts, and unions of them.
+Codecs for JSON's own types: scalars, lists, dicts, and unions of them.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ __all__ = [
     "JSON",
     "JSON_TYPES",
     "MAX_LEVELS",
+    "NOT_SERIALIZABLE",
     "STR_CODEC",
     "Codec",
     "Misfit",
@@ -39,18 +40,22 @@ __all__ = [
 
 JSON: TypeAlias = "bool | int | float | str | list[JSON] | dict[str, JSON] | None"
 MAX_LEVELS = 32
-MAX_DIGITS = 4300  # Python refuses to read longer integers from text (sys.set_int_max_str_digits), whatever this process has set
+# Python refuses to read longer integers from text (sys.set_int_max_str_digits), whatever this process has set.
+MAX_DIGITS = 4300
 INT_BOUND = 10**MAX_DIGITS
 SURROGATE = re.compile("[\ud800-\udfff]")
+NOT_SERIALIZABLE = (
+    "which is not JSON serializable: annotate the parameter with its type, or pass text, numbers, lists and dicts"
+)
 
 
 class Misfit(Exception):
     """
-    JSON cannot carry this value, or it does not fit the annotation. The message never holds the value.
+    A value cannot be serialized, or does not match its annotation. The message never contains the value.
     """
 
     place = ""
-    """Where it is inside of the argument, as in `.total[3]`."""
+    """The path to the value inside the argument, as in `.total[3]`."""
 
 
 class WrongType(Misfit):
@@ -59,7 +64,7 @@ class WrongType(Misfit):
     """
 
     def __init__(self, value: object, wanted: str) -> None:
-        fault = "a row of a table: pass its id" if is_row(type(value)) else wanted
+        fault = "an ORM model: pass its id" if is_row(type(value)) else wanted
         super().__init__(f"is of type {type_name(value)}, {fault}")
 
 
@@ -77,9 +82,9 @@ class Codec:
     encode: Convert
     decode: Convert
     reads: frozenset[type]
-    """The types of JSON that `decode` takes. By them a union knows its members."""
+    """The JSON types that `decode` accepts. A union chooses its member by them."""
     restores: bool = True
-    """Whether what `decode` returns is something else than the JSON."""
+    """Whether `decode` returns anything other than the JSON itself."""
 
 
 def type_name(value: object) -> str:
@@ -100,12 +105,13 @@ def as_dict(value: Mapping[Any, Any]) -> dict[Any, Any]:
     getlist = getattr(kind, "getlist", None)
     if len(plain) < len(items) or (getlist is not None and any(len(getlist(value, key)) > 1 for key in plain)):
         raise Misfit(f"is a {type_name(value)} that has several values for one key: pass a dict of lists")
-    if issubclass(kind, getattr(sys.modules.get("http.cookies"), "Morsel", ())):  # its items are only the attributes of the cookie
+    # A Morsel's items are only the attributes of the cookie.
+    if issubclass(kind, getattr(sys.modules.get("http.cookies"), "Morsel", ())):
         raise Misfit(f"is a {type_name(value)}, whose value would be lost: pass its .value")
     return plain
 
 
-# Instances of subclasses travel as their base type: a StrEnum as text, a Counter as a dict.
+# Instances of subclasses are stored as their base type: a StrEnum as text, a Counter as a dict.
 _BASES: tuple[tuple[type, Callable[[Any], Any]], ...] = (
     (str, str.__str__),
     (int, int.__int__),
@@ -139,8 +145,10 @@ def as_base(value: Any) -> Any:
 
 def scalar_codec(name: str, *kinds: type, values: Collection[Any] | None = None) -> Codec:
     """
+    A codec that accepts values of these types, and leaves them unchanged.
+
     Args:
-        values: the only ones that are allowed.
+        values: the allowed `(type, value)` pairs, for a `Literal`.
     """
 
     def check(value: Any, levels: int) -> Any:
@@ -167,7 +175,7 @@ def list_codec(name: str, part: Codec) -> Codec:
         converted: list[Any] = []
         try:
             for item in items:
-                converted.append(convert_item(item, levels - 1))  # its length is the place of an error
+                converted.append(convert_item(item, levels - 1))  # after an error, its length is the item's index
         except Misfit as misfit:
             misfit.place = f"[{len(converted)}]{misfit.place}"
             raise
@@ -178,7 +186,7 @@ def list_codec(name: str, part: Codec) -> Codec:
 
 def sequence_codec(kind: type, part: Codec) -> Codec:
     """
-    A list, or a str or dict where the annotation allows one: both are an `Iterable[str]`.
+    The codec of a list. It also accepts a str or dict where the annotation does: both are an `Iterable[str]`.
     """
     codec = list_codec(kind.__name__, part)
     others = [other for other in (str, dict) if issubclass(other, kind) and str in part.reads and not part.restores]
@@ -186,7 +194,9 @@ def sequence_codec(kind: type, part: Codec) -> Codec:
     def convert(convert_list: Convert, value: Any, levels: int) -> Any:
         return any_json(value, levels) if type(value) in others else convert_list(value, levels)
 
-    return dataclasses.replace(codec, encode=partial(convert, codec.encode), decode=partial(convert, codec.decode)) if others else codec
+    if not others:
+        return codec
+    return dataclasses.replace(codec, encode=partial(convert, codec.encode), decode=partial(convert, codec.decode))
 
 
 def dict_codec(name: str, key: Codec, part: Codec) -> Codec:
@@ -219,7 +229,7 @@ def any_json(value: Any, levels: int) -> Any:
     if kind is dict:
         return DICT_CODEC.encode(plain, levels)
     if kind not in JSON_TYPES:
-        raise WrongType(value, "which JSON cannot carry: annotate the parameter with its type, or pass text, numbers, lists and dicts")
+        raise WrongType(value, NOT_SERIALIZABLE)
     return plain
 
 

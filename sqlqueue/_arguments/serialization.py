@@ -1,12 +1,13 @@
 """
 Values as JSON: what can be an argument, how it is written, and how a handler gets it back.
 
-Each annotation has a codec. The codec of a list, dict, union or dataclass is made of those of its parts. pydantic, if it is installed,
-does what is not written here.
+Each annotation has a codec. The codec of a list, dict, union or dataclass is made of those of its parts. pydantic, if
+it is installed, handles the remaining types.
 
-A payload is a JSON object of arguments by name. What else a worker needs to read them stands under the key `RESERVED`, in entries by
-subject: "types", "encrypted" and "task". A worker refuses a payload with an entry that it does not know, and releases up to 0.3 refuse the
-key as an unknown parameter. Either way the job is retried, and never runs with wrong values.
+A payload is a JSON object of arguments by name. The metadata that a worker needs to read them is under the key
+`RESERVED`, in the entries "types", "encrypted" and "task". A worker refuses a payload with an entry that it does not
+know, and releases up to 0.3 refuse the key as an unknown parameter. Either way the job is retried, and never runs with
+wrong values.
 """
 
 from __future__ import annotations
@@ -42,20 +43,21 @@ __all__ = [
 
 RESERVED = "$sqlqueue"
 REST = "*args"
-"""The key in a payload of what `*args` takes, whatever the function calls it. What `**kwargs` takes stands beside the other arguments."""
-TASK, MESSAGE = "task", "$message"
-"""See `task_payloads.py`."""
+"""The payload's key for `*args`, whatever the function calls it. `**kwargs` are stored like the other arguments."""
+# See `task_payloads.py` for these two.
+TASK = "task"
+MESSAGE = "$message"
 HIDDEN = "(sensitive)"
 TYPED_PREFIX = "typed:"
 
 
 class Sensitive:
     """
-    Marks an argument that must not appear in recorded errors: ``token: Annotated[str, Sensitive]``. The mark may also stand at a field
-    of a dataclass or pydantic model.
+    Marks an argument that must not appear in recorded errors: ``token: Annotated[str, Sensitive]``.
 
-    When a job with such an argument fails, the class of the error and the places in the code are recorded, but not its message. A queue
-    with `encryption_keys` stores the argument encrypted.
+    It may also annotate a field of a dataclass or pydantic model. When a job with such an argument fails, the error's
+    class and stack frames are recorded, but not its message. A queue with `encryption_keys` stores the argument
+    encrypted.
     """
 
     __slots__ = ()
@@ -70,11 +72,13 @@ class Serializer:
 
     def __init__(self, place: str, annotation: Any) -> None:
         """
+        Build the codec for an annotation.
+
         Args:
-            place: how errors name it.
+            place: what error messages call the value.
 
         Raises:
-            UnsupportedAnnotation: JSON cannot carry its values.
+            UnsupportedAnnotation: its values cannot be serialized.
             NameError: the annotation uses a name that is not defined yet.
         """
         self._place = place
@@ -82,7 +86,7 @@ class Serializer:
         self.is_sensitive: bool = False
         for part in parts_of(annotation, []):
             if is_row(part):
-                raise UnsupportedAnnotation(f"a {part.__name__} is a row of a table: pass its id, and load it in the handler")
+                raise UnsupportedAnnotation(f"{part.__name__} is an ORM model: pass its id, and load it in the handler")
             self.is_sensitive |= part is Sensitive or type(part) is Sensitive
         self._codec = codec_for(annotation, {})
         self.restores: bool = self._codec.restores
@@ -93,7 +97,7 @@ class Serializer:
         The value for `to_json` or `write_value`. It is plain JSON unless it has parts that need a type table.
 
         Raises:
-            ArgumentError: JSON cannot carry the value, or it is of another type.
+            ArgumentError: the value cannot be serialized, or has the wrong type.
         """
         try:
             return self._codec.encode(value, MAX_LEVELS)
@@ -102,6 +106,8 @@ class Serializer:
 
     def decode(self, value: JSON) -> Any:
         """
+        Restore a value from its JSON.
+
         Raises:
             ArgumentError: this is not the JSON of such a value.
         """
@@ -118,7 +124,7 @@ def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(name)
 
 
-# Values that contain themselves end at the limit of levels, long before they get here.
+# Circular values hit the nesting limit long before they get here.
 _ENCODER = json.JSONEncoder(ensure_ascii=True, allow_nan=False, check_circular=False, separators=(",", ":"))
 _DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
 
@@ -150,7 +156,7 @@ def from_json(text: object) -> dict[str, JSON]:
         payload = None
         end = 0
     if type(payload) is not dict or end != len(stripped):
-        # Not inside of a handler: a JSONDecodeError holds the whole text, and must not be chained.
+        # Raised outside the except block: a JSONDecodeError holds the whole text, and must not be chained.
         raise ArgumentError("payload is not a JSON object")
     return payload
 
@@ -191,12 +197,14 @@ def with_types(payload: Mapping[str, JSON], place: str) -> dict[str, Any]:
     The arguments of a payload, with the types that its table gives them. Annotations are not applied yet.
 
     Raises:
-        ArgumentError: what stands under the reserved key is damaged, or from a newer version.
+        ArgumentError: the entries under the reserved key are damaged, or from a newer version.
     """
     arguments = without_reserved(payload)
     entries = payload.get(RESERVED, {})
-    if isinstance(entries, dict) and (unknown := entries.keys() - {"types"}):
-        raise ArgumentError(f"{place}: the payload has the entry {shown_name(min(unknown))}, which needs a newer version of sqlqueue")
+    unknown = entries.keys() - {"types"} if isinstance(entries, dict) else None
+    if unknown:
+        entry = shown_name(min(unknown))
+        raise ArgumentError(f"{place}: the payload has the entry {entry}, which needs a newer version of sqlqueue")
     types = entries.get("types", {}) if isinstance(entries, dict) else None
     if not isinstance(types, dict) or not types.keys() <= arguments.keys():
         raise ArgumentError(f"{place}: the stored types are damaged")
@@ -210,8 +218,10 @@ def with_types(payload: Mapping[str, JSON], place: str) -> dict[str, Any]:
 
 def write_value(encoded: Any) -> str:
     """
-    A cursor or result as text. Any JSON could be a plain value, so one with a type table is marked by a prefix. That also makes releases
-    up to 0.3 fail on it, where they would otherwise go on with wrong types.
+    A cursor or result as text.
+
+    Any JSON could be a plain value, so one with a type table is marked by a prefix. That also makes releases up to 0.3
+    fail on it, where they would otherwise go on with wrong types.
     """
     try:
         return _ENCODER.encode(encoded)
@@ -239,5 +249,5 @@ def read_value(text: str, place: str, *, as_json: bool = False) -> Any:
 
 
 def shown_name(name: object) -> str:
-    # Names come from payloads and from callers' **kwargs: short, and safe on a terminal.
+    # Names come from payloads and from callers' **kwargs, so they are shortened and escaped for a terminal.
     return ascii(name[:80]) if isinstance(name, str) else f"of type {type_name(name)}"

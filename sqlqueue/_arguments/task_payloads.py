@@ -1,9 +1,9 @@
 """
 The payload of a Celery task or a Dramatiq actor. The format is stored, so a change needs a new `VERSION`.
 
-The arguments stand by name, as those of any job do, but in the library's JSON. The rest of the library's message stands under `MESSAGE`.
-That counts as a sensitive argument, because it repeats arguments and holds those of later links. What sqlqueue has to know without the
-library and without an encryption key is the "task" entry under the reserved key.
+The arguments are stored by name, as for any job, but in the library's JSON. The rest of the library's message is under
+`MESSAGE`. That counts as a sensitive argument, because it repeats arguments and holds those of later links. What
+sqlqueue has to know without the library and without an encryption key is the "task" entry under the reserved key.
 """
 
 from __future__ import annotations
@@ -18,7 +18,17 @@ from uuid import UUID
 from ..errors import ArgumentError
 from .serialization import MESSAGE, RESERVED, REST, TASK, to_json, with_types, without_reserved
 
-__all__ = ["PREFIX", "StoredTask", "arguments_only", "ended", "native_call", "open_entry", "read_task", "task_entry", "write_task"]
+__all__ = [
+    "PREFIX",
+    "StoredTask",
+    "arguments_only",
+    "ended",
+    "native_call",
+    "open_entry",
+    "read_task",
+    "task_entry",
+    "write_task",
+]
 
 VERSION = 1
 PREFIX = f'{{"{RESERVED}":{{"{TASK}":'
@@ -49,6 +59,8 @@ class StoredTask(NamedTuple):
 
 def write_task(task: StoredTask, parameters: Sequence[str], *, hides_arguments: bool = False) -> str:
     """
+    Serialize a call of a task as a payload.
+
     Args:
         parameters: the names of the function's positional parameters, as far as the sender knows them.
         hides_arguments: keep them inside the message, and let the task count as sensitive.
@@ -58,19 +70,20 @@ def write_task(task: StoredTask, parameters: Sequence[str], *, hides_arguments: 
     """
     if reserved := task.kwargs.keys() & {RESERVED, MESSAGE, REST}:
         raise ArgumentError(f"an argument of a task cannot be named {min(reserved)!r}")
-    names = list(parameters[: len(task.args)]) if task.kwargs.keys().isdisjoint(parameters[: len(task.args)]) else []
+    positional = parameters[: len(task.args)]
+    names = list(positional) if task.kwargs.keys().isdisjoint(positional) else []
     rest = {REST: task.args[len(names) :]} if len(task.args) > len(names) else {}
     arguments = dict(zip(names, task.args, strict=False)) | rest | task.kwargs
     entry = {**task.entry, "version": VERSION, "positional": names}
     if hides_arguments:
-        return to_json({RESERVED: {TASK: entry | {"hidden": True}}, MESSAGE: {**(task.message or {}), "arguments": arguments}})
+        message = {**(task.message or {}), "arguments": arguments}
+        return to_json({RESERVED: {TASK: entry | {"hidden": True}}, MESSAGE: message})
     return to_json({RESERVED: {TASK: entry}, **arguments, MESSAGE: task.message})
 
 
 def read_task(payload: Mapping[str, Any]) -> StoredTask:
     """
-    Args:
-        payload: decrypted.
+    Read a call of a task from a decrypted payload.
 
     Raises:
         ArgumentError: it is damaged, or from a newer version.
@@ -83,33 +96,39 @@ def read_task(payload: Mapping[str, Any]) -> StoredTask:
     try:
         message = dict(payload[MESSAGE])
         arguments = dict(message.pop("arguments", None) or without_reserved(payload))
-        return StoredTask([*(arguments.pop(name) for name in entry["positional"]), *arguments.pop(REST, ())], arguments, message, entry)
+        args = [arguments.pop(name) for name in entry["positional"]]
+        args += arguments.pop(REST, ())
+        return StoredTask(args, arguments, message, entry)
     except (KeyError, TypeError, ValueError):
         raise ArgumentError("the task's message is damaged") from None
 
 
 def task_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
     entries = payload.get(RESERVED)
-    return entry if isinstance(entries, dict) and isinstance(entry := entries.get(TASK), dict) else None
+    if not isinstance(entries, dict):
+        return None
+    entry = entries.get(TASK)
+    return entry if isinstance(entry, dict) else None
 
 
 def open_entry(payload: Mapping[str, Any]) -> dict[str, Any] | None:
     """
-    The entry of a task that is still to run. None for other jobs, also for those that only have the payload of a task that has ended.
+    The entry of a task that has yet to run. None for other jobs, even if they carry the payload of an ended task.
     """
-    return entry if (entry := task_entry(payload)) is not None and "ending" not in entry else None
+    entry = task_entry(payload)
+    return entry if entry is not None and "ending" not in entry else None
 
 
 def ended(payload: Mapping[str, Any], ending: Mapping[str, Any]) -> str:
     """
-    The payload of a task for a job that follows its end. It may be encrypted.
+    Add a task's ending to its payload, which may be encrypted, for the job that follows up on it.
     """
     return to_json({**payload, RESERVED: payload[RESERVED] | {TASK: payload[RESERVED][TASK] | {"ending": ending}}})
 
 
 def arguments_only(payload: Mapping[str, Any]) -> str:
     """
-    What `unique=True` compares: each message has an id of its own.
+    The part of the payload that `unique=True` compares. The message is left out, because each has its own id.
     """
     return to_json(payload[MESSAGE].get("arguments") or without_reserved(payload))
 
@@ -136,6 +155,8 @@ def _restored(value: Any) -> Any:
         return [_restored(item) for item in value]
     if not isinstance(value, dict):
         return value
-    if value.keys() == {"__type__", "__value__"} and (restore := KOMBU_TYPES.get(str(value["__type__"]))) is not None:
-        return restore(value["__value__"])
+    if value.keys() == {"__type__", "__value__"}:
+        restore = KOMBU_TYPES.get(str(value["__type__"]))
+        if restore is not None:
+            return restore(value["__value__"])
     return {key: _restored(item) for key, item in value.items()}

@@ -1,13 +1,15 @@
 """
-Values whose type no annotation gives. JSON forgets that a string was a UUID, so their types are stored beside them, in a type table.
+Values without an annotation.
+
+JSON forgets that a string was a UUID, so their types are stored beside them, in a type table.
 
 A table mirrors its value. It is one of:
 
 - `null`: plain JSON.
 - `"uuid"`, or another name in `SCALARS`.
 - `{"key": table}`: a JSON object. Entries that are plain JSON are left out.
-- `["tuple", table, …]`: a JSON array that stands for one of `CONTAINERS`. It has a table for each item, or one for all of them.
-  A dict whose keys are not all strings is an array of pairs.
+- `["tuple", table, …]`: a JSON array that stands for one of `CONTAINERS`. It has a table for each item, or one for all
+  of them. A dict whose keys are not all strings is an array of pairs.
 """
 
 from __future__ import annotations
@@ -22,7 +24,18 @@ from uuid import UUID
 
 from .annotations import is_row
 from .class_codecs import BUILTIN_CODECS
-from .json_codecs import JSON, JSON_TYPES, MAX_LEVELS, Codec, Misfit, WrongType, as_base, dict_codec, list_codec
+from .json_codecs import (
+    JSON,
+    JSON_TYPES,
+    MAX_LEVELS,
+    NOT_SERIALIZABLE,
+    Codec,
+    Misfit,
+    WrongType,
+    as_base,
+    dict_codec,
+    list_codec,
+)
 
 __all__ = ["UNTYPED_CODEC", "UNTYPED_KEY_CODEC", "restore", "split"]
 
@@ -36,7 +49,13 @@ SCALARS: Mapping[str, type] = {
     "timedelta": timedelta,
     "bytes": bytes,
 }
-CONTAINERS: Mapping[str, Callable[[list[Any]], Any]] = {"list": list, "tuple": tuple, "set": set, "frozenset": frozenset, "dict": dict}
+CONTAINERS: Mapping[str, Callable[[list[Any]], Any]] = {
+    "list": list,
+    "tuple": tuple,
+    "set": set,
+    "frozenset": frozenset,
+    "dict": dict,
+}
 MAX_TABLE_LEVELS = 2 * MAX_LEVELS + 1  # a dict that is stored as pairs takes two
 DAMAGED = "does not match its stored types, or they were written by a newer version of sqlqueue"
 
@@ -44,11 +63,13 @@ DAMAGED = "does not match its stored types, or they were written by a newer vers
 @dataclass(slots=True, eq=False)
 class Typed:
     """
-    Marks a part of an encoded value until `split` takes the marks out. The JSON encoder refuses it, so plain values need no search for it.
+    Marks a part of an encoded value until `split` takes the marks out.
+
+    The JSON encoder refuses it, so plain values need no search for it.
     """
 
     name: str | None
-    """None for a key of a dict that is no string."""
+    """None for a dict key that is not a string."""
     content: Any
 
 
@@ -73,8 +94,9 @@ def _encode_typed(value: Any, levels: int) -> Typed:
         if issubclass(kind, set | frozenset):
             items = map(_hashable, _LIST_CODEC.encode(list(value), levels))
             # Sorted, so that the text does not depend on the hash seed.
-            return Typed("set" if issubclass(kind, set) else "frozenset", sorted(items, key=lambda item: json.dumps(split(item))))
-    raise WrongType(value, "which JSON cannot carry: annotate the parameter with its type, or pass text, numbers, lists and dicts")
+            ordered = sorted(items, key=lambda item: json.dumps(split(item)))
+            return Typed("set" if issubclass(kind, set) else "frozenset", ordered)
+    raise WrongType(value, NOT_SERIALIZABLE)
 
 
 def _encode_key(key: Any, levels: int) -> Any:
@@ -108,15 +130,23 @@ def split(encoded: Any) -> tuple[JSON, JSON]:
     if type(encoded) is Typed:
         if encoded.name is None:
             return split(encoded.content)
-        return (encoded.content, encoded.name) if encoded.name in SCALARS else _split_items(encoded.name, encoded.content)
+        if encoded.name in SCALARS:
+            return encoded.content, encoded.name
+        return _split_items(encoded.name, encoded.content)
     if type(encoded) is list:
         return _split_items("list", encoded)
-    if type(encoded) is not dict:
-        return encoded, None
+    if type(encoded) is dict:
+        return _split_dict(encoded)
+    return encoded, None
+
+
+def _split_dict(encoded: dict[Any, Any]) -> tuple[JSON, JSON]:
     if Typed in map(type, encoded):
         return _split_items("dict", [list(pair) for pair in encoded.items()])
     parts = {key: split(item) for key, item in encoded.items()}
-    return {key: value for key, (value, _) in parts.items()}, {key: table for key, (_, table) in parts.items() if table} or None
+    values = {key: value for key, (value, _) in parts.items()}
+    tables: JSON = {key: table for key, (_, table) in parts.items() if table}
+    return values, tables or None
 
 
 def _split_items(name: str, items: list[Any]) -> tuple[JSON, JSON]:
@@ -130,7 +160,9 @@ def _split_items(name: str, items: list[Any]) -> tuple[JSON, JSON]:
 
 def restore(value: JSON, table: JSON, levels: int = MAX_TABLE_LEVELS) -> Any:
     """
-    Give plain JSON the types in its table. Each step consumes a part of the value, so no table can cause more work than the value's size.
+    Give plain JSON the types in its table.
+
+    Each step consumes a part of the value, so no table can cause more work than the value's size.
 
     Raises:
         Misfit: the table is damaged, or names a type that this version does not know.
@@ -145,7 +177,8 @@ def restore(value: JSON, table: JSON, levels: int = MAX_TABLE_LEVELS) -> Any:
         name = table[0]
         tables = table[1:] * len(value) if len(table) == 2 else table[1:]
         items = [restore(item, part, levels - 1) for item, part in zip(value, tables, strict=True)]
-        if isinstance(name, str) and name in CONTAINERS and (name != "dict" or all(type(item) is list for item in items)):
+        has_valid_items = name != "dict" or all(type(item) is list for item in items)
+        if isinstance(name, str) and name in CONTAINERS and has_valid_items:
             try:
                 return CONTAINERS[name](items)
             except (TypeError, ValueError):  # not hashable, or no pair

@@ -18,15 +18,26 @@ from .._telemetry.logs import log
 from ..errors import OptionError
 from .parsing import parse_duration
 
-__all__ = ["MAX_DELAY", "MAX_DURATION", "Backoff", "Exponential", "Fixed", "InvalidDelay", "Steps", "delay_after", "read_delay", "seconds"]
+__all__ = [
+    "MAX_DELAY",
+    "MAX_DURATION",
+    "Backoff",
+    "Exponential",
+    "Fixed",
+    "InvalidDelay",
+    "Steps",
+    "delay_after",
+    "read_delay",
+    "seconds",
+]
 
 Backoff: TypeAlias = Callable[[int], float | int | timedelta]
 """
-Takes the number of the attempt that failed, from 1, and answers how long to wait.
+Takes the number of the attempt that failed, from 1, and returns how long to wait.
 """
 
 MAX_DURATION = timedelta(days=36_525).total_seconds()
-MAX_DELAY = timedelta(days=30).total_seconds()  # for which a backoff or built-in middleware holds a job back
+MAX_DELAY = timedelta(days=30).total_seconds()  # the longest that a backoff or built-in middleware delays a job
 
 # 2.0**1023 is the last power of two that a float holds. Every cap is reached long before.
 _LAST_DOUBLING = 1000
@@ -54,7 +65,7 @@ class InvalidDelay(OptionError):
 
 def read_delay(value: object) -> float:
     """
-    Read a delay that was computed at run time, or taken from a header such as Retry-After. A time that has passed means now.
+    Parse a delay that was computed at run time, or taken from a header such as Retry-After. A past time means now.
     """
     try:
         if isinstance(value, str | bytes):
@@ -127,7 +138,7 @@ class Exponential:
 @dataclass(frozen=True, slots=True, init=False)
 class Steps:
     """
-    One wait after another. The last one repeats.
+    A list of waits, one for each attempt. The last one repeats.
     """
 
     steps: tuple[float, ...]
@@ -144,7 +155,7 @@ class Steps:
         return self.steps[min(max(attempt, 1), len(self.steps)) - 1]
 
 
-# The parameter of Fixed has the name of the function.
+# Inside Fixed, the parameter `seconds` shadows the function.
 _seconds = seconds
 
 
@@ -165,4 +176,5 @@ def delay_after(policy: Backoff, attempt: int) -> float:
 def _warn(policy: Backoff, attempt: int, error: BaseException, remedy: str) -> None:
     # Only the error's type: its message may hold anything, and converting it to a string may raise.
     kind = type(policy).__name__
-    log.warning("backoff policy %s gave no usable delay after attempt %s (%s): %s", kind, attempt, type(error).__name__, remedy)
+    message = "backoff policy %s gave no usable delay after attempt %s (%s): %s"
+    log.warning(message, kind, attempt, type(error).__name__, remedy)

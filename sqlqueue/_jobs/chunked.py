@@ -33,7 +33,7 @@ REFUSED = {
 
 class ItemOutcomes(dict[int, Outcome]):
     """
-    What a handler without a session returns if it knows the fate of each item, by index. The others are done.
+    Outcomes of single items, by index, which a handler without a session may return. The other items are done.
     """
 
 
@@ -46,7 +46,9 @@ class ChunkSignature(Signature):
 
     def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:
         if len(parameters) != 1 or parameters[0].kind is not Parameter.POSITIONAL_OR_KEYWORD:
-            raise RegistrationError(f"{self._name}: after the context and the session, a chunked handler takes one list of items")
+            raise RegistrationError(
+                f"{self._name}: after the context and the session, a chunked handler takes one list of items"
+            )
         self.list_parameter = parameters[0].name
         return [parameters[0].replace(name=ITEM, default=Parameter.empty)]
 
@@ -61,12 +63,14 @@ class ChunkSignature(Signature):
         if (get_origin(plain) or plain) not in (list, Sequence):
             raise UnsupportedAnnotation("a chunked handler takes a list of items, as in list[View]")
         item: Any = next(iter(get_args(plain)), Any)
-        # The mark may stand around the whole list.
+        # `Sensitive` may annotate the whole list.
         return Annotated[item, Sensitive] if Serializer(ITEM, whole).is_sensitive else item
 
 
 class ChunkedJob(JobFunction[..., Any, ...]):
     """
+    A job whose handler takes a list of items.
+
     Args:
         size: the most items in one call.
     """
@@ -77,14 +81,23 @@ class ChunkedJob(JobFunction[..., Any, ...]):
     """False if not even the queue's middleware runs around it."""
 
     def __init__(
-        self, pusher: PushTarget, function: Callable[..., Any], name: str, row: PushOptions, code: HandlerOptions, *, size: int
+        self,
+        pusher: PushTarget,
+        function: Callable[..., Any],
+        name: str,
+        row: PushOptions,
+        code: HandlerOptions,
+        *,
+        size: int,
     ) -> None:
         super().__init__(pusher, function, name, row, code)
         self.size: int = check_integer(size, "size", most=MAX_SIZE)
 
     def options(self, **options: Unpack[PushOptionValues]) -> Self:
         if options.get("timeout") is not None:
-            raise OptionError(f"timeout: many jobs of {self.name} share one call, so a push cannot have a timeout of its own")
+            raise OptionError(
+                f"timeout: many jobs of {self.name} share one call, so a push cannot have a timeout of its own"
+            )
         return super().options(**options)
 
     def check_options(self, options: HandlerOptions) -> None:
@@ -94,13 +107,14 @@ class ChunkedJob(JobFunction[..., Any, ...]):
 
     def decode_items(self, payloads: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
         """
-        The arguments of one call.
+        Decode the payloads of a chunk into the arguments of one call.
         """
         return {self.signature.list_parameter: [self.signature.decode(payload)[ITEM] for payload in payloads]}
 
 
 def significant_headers(headers: Mapping[str, object]) -> list[tuple[str, str]]:
     """
-    Those that have to be equal for items to share a call.
+    The headers that must be equal for items to share a call.
     """
-    return sorted((name, str(value)) for name, value in headers.items() if name not in TRACING_HEADERS and name != FINDINGS.name)
+    ignored = (*TRACING_HEADERS, FINDINGS.name)
+    return sorted((name, str(value)) for name, value in headers.items() if name not in ignored)

@@ -1,12 +1,13 @@
 """
 The types of a function that becomes a job, for type checkers.
 
-`Queue.job` and `JobDecorator` have the same overloads. The first one that fits counts. A context and a session at the beginning are not
+`Queue.job` and `JobDecorator` have the same overloads, and the first match wins. A leading context and session are not
 arguments of a push. The session is an argument of a direct call.
 
-A subclass of Session counts as a session, so an overload has a type variable there. That variable also fits a first argument of type Any or
-object, and for ty one of any type, as a class could inherit from both it and Session. So earlier overloads take the functions whose first
-argument has a usual type. For all others ty accepts any arguments at the push.
+A subclass of Session counts as a session, so an overload has a type variable there. That variable also fits a first
+argument of type Any or object, and for ty one of any type, as a class could inherit from both it and Session. So
+earlier overloads take the functions whose first argument has a usual type. For all others ty accepts any arguments at
+the push.
 """
 
 from __future__ import annotations
@@ -45,20 +46,32 @@ S = TypeVar("S", bound="Session | Connection | AsyncSession | AsyncConnection")
 Plain = TypeVar("Plain", Session, Connection, "AsyncSession", "AsyncConnection")
 R_co = TypeVar("R_co", covariant=True)
 V_contra = TypeVar(
-    "V_contra", bool, str, list[Any], dict[str, Any], UUID, datetime, date, timedelta, Decimal, None, object, contravariant=True
+    "V_contra",
+    bool,
+    str,
+    list[Any],
+    dict[str, Any],
+    UUID,
+    datetime,
+    date,
+    timedelta,
+    Decimal,
+    None,
+    object,
+    contravariant=True,
 )
 
 
 @final
-class Nobody:
+class Uninhabited:
     """
     Has no instances, and no class can inherit from it.
     """
 
 
-Unclear = TypeVar("Unclear", bound=Nobody)
+Unclear = TypeVar("Unclear", bound=Uninhabited)
 """
-Only ty finds a first argument that fits this.
+Only the type checker ty matches a first argument with this.
 """
 
 
@@ -75,7 +88,7 @@ class TakesValue(Protocol[V_contra, P, R_co]):
 
 class TakesContextAndValue(Protocol[V_contra, P, R_co]):
     """
-    The same after a context.
+    Like `TakesValue`, for a function that takes a context first.
     """
 
     @overload
@@ -94,13 +107,19 @@ class JobDecorator(Protocol):
     @overload
     def __call__(self, function: TakesContextAndValue[V_contra, P, R_co], /) -> JobFunction[P, R_co, P]: ...
     @overload
-    def __call__(self, function: Callable[Concatenate[JobContext, Plain, P], R_co], /) -> JobFunction[P, R_co, Concatenate[Plain, P]]: ...
+    def __call__(
+        self, function: Callable[Concatenate[JobContext, Plain, P], R_co], /
+    ) -> JobFunction[P, R_co, Concatenate[Plain, P]]: ...
     @overload
-    def __call__(self, function: Callable[Concatenate[Plain, P], R_co], /) -> JobFunction[P, R_co, Concatenate[Plain, P]]: ...
+    def __call__(
+        self, function: Callable[Concatenate[Plain, P], R_co], /
+    ) -> JobFunction[P, R_co, Concatenate[Plain, P]]: ...
     @overload
     def __call__(self, function: Callable[Concatenate[Unclear, ...], R_co], /) -> JobFunction[..., R_co, ...]: ...
     @overload
-    def __call__(self, function: Callable[Concatenate[JobContext, S, P], R_co], /) -> JobFunction[P, R_co, Concatenate[S, P]]: ...
+    def __call__(
+        self, function: Callable[Concatenate[JobContext, S, P], R_co], /
+    ) -> JobFunction[P, R_co, Concatenate[S, P]]: ...
     @overload
     def __call__(self, function: Callable[Concatenate[S, P], R_co], /) -> JobFunction[P, R_co, Concatenate[S, P]]: ...
     @overload
@@ -126,7 +145,7 @@ class ChunkedDecorator(Protocol):
 
 class SubscriberDecorator(Protocol[E]):
     """
-    `@queue.subscribe(…)`: takes a leading context and session off. The first argument that is left is the event.
+    `@queue.subscribe(…)`: the first argument after the context and the session is the event.
     """
 
     @overload
@@ -134,8 +153,14 @@ class SubscriberDecorator(Protocol[E]):
         self, function: Callable[Concatenate[JobContext, S, E, P], R], /
     ) -> JobFunction[Concatenate[E, P], R, Concatenate[S, E, P]]: ...
     @overload
-    def __call__(self, function: Callable[Concatenate[S, E, P], R], /) -> JobFunction[Concatenate[E, P], R, Concatenate[S, E, P]]: ...
+    def __call__(
+        self, function: Callable[Concatenate[S, E, P], R], /
+    ) -> JobFunction[Concatenate[E, P], R, Concatenate[S, E, P]]: ...
     @overload
-    def __call__(self, function: Callable[Concatenate[JobContext, E, P], R], /) -> JobFunction[Concatenate[E, P], R, Concatenate[E, P]]: ...
+    def __call__(
+        self, function: Callable[Concatenate[JobContext, E, P], R], /
+    ) -> JobFunction[Concatenate[E, P], R, Concatenate[E, P]]: ...
     @overload
-    def __call__(self, function: Callable[Concatenate[E, P], R], /) -> JobFunction[Concatenate[E, P], R, Concatenate[E, P]]: ...
+    def __call__(
+        self, function: Callable[Concatenate[E, P], R], /
+    ) -> JobFunction[Concatenate[E, P], R, Concatenate[E, P]]: ...

@@ -21,7 +21,7 @@ class Limit(NamedTuple):
     """
 
     key: str
-    """As it is stored."""
+    """The key in its stored form."""
     size: int
     expire_after: float
     """Seconds after which a slot is free even while its holder runs."""
@@ -35,9 +35,9 @@ class Lineage(NamedTuple):
     """
 
     number: int
-    """From 1."""
+    """Counts from 1."""
     order_keys: tuple[str, ...]
-    """Those that its ancestors hold while they wait for it."""
+    """The `ordered_by` keys that its ancestors hold while they wait for it."""
 
 
 @dataclass(slots=True)  # not frozen, which takes seven times as long to make; there are thousands a second
@@ -59,11 +59,11 @@ class Delivery:
     unique: bool = field(default=False, repr=False)
     """Whether the job holds a unique key."""
     reclaimed_from: str | None = None
-    """The worker whose lease on this job ended before it settled; None for a job that nobody had."""
+    """The worker whose lease on this job expired before it settled the job, if any."""
     held_until: datetime | None = None
     """When that lease ended."""
     until_started: bool = field(default=False, repr=False)
-    """Whether it holds that key only until its handler starts."""
+    """Whether it holds its unique key only until its handler starts."""
     batch: int | None = None
     """The id of the batch that the job is a member of."""
     # The remaining fields are not part of the API. Only the claim assigns fields: a run writes a `RunReport` instead.
@@ -73,18 +73,18 @@ class Delivery:
     ordered_by: str | None = field(default=None, repr=False, compare=False)
     """Its `ordered_by`, as it is stored."""
     may_wait: bool = field(default=True, repr=False, compare=False)
-    """Whether a worker may keep it in memory until a slot is free: it is small, and has another attempt if the process dies."""
+    """Whether a worker may prefetch it: it is small, and has another attempt if the process dies."""
     last_error: str | None = field(default=None, repr=False, compare=False)
-    """What the last failed attempt said."""
+    """The error of the last failed attempt."""
     expires: float | None = field(default=None, repr=False, compare=False)
     """When its deadline passes, reckoned from the database's clock at the claim."""
     claimed_at: float = field(default=0.0, repr=False, compare=False)
     """When its lease began at the earliest."""
     lease_seconds: float = field(default=0.0, repr=False, compare=False)
-    """How many seconds it lasts."""
+    """The length of the lease."""
     priority: int = field(default=0, repr=False, compare=False)
     due: datetime | str | None = field(default=None, repr=False, compare=False)
-    """Since when it could be claimed, as the driver reads a timestamp."""
+    """When it became due, as the DBAPI driver returns a timestamp."""
     callback_of: int | None = field(default=None, repr=False, compare=False)
     limits: tuple[Limit, ...] = field(default=(), repr=False, compare=False)
     """The limits of which it holds a slot."""
@@ -105,16 +105,16 @@ class Delivery:
     timeout: float | None = field(default=None, repr=False, compare=False)
     """The timeout that was given at its push."""
     clock: Callable[[], float] = field(default=time.monotonic, repr=False, compare=False)
-    """The monotonic clock of whoever has claimed it. All times above that are numbers are by this one."""
+    """The claimer's monotonic clock. All numeric times above refer to it."""
     findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
     """What earlier runs have shown."""
     stored_findings: Findings = field(default=NO_FINDINGS, repr=False, compare=False)
     created: datetime | str | None = field(default=None, repr=False, compare=False)
-    """When it was pushed, as the driver reads a timestamp."""
+    """When it was pushed, as the DBAPI driver returns a timestamp."""
     ctid: str | None = field(default=None, repr=False, compare=False)
     """Its row's ctid, on PostgreSQL."""
     fair_key: str | None = field(default=None, repr=False, compare=False)
-    """As the claim has read it."""
+    """Its stored fair key at the time of the claim."""
     lead: int | None = field(default=None, repr=False, compare=False)
     """The id of the first job of its series, whose turn or slot it uses."""
     is_discarded_if_late: bool = field(default=False, repr=False, compare=False)

@@ -18,7 +18,7 @@ LEAVING = (Status.DONE, Status.DISCARDED, Status.FAILED, Status.SKIPPED)
 
 class Ending(NamedTuple):
     """
-    A job that ends, and what it takes part in.
+    A job that leaves the jobs table, with its unique key, batch and other features that need cleaning up.
     """
 
     id: int
@@ -32,7 +32,7 @@ class Ending(NamedTuple):
     failure: Failure | None = None
     worker: str | None = None
     attempts: int | None = None
-    """What to record instead of the row's own count, which a claim has raised."""
+    """The number of attempts to record instead of the row's count, which a claim has incremented."""
     ordered_by: str | None = None
     waited_for: str | None = None
     """What a job without a lease has waited for, such as the key of a limit."""
@@ -45,5 +45,17 @@ class Ending(NamedTuple):
 
     @staticmethod
     def of(job: Delivery, outcome: Outcome, worker: str | None = None, report: RunReport = NO_REPORT) -> Ending:
-        about = job.id, job.name, outcome.status, job.unique, job.batch, job.is_chained, job, outcome.failure, worker
-        return Ending(*about, report=report, has_steps=job.has_steps, lineage=job.lineage)
+        return Ending(
+            id=job.id,
+            name=job.name,
+            status=outcome.status,
+            has_key=job.unique,
+            batch=job.batch,
+            is_chained=job.is_chained,
+            delivery=job,
+            failure=outcome.failure,
+            worker=worker,
+            report=report,
+            has_steps=job.has_steps,
+            lineage=job.lineage,
+        )

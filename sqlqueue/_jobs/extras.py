@@ -24,6 +24,8 @@ REQUIREMENTS = {
 
 def install_command(extra: str) -> str:
     """
-    Name the packages of an extra, so that the command works however sqlqueue was installed. Double quotes also work in cmd.exe.
+    The pip command for an extra.
+
+    It names the packages, so that it works however sqlqueue was installed. Double quotes also work in cmd.exe.
     """
     return "pip install " + " ".join(f'"{requirement}"' for requirement in REQUIREMENTS[extra])

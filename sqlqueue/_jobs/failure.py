@@ -67,7 +67,9 @@ class Failure:
     traceback: str | None = None
 
     @classmethod
-    def from_exception(cls, error: BaseException, reason: Reason = Reason.EXCEPTION, *, with_message: bool = True) -> Failure:
+    def from_exception(
+        cls, error: BaseException, reason: Reason = Reason.EXCEPTION, *, with_message: bool = True
+    ) -> Failure:
         """
         Describe an exception. This never raises, whatever the exception does.
 
@@ -101,7 +103,7 @@ class Failure:
 
 def words_of(error: BaseException) -> str:
     """
-    Class and message of an exception, for another one that takes its place.
+    The class and message of an exception, to quote in the exception that replaces it.
     """
     _hide_parameters(error)
     return f"{_class_name(error)}: {_message(error)}"
@@ -111,7 +113,8 @@ def shortened(error: BaseException, formatted: str | None = None) -> BaseExcepti
     """
     The exception for logs and traces: itself, or a stand-in if it would print a huge traceback.
 
-    The stand-in has the same class name and frames, by which error trackers group events, and the first few causes. Messages are truncated.
+    The stand-in has the same class name and frames, by which error trackers group events, and the first few causes.
+    Messages are truncated.
 
     Args:
         formatted: its traceback, if the caller has formatted it already.
@@ -137,7 +140,7 @@ def _stand_in(error: BaseException, causes: int) -> BaseException:
 
 def clean_text(text: str, limit: int) -> str:
     """
-    `text` with what databases refuse replaced, cut to `limit` characters with both ends kept.
+    Replace the characters that databases reject, and shorten the text to `limit` characters, keeping both ends.
     """
     text = text if len(text) <= limit else _cut(text, limit)
     if "\x00" in text:
@@ -154,7 +157,7 @@ def _cut(text: str, limit: int) -> str:
 
 def one_line(text: str) -> str:
     """
-    The first line that says something, short and safe on a terminal.
+    The first non-empty line, shortened and escaped for a terminal.
     """
     line = next((line.strip() for line in text.splitlines() if line.strip()), "")
     line = line if len(line) <= LINE_LENGTH else f"{line[: LINE_LENGTH - 1]}…"
@@ -191,14 +194,14 @@ def _traceback(error: BaseException, with_messages: bool) -> str:
 
 def _plain(text: str) -> str:
     """
-    The same characters without the methods of a subclass.
+    Convert an instance of a subclass of str to a plain str.
     """
     return text if type(text) is str else str.__str__(text)
 
 
 def _begin_in_application(error: BaseException) -> None:
     """
-    Let tracebacks begin where the application's code begins.
+    Remove sqlqueue's leading frames, so that tracebacks begin in the application's code.
     """
     for link in chain(error):
         with contextlib.suppress(BaseException):
@@ -210,7 +213,7 @@ def _begin_in_application(error: BaseException) -> None:
 
 def forget_variables(error: BaseException) -> None:
     """
-    Let go of the variables that tracebacks hold on to.
+    Clear the local variables that tracebacks keep alive.
     """
     for link in chain(error):
         with contextlib.suppress(BaseException):
@@ -242,4 +245,5 @@ def chain(error: BaseException) -> Iterator[BaseException]:
         for name in ("exceptions", "__cause__", "__context__"):
             with contextlib.suppress(BaseException):  # an application's exception may override any attribute
                 found: Any = getattr(link, name, ())
-                waiting += [other for other in (found if name == "exceptions" else (found,)) if issubclass(type(other), BaseException)]
+                linked = found if name == "exceptions" else (found,)
+                waiting += [other for other in linked if issubclass(type(other), BaseException)]

@@ -1,7 +1,7 @@
 """
 Whose fault a failed run was, and what that costs the job. Single jobs, chunks and relays all decide it here.
 
-Whoever meets an error names its cause, by a code or by where it has happened. Nothing here reads an error's text.
+The code that catches an error classifies it, by its error code or by where it occurred. Nothing here reads its text.
 """
 
 from __future__ import annotations
@@ -37,15 +37,15 @@ __all__ = [
 MAX_FREE_RETRIES = 10
 """A handler can cause a conflict or a failover's error every time, for example with a READ ONLY transaction."""
 RETRY_DELAY = 1.0
-"""Until the next try of a job that could not go on for no fault of its own, if no backoff applies."""
+"""The retry delay of a job that is not at fault, if no backoff applies."""
 SETUP_RETRY_DELAY = 5.0
-"""Likewise, after the lifespan or a child process has failed to start. Each try runs the application's start-up code."""
+"""The retry delay after the lifespan or a child process failed to start. Each try runs the application's start-up."""
 LOST_RUN_DELAY = 10.0  # with the free retries, longer than the locks of a vanished worker last with the default lease
 CONFLICT_BACKOFF = Exponential(base=0.1, cap=2, jitter=0.75)
 RESOURCE_BACKOFF = Exponential(base=1, cap=60, jitter=0)
-"""While a worker lacks what the job needs: a connection, or an encryption key."""
+"""Applies while a worker lacks what the job needs: a connection, or an encryption key."""
 OUTAGE_BACKOFF = Exponential(base=0.5, cap=15)
-"""While a broker does not take a message."""
+"""Applies while a broker does not accept a message."""
 MIN_REFUSED_DELAY = 0.25
 MISSING_KEY = "missing encryption key"
 WAIT_REASONS = {
@@ -59,8 +59,10 @@ WAIT_REASONS = {
 
 def fault_of(jobs: int) -> Fault:
     """
+    The fault for an error without an outside cause. A job is only blamed if it ran alone.
+
     Args:
-        jobs: how many have shared the call or the send that failed.
+        jobs: how many jobs shared the call or the send that failed.
     """
     return Fault.OWN if jobs == 1 else Fault.UNKNOWN
 
@@ -80,25 +82,31 @@ def blame(registry: Registry, jobs: Sequence[HeldJob], cause: Fault | None) -> F
 def _may_retry_for_free(registry: Registry, job: HeldJob, cause: Fault) -> bool:
     starts_once = job.delivery.max_attempts == 1 or registry.handler_options(job.delivery.name).on_worker_lost == "fail"
     starts_once |= registry.is_task(job.delivery.name)  # its library has decided on the error already
-    # A handler may have effects outside its transaction. After a failover even these jobs run again, as the manual promises.
+    # A handler may have effects outside its transaction. After a failover even these jobs run again, as the manual
+    # promises.
     return job.findings.free_retries < MAX_FREE_RETRIES and not (starts_once and cause is not Fault.FAILOVER)
 
 
-def use_attempt(registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool, delay: float | None = None) -> Outcome:
+def use_attempt(
+    registry: Registry, delivery: Delivery, failure: Failure, *, is_final: bool, delay: float | None = None
+) -> Outcome:
     """
     The outcome of a job's own fault.
 
     Args:
-        delay: until the next attempt, instead of the backoff.
+        delay: seconds until the next attempt, instead of the backoff.
     """
     text = one_line(failure.message if failure.reason is Reason.FAILED_BY_JOB else failure.last_error)
     if is_final or delivery.last_attempt:
         return Outcome(Status.FAILED, failure=failure, note=text, asked_delay=delay)
     pause = delay_after(registry.backoff(delivery.name), delivery.attempt) if delay is None else delay
-    return fail_if_too_late(delivery, Outcome(Status.RETRYING, pause, failure, f"again in {pause:.1f} s: {text}", asked_delay=delay))
+    retry = Outcome(Status.RETRYING, pause, failure, f"again in {pause:.1f} s: {text}", asked_delay=delay)
+    return fail_if_too_late(delivery, retry)
 
 
-def retry_for_free(registry: Registry, jobs: Sequence[HeldJob], fault: Fault, why: str, *, delay: float | None = None) -> list[Outcome]:
+def retry_for_free(
+    registry: Registry, jobs: Sequence[HeldJob], fault: Fault, why: str, *, delay: float | None = None
+) -> list[Outcome]:
     """
     The outcomes of jobs that are not at fault, or not known to be. They get one delay, or jitter would scatter a chunk.
     """
@@ -112,17 +120,24 @@ def retry_for_free(registry: Registry, jobs: Sequence[HeldJob], fault: Fault, wh
         delay = RETRY_DELAY if fault is Fault.FAILOVER else LOST_RUN_DELAY
     elif delay is None:
         count = max(job.findings.free_retries for job in jobs)
-        delay = delay_after(RESOURCE_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(jobs[0].delivery.name), count)
-        delay = min(delay, CONFLICT_BACKOFF(count)) if fault is Fault.CONFLICT else delay
-    delays = [0.0 if job.delivery.expires_within(delay) else delay for job in jobs]  # no job misses its deadline for another's fault
-    return [
-        Outcome(Status.RETRYING, own, note=f"again in {own:.1f} s and no attempt, after a {WAIT_REASONS[fault]}: {why}") for own in delays
-    ]
+        policy = RESOURCE_BACKOFF if fault is Fault.NO_CONNECTION else registry.backoff(jobs[0].delivery.name)
+        delay = delay_after(policy, count)
+        if fault is Fault.CONFLICT:
+            delay = min(delay, CONFLICT_BACKOFF(count))
+    outcomes = []
+    for job in jobs:
+        # A job must not miss its deadline for a fault that is not its own.
+        pause = 0.0 if job.delivery.expires_within(delay) else delay
+        note = f"again in {pause:.1f} s without using an attempt, after a {WAIT_REASONS[fault]}: {why}"
+        outcomes.append(Outcome(Status.RETRYING, pause, note=note))
+    return outcomes
 
 
 def judge_undecrypted(job: HeldJob, error: MissingKey | TamperedValue) -> Outcome:
     """
-    The outcome of a job whose arguments cannot be decrypted. No handler can cause a missing key, so it may wait without limit.
+    The outcome of a job whose arguments cannot be decrypted.
+
+    No handler can cause a missing key, so it may wait without limit.
     """
     if isinstance(error, TamperedValue):
         return Outcome(Status.FAILED, failure=Failure(Reason.DAMAGED, None, str(error)), note=str(error))
@@ -136,7 +151,7 @@ def judge_undecrypted(job: HeldJob, error: MissingKey | TamperedValue) -> Outcom
 
 def refuse(reason: str) -> Outcome:
     """
-    The outcome of a message that its broker has refused alone.
+    The outcome of a message that its broker rejected when it was sent alone.
     """
     failure = Failure.from_exception(Fail(reason), Reason.FAILED_BY_JOB)
     return Outcome(Status.FAILED, failure=failure, note=one_line(failure.message))

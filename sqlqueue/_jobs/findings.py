@@ -35,7 +35,7 @@ EXCUSED = (Fault.CONFLICT, Fault.FAILOVER, Fault.LOST_RUN, Fault.NO_CONNECTION, 
 
 class Findings(NamedTuple):
     """
-    A job's row keeps them in a header, from one claim to the next.
+    What earlier runs have shown about a job. Its row keeps this in a header, from one claim to the next.
     """
 
     free_retries: int = 0
@@ -57,7 +57,7 @@ class Findings(NamedTuple):
     @classmethod
     def from_text(cls, text: str) -> Findings:
         """
-        Ignores what we have not written.
+        Parse the header, ignoring anything that sqlqueue did not write.
         """
         with suppress(ValueError, AttributeError, RecursionError):
             numbers: dict[str, Any] = {

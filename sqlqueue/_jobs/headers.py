@@ -26,7 +26,9 @@ destination: ContextVar[str] = ContextVar("sqlqueue_destination", default="")
 
 class Headers(HeadersNames):
     """
-    Headers are strings by name that are stored with each job: for trace contexts and tenants. Middleware reads them at the run.
+    Headers are named strings that are stored with each job, such as a trace context or a tenant.
+
+    Middleware reads them when the job runs.
 
     Example:
         ```python
@@ -50,18 +52,20 @@ class Headers(HeadersNames):
 
     def fill(self, function: F) -> F:
         """
-        Register a function that is called at each push with the job's name. `push_many` and `publish` call it once for all jobs
-        that have the name and the options in common.
+        Register a function that is called at each push with the job's name.
 
-        It returns headers, or None. Those of a later function win over those of an earlier one. Those of the push itself win over all. If
-        the function raises, or does not return headers, that is logged and the push goes on without them.
+        `push_many` and `publish` call it once for all jobs that have the name and the options in common.
+
+        It returns headers, or None. Those of a later function win over those of an earlier one. Those of the push
+        itself win over all. If the function raises, or does not return headers, that is logged and the push goes on
+        without them.
         """
         self.functions = (*self.functions, plain_function(function, "headers.fill"))
         return function
 
     def filled(self, name: str, given: Mapping[str, str] | None, queue: str = "") -> Mapping[str, str]:
         """
-        The headers of a push to which these were given.
+        The headers of a push: those of the registered functions and the tracer, merged with `given`.
         """
         destination.set(queue)
         own = given or {}

@@ -38,7 +38,11 @@ class Pushed:
     id: int
     """The id of the new job, or of the job that holds the unique key."""
     created: bool
-    """False when another job holds the unique key. Then nothing was written, or with `on_conflict="replace"` that job was changed."""
+    """
+    False when another job holds the unique key.
+
+    Then nothing was written, or with `on_conflict="replace"` that job was changed.
+    """
     shard: str | None = field(default=None, repr=False)
     """The shard on which the id is valid. None if the queue has no shards."""
 
@@ -99,32 +103,36 @@ class Pushable(ABC):
     @abstractmethod
     def _target(self) -> PushTarget | None:
         """
-        None if there is no job to push.
+        The pusher to use, or None if there is no job to push.
         """
 
     def enqueue(self) -> Pushed:
         """
         `push` in the current session. See `Job.enqueue`.
         """
-        return NOTHING if (target := self._target()) is None else target.enqueuer.enqueue(self)
+        target = self._target()
+        return NOTHING if target is None else target.enqueuer.enqueue(self)
 
     async def enqueue_async(self) -> Pushed:
         """
         `enqueue` where the current session is an AsyncSession or AsyncConnection.
         """
-        return NOTHING if (target := self._target()) is None else await target.enqueuer.enqueue_async(self)
+        target = self._target()
+        return NOTHING if target is None else await target.enqueuer.enqueue_async(self)
 
     def enqueue_now(self) -> Pushed:
         """
         `push` in a transaction of its own. See `Job.enqueue_now`.
         """
-        return NOTHING if (target := self._target()) is None else target.enqueuer.enqueue_now(self)
+        target = self._target()
+        return NOTHING if target is None else target.enqueuer.enqueue_now(self)
 
     async def enqueue_now_async(self) -> Pushed:
         """
         `enqueue_now` without blocking the event loop.
         """
-        return NOTHING if (target := self._target()) is None else await target.enqueuer.enqueue_now_async(self)
+        target = self._target()
+        return NOTHING if target is None else await target.enqueuer.enqueue_now_async(self)
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +171,7 @@ class BoundJob(Pushable):
     @property
     def key(self) -> str | None:
         """
-        The unique key as it is stored. For `unique=True` it is made of the arguments: equal arguments have the same key.
+        The unique key in its stored form. With `unique=True`, equal arguments have the same key.
         """
         return self.spellings().locked[0] if self.options.unique else None
 
@@ -178,9 +186,9 @@ class BoundJob(Pushable):
 
 class Job(Generic[P, R_co]):
     """
-    A registered function. To call it runs the function here and now. To push it asks for a run by a worker.
+    A registered function. Calling it runs the function directly, and pushing it queues a run by a worker.
 
-    A transactional handler that is called uses the session that it is given, and commits nothing.
+    When called directly, a transactional handler uses the session that it is given, and commits nothing.
 
     Example:
         ```python
@@ -194,7 +202,9 @@ class Job(Generic[P, R_co]):
 
     _signature_type: type[Signature] = Signature
 
-    def __init__(self, pusher: PushTarget, function: Callable[..., R_co], name: str, row: PushOptions, code: HandlerOptions) -> None:
+    def __init__(
+        self, pusher: PushTarget, function: Callable[..., R_co], name: str, row: PushOptions, code: HandlerOptions
+    ) -> None:
         self.name = name
         self.function = function
         self.signature: Signature = self._signature_type(function, context_type=JobContext)
@@ -208,7 +218,7 @@ class Job(Generic[P, R_co]):
     @property
     def given(self) -> PushOptions:
         """
-        What `options` has set.
+        The options that were set with `options()`.
         """
         return self._given
 
@@ -216,13 +226,14 @@ class Job(Generic[P, R_co]):
         return f"<Job {self.name}>"
 
     def __reduce__(self) -> str:
-        # As a function: by the place where another process finds it, so that it is the job of that process's queue.
+        # Pickled by name, like a function, so that another process gets the job of its own queue.
         return str(getattr(self, "__qualname__", self.name))
 
     if not TYPE_CHECKING:  # or type checkers would accept every name
 
         def __getattr__(self, name: str) -> Any:
-            hint = ": use push(session, …), enqueue(…) or enqueue_now(…)" if name in ("apply_async", "delay", "send") else ""
+            is_foreign_push = name in ("apply_async", "delay", "send")
+            hint = ": use push(session, …), enqueue(…) or enqueue_now(…)" if is_foreign_push else ""
             raise AttributeError(f"a job has no attribute {name}{hint}", name=name, obj=self)
 
     def __call__(self, *args: Any, **kwargs: Any) -> R_co:
@@ -239,20 +250,25 @@ class Job(Generic[P, R_co]):
             priority: -100 to 100. Higher runs first.
             delay: seconds or a timedelta from the push until the job is due.
             available_at: the time at which the job is due, with a time zone. Instead of a delay.
-            unique: a key that at most one queued job holds. A string is a key of this job, `Key(…)` one that jobs share, and
-                True makes a key of the arguments.
-            unique_until: `"finished"`, or `"started"` to free the key when the handler starts (or when `Queue.claim` returns the job).
-                Then a push while the job runs makes another job. A job that has started and is retried has no key any more.
-            unique_for: seconds or a timedelta from the push for which the key stays taken, even if the job is done before.
-            on_conflict: `"keep"` the job that holds the key, or `"replace"` it. A queued job is changed into this one and keeps its id.
-                If it has started, this job waits behind it and takes the key.
-            max_delay: with `"replace"` and a `delay`, the job is due at most this long after its first push, however often it is replaced.
+            unique: a key that at most one queued job holds. A string is a key of this job, `Key(…)` one that jobs
+                share, and True makes a key of the arguments.
+            unique_until: `"finished"`, or `"started"` to free the key when the handler starts (or when `Queue.claim`
+                returns the job). Then a push while the job runs makes another job. A job that has started and is
+                retried has no key any more.
+            unique_for: seconds or a timedelta from the push for which the key stays taken, even if the job is done
+                before.
+            on_conflict: `"keep"` the job that holds the key, or `"replace"` it. A queued job is changed into this one
+                and keeps its id. If it has started, this job waits behind it and takes the key.
+            max_delay: with `"replace"` and a `delay`, the job is due at most this long after its first push, however
+                often it is replaced.
             max_attempts: how often the job may be started, the first time included.
             deadline: a time with a time zone, or seconds from the push, after which the job is not started any more.
             headers: strings by name that are stored with the job.
             ordered_by: a string. Jobs with the same one run one at a time, in the order of their pushes.
-            fair_by: a string, such as a tenant's id. Among the due jobs of one queue and priority, these keys take turns.
-            timeout: how long the handler may run, in seconds or as a timedelta. It wins over that of the code.
+            fair_by: a string, such as a tenant's id. Among the due jobs of one queue and priority, these keys take
+                turns.
+            timeout: how long the handler may run, in seconds or as a timedelta. It overrides the decorator's and the
+                route's.
             shard: the shard to push on, where the session does not tell: for a ShardedSession, and for `enqueue_now`.
 
         Raises:
@@ -272,13 +288,13 @@ class Job(Generic[P, R_co]):
         The job with these arguments, for `Queue.push_many` or a later push.
 
         Raises:
-            ArgumentError: the arguments do not fit, or JSON cannot carry them.
+            ArgumentError: the arguments do not match the signature, or cannot be serialized.
         """
         return BoundJob(self.name, to_json(self.signature.encode(args, kwargs)), self._push_options(), self._pusher)
 
     def bind_failure(self, id: int, payload: str, headers: Mapping[str, Any]) -> BoundJob:
         """
-        This job as the `on_failure` of another, with that one's stored arguments and headers. Workers call it.
+        Bind this job as the `on_failure` of a failed job, with that job's arguments and headers. Workers call it.
         """
         options = self._push_options()
         inherited = without_own_headers(headers)
@@ -289,7 +305,8 @@ class Job(Generic[P, R_co]):
     def _push_options(self) -> PushOptions:
         routing, options = self._resolved
         if routing is not self._pusher.registry.routing:
-            routing = self._pusher.registry.routing  # before the options: a route that comes meanwhile is found next time
+            # Read before the options, so that a route that is added in between is noticed next time.
+            routing = self._pusher.registry.routing
             options = self._pusher.registry.push_options(self.name, self._given)
             self._resolved = routing, options
         return options
@@ -298,11 +315,11 @@ class Job(Generic[P, R_co]):
         """
         Write the job in the transaction of `session` (a Session, scoped_session or Connection).
 
-        If the transaction commits, the job exists. If it rolls back, there never was a job. Nothing is flushed and no savepoint is
-        opened. An error of the database reaches you as it is.
+        If the transaction commits, the job exists. If it rolls back, there never was a job. Nothing is flushed and no
+        savepoint is opened. Database errors are raised unchanged.
 
         Raises:
-            ArgumentError: the arguments do not fit, or JSON cannot carry them. Nothing was written.
+            ArgumentError: the arguments do not match the signature, or cannot be serialized. Nothing was written.
             NotTransactional: this connection would not commit the job together with your work.
         """
         try:
@@ -321,8 +338,9 @@ class Job(Generic[P, R_co]):
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Pushed:
         """
-        `push` in the current session: that of the transactional handler that is running, or else what the queue's `current_session`
-        returns. The job exists once that session commits.
+        `push` in the current session. The job exists once that session commits.
+
+        The current session is the running transactional handler's, or else what the queue's `current_session` returns.
 
         Raises:
             NotTransactional: there is no current session.
@@ -337,13 +355,14 @@ class Job(Generic[P, R_co]):
 
     def enqueue_now(self, /, *args: P.args, **kwargs: P.kwargs) -> Pushed:
         """
-        Write the job and commit it, on a connection of the queue's own. For code that has no transaction, or has committed it.
+        Write and commit the job on one of the queue's own connections, for code that has no open transaction.
 
         The job may start at once, and stays if a transaction of yours is rolled back.
 
         Raises:
             NotConfigured: the queue has no database.
-            LockTimeout: an open transaction has pushed the same unique key, or is writing to SQLite. Nothing was written.
+            LockTimeout: an open transaction has pushed the same unique key, or is writing to SQLite. Nothing was
+                written.
         """
         return self.bind(*args, **kwargs).enqueue_now()
 
@@ -391,5 +410,7 @@ def default_name(function: Callable[..., Any]) -> str:
     qualname = getattr(function, "__qualname__", None)
     if module in (None, "__main__") or qualname is None or "<locals>" in qualname or "<lambda>" in qualname:
         where = "in __main__" if module == "__main__" else "inside a function"
-        raise RegistrationError(f"a job defined {where} has no name that a worker would find: give it one with @queue.job(name=…)")
+        raise RegistrationError(
+            f"a job defined {where} has no name that a worker would find: give it one with @queue.job(name=…)"
+        )
     return f"{module}.{qualname}"

@@ -19,7 +19,9 @@ ID_START = to_json({ITEM: {"id": NO_ID}}).index(NO_ID)
 
 class BoundMessage(BoundJob):
     """
-    It gets its id at each push: a schedule pushes one bound message many times, and receivers would drop all but the first.
+    A relay's bound message, which gets a new id at each push.
+
+    A schedule pushes one bound message many times. With a single id, receivers would drop all but the first.
     """
 
     __slots__ = ()

@@ -1,8 +1,8 @@
 """
 How middleware runs around a handler.
 
-A middleware is of its handler's kind: a plain function around a plain one, an `async def` around an `async def`. `Around` serves both.
-Other pairs go through `_execution/adapters.py`.
+Sync middleware wraps sync handlers, and async middleware wraps async handlers. `Around` serves both. Mixed pairs go
+through `_execution/adapters.py`.
 """
 
 from __future__ import annotations
@@ -24,20 +24,28 @@ from .outcomes import Discard, Fail, Release, Retry
 if TYPE_CHECKING:
     from .context import CallNext, JobContext, Layer
 
-__all__ = ["Around", "call_layer", "call_layer_async", "is_async_layer", "raise_grouped_outcome", "raise_outcome", "wrap"]
+__all__ = [
+    "Around",
+    "call_layer",
+    "call_layer_async",
+    "is_async_layer",
+    "raise_grouped_outcome",
+    "raise_outcome",
+    "wrap",
+]
 
 OUTCOMES = (Release, Retry, Fail, Discard)
 UNFINISHED = (CoroutineType, GeneratorType, AsyncGeneratorType)
 
 _is_awaited: ContextVar[bool] = ContextVar("sqlqueue_async_middleware", default=False)
-"""The kind of the middleware that is running. An `Around` that it calls has to be of the same."""
+"""Whether the running middleware is async. An `Around` that it calls must behave the same way."""
 
 
 class Around:
     """
     A middleware for handlers of both kinds, made of a generator function that yields once: where the handler runs.
 
-    If it yields a number, the handler runs after so many seconds. If it yields an awaitable, after that.
+    If it yields a number, the handler runs after that many seconds. If it yields an awaitable, that is awaited first.
 
     Args:
         blocks: it waits for the database. Around an async handler it runs in a thread.
@@ -58,15 +66,19 @@ class Around:
     def __call__(self, context: JobContext, call_next: CallNext) -> Any:
         run = run_of(context)
         if run is not None and _is_awaited.get():
-            return self._call_async(context, call_next, (run.in_thread or asyncio.to_thread) if self.blocks else _call_here)
+            call = (run.in_thread or asyncio.to_thread) if self.blocks else _call_here
+            return self._call_async(context, call_next, call)
         with self.around(context) as pause:
             if inspect.isawaitable(pause):
-                (asyncio.run if run is None or run.on_loop is None else run.on_loop)(asyncio.wait_for(pause, None))
+                run_coroutine = asyncio.run if run is None or run.on_loop is None else run.on_loop
+                run_coroutine(asyncio.wait_for(pause, None))
             elif pause:
                 time.sleep(pause)
             return call_next()
 
-    async def _call_async(self, context: JobContext, call_next: CallNext, run: Callable[[Callable[[], Any]], Awaitable[Any]]) -> Any:
+    async def _call_async(
+        self, context: JobContext, call_next: CallNext, run: Callable[[Callable[[], Any]], Awaitable[Any]]
+    ) -> Any:
         manager = self.around(context)
         pause = await run(manager.__enter__)
         try:
@@ -137,7 +149,7 @@ async def call_layer_async(layer: Layer, context: JobContext, handler: CallNext)
         raise_grouped_outcome(group)
         raise
     if call_next.called and not has_ended:  # a job that has not run must not count as done
-        raise RuntimeError("the middleware returned before the end of call_next(): it has to await it")
+        raise RuntimeError("the middleware returned before call_next() finished: it must await call_next()")
     return result
 
 
@@ -152,7 +164,7 @@ class _CallNext:
 
     def __call__(self) -> Any:
         if self.called:
-            raise RuntimeError("call_next() may be called once: a job that is to run again has attempts for that")
+            raise RuntimeError("call_next() may be called only once: raise Retry to run the job again")
         self.called = True
         return self._call()
 
@@ -172,13 +184,15 @@ def raise_outcome(result: Any) -> Any:
     if issubclass(kind, UNFINISHED):
         with contextlib.suppress(BaseException):
             result.close()
-        raise TypeError(f"the job returned a {kind.__name__} that nobody runs: its work has not been done")
+        raise TypeError(f"the job returned a {kind.__name__} that is never run: its work has not been done")
     return result
 
 
 def raise_grouped_outcome(error: BaseException) -> None:
     """
-    Raise the outcome that a TaskGroup has wrapped, unless the group holds anything else. Of several of one kind, the longest delay wins.
+    Raise the outcome that a TaskGroup has wrapped, unless the group holds anything else.
+
+    If it holds several outcomes of one kind, the one with the longest delay is raised.
     """
     if (outcome := _sole_outcome(error)) is not None:
         context = outcome.__context__

@@ -1,8 +1,8 @@
 """
 The options of a job: their names, what they take, and which one wins.
 
-`PushOptions` and `HandlerOptions` are the table of all options: each field names an option, its type and its check. The `TypedDict`
-classes say the same to type checkers, as the arguments that callers give.
+`PushOptions` and `HandlerOptions` are the table of all options: each field names an option, its type and its check. The
+`TypedDict` classes say the same to type checkers, as the arguments that callers give.
 """
 
 # ruff: noqa: RUF009  # `_option` makes a field
@@ -55,16 +55,16 @@ JOB_NAME = re.compile(r"[A-Za-z0-9_.:-]{1,190}")
 QUEUE_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,79}")  # ".." could not be part of a URL
 SHARD_NAME = re.compile(r"[A-Za-z0-9_-]{1,80}")
 MAX_ATTEMPTS = 1_000_000
-MAX_LIMIT = 1000  # a row each
+MAX_LIMIT = 1000  # each slot is a row
 HEADERS_LENGTH = 16 * 1024
-MIN_DURATION = 0.001  # of an option that must not be zero
+MIN_DURATION = 0.001  # for options that must not be zero
 SURROGATE = re.compile("[\ud800-\udfff]")
 
 # Between these every database stores an instant, and every session reads it as a datetime, whatever its time zone is.
 EARLIEST = datetime(1000, 1, 2, tzinfo=UTC)
 LATEST = datetime(9000, 1, 1, tzinfo=UTC)
 
-INSTEAD = {
+REPLACEMENTS = {
     "autoretry_for": "retry_on",
     "countdown": "delay",
     "eta": "available_at",
@@ -83,8 +83,9 @@ T = TypeVar("T")
 @dataclass(frozen=True, slots=True)
 class Key:
     """
-    A key that all jobs share: `unique=Key("stock:42")`, `limit_key=Key("printer")`. There a plain string is a key of one job's. At a
-    middleware a string is shared as well.
+    A key that all jobs share: `unique=Key("stock:42")`, `limit_key=Key("printer")`.
+
+    In these options a plain string is scoped to the job's name. In middleware, a plain string is shared too.
     """
 
     text: str
@@ -93,67 +94,65 @@ class Key:
 # --- checks: each takes a value and the name of the option, and returns what is kept ----------------------------------
 
 
-def _refusal(name: str, wanted: str, value: object, kind: type | None = None) -> OptionError:
+def _invalid(name: str, wanted: str, value: object, kind: type | None = None) -> OptionError:
     """
-    The error for a value. It says the value's type, unless that is the wanted one, but never the value.
+    The error for an invalid value. It names the value's type, unless that is `kind`, but never the value.
     """
-    return OptionError(f"{name} must be {wanted}" + ("" if isinstance(value, kind or ()) else f", got {type(value).__name__}"))
+    got = "" if isinstance(value, kind or ()) else f", got {type(value).__name__}"
+    return OptionError(f"{name} must be {wanted}{got}")
 
 
 def check_job_name(name: object, option: str = "name") -> str:
     """
-    Raises:
-        OptionError: not a job name.
+    Return a valid job name, or raise `OptionError`.
     """
     if not isinstance(name, str) or not JOB_NAME.fullmatch(name):
-        raise _refusal(option, "a name of 1 to 190 of the characters A-Z a-z 0-9 _ . : -", name, str)
+        raise _invalid(option, "a name of 1 to 190 of the characters A-Z a-z 0-9 _ . : -", name, str)
     return name
 
 
 def check_queue_name(name: object, option: str = "queue") -> str:
     """
-    Raises:
-        OptionError: not a queue name.
+    Return a valid queue name, or raise `OptionError`.
     """
     if not isinstance(name, str) or not QUEUE_NAME.fullmatch(name):
-        raise _refusal(option, "a name of 1 to 80 of the characters A-Z a-z 0-9 _ . - that does not begin with a dot", name, str)
+        wanted = "a name of 1 to 80 of the characters A-Z a-z 0-9 _ . - that does not begin with a dot"
+        raise _invalid(option, wanted, name, str)
     return name
 
 
 def check_shard_name(name: object, option: str = "shard") -> str:
     """
-    Raises:
-        OptionError: not a shard name.
+    Return a valid shard name, or raise `OptionError`.
     """
     if not isinstance(name, str) or not SHARD_NAME.fullmatch(name):
-        raise _refusal(option, "a name of 1 to 80 of the characters A-Z a-z 0-9 _ -", name, str)
+        raise _invalid(option, "a name of 1 to 80 of the characters A-Z a-z 0-9 _ -", name, str)
     return name
 
 
 def check_integer(value: object, name: str, *, least: int = 1, most: int | None = None) -> int:
     """
-    Raises:
-        OptionError: not an integer in these limits.
+    Return an integer within these limits, or raise `OptionError`.
     """
     if not isinstance(value, int) or isinstance(value, bool) or value < least or (most is not None and value > most):
-        raise _refusal(name, f"an integer of at least {least}" if most is None else f"an integer between {least} and {most}", value, int)
-    return int(value)  # of an IntEnum, too
+        wanted = f"an integer of at least {least}" if most is None else f"an integer between {least} and {most}"
+        raise _invalid(name, wanted, value, int)
+    return int(value)  # it may be an IntEnum
 
 
 def check_id(id: object) -> int:
     """
-    Raises:
-        OptionError: not an integer.
+    Return an integer id, or raise `OptionError`.
     """
     if type(id) is not int:
-        raise _refusal("id", "an integer", id)
+        raise _invalid("id", "an integer", id)
     return id
 
 
 def _choice(*choices: str) -> Callable[[object, str], str]:
     def check(value: object, name: str) -> str:
         if not isinstance(value, str) or value not in choices:
-            raise _refusal(name, " or ".join(f'"{choice}"' for choice in choices), value, str)
+            raise _invalid(name, " or ".join(f'"{choice}"' for choice in choices), value, str)
         return value
 
     return check
@@ -161,7 +160,7 @@ def _choice(*choices: str) -> Callable[[object, str], str]:
 
 def _check_instant(value: object, name: str) -> datetime:
     if not isinstance(value, datetime) or value.utcoffset() is None:
-        raise _refusal(name, "a datetime with a time zone, for instance datetime.now(UTC)", value, datetime)
+        raise _invalid(name, "a datetime with a time zone, for instance datetime.now(UTC)", value, datetime)
     if not EARLIEST <= value <= LATEST:
         raise OptionError(f"{name} must be between the years {EARLIEST.year} and {LATEST.year}")
     return value
@@ -183,14 +182,14 @@ def _check_unique(value: object, name: str) -> object:
 
 def check_text(text: object, name: str, wanted: str) -> str:
     if not isinstance(text, str) or not text or SURROGATE.search(text):
-        raise _refusal(name, wanted, text, str)
+        raise _invalid(name, wanted, text, str)
     return text
 
 
 def _check_headers(value: object, name: str) -> Mapping[str, str]:
     texts: list[Any] = [text for item in value.items() for text in item] if isinstance(value, Mapping) else [None]
     if not all(type(text) is str and not SURROGATE.search(text) for text in texts):
-        raise _refusal(name, "a mapping of strings to strings", value, Mapping)
+        raise _invalid(name, "a mapping of strings to strings", value, Mapping)
     if sum(len(text.encode()) for text in texts) > HEADERS_LENGTH:
         raise OptionError(f"{name} must have at most {HEADERS_LENGTH} bytes")
     # A caller may forward the headers of a request or a message, which must not steer the job.
@@ -199,58 +198,62 @@ def _check_headers(value: object, name: str) -> Mapping[str, str]:
 
 def _check_backoff(value: Any, name: str) -> Any:
     if not callable(value):
-        raise _refusal(name, "Fixed(…), Exponential(…), Steps(…) or a function of the attempt that returns seconds", value)
+        wanted = "Fixed(…), Exponential(…), Steps(…) or a function of the attempt that returns seconds"
+        raise _invalid(name, wanted, value)
     return value
 
 
 def _check_flag(value: object, name: str) -> bool:
     if not isinstance(value, bool):
-        raise _refusal(name, "True or False", value)
+        raise _invalid(name, "True or False", value)
     return value
 
 
 def _check_exceptions(value: Any, name: str) -> tuple[type[BaseException], ...]:
     kinds = tuple(value) if isinstance(value, tuple | list) else (value,)
     if not all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in kinds):
-        raise _refusal(name, "an exception class or a tuple of them", value, tuple)
+        raise _invalid(name, "an exception class or a tuple of them", value, tuple)
     return kinds
 
 
 def _check_job(value: object, name: str) -> object:
     if not hasattr(value, "bind_failure"):  # the module of Job imports this one
-        raise _refusal(name, "a job, without arguments: it gets those of the failed job", value)
+        raise _invalid(name, "a job, without arguments: it gets those of the failed job", value)
     return value
 
 
 def _check_aliases(value: object, name: str) -> tuple[str, ...]:
     if isinstance(value, str) or not isinstance(value, Sequence):
-        raise _refusal(name, "a list of the names that the job has had", value)
+        raise _invalid(name, "a list of the job's former names", value)
     return tuple(dict.fromkeys(check_job_name(alias, name) for alias in value))
 
 
 def _check_parameters(value: Any, name: str) -> tuple[str, ...]:
     if not isinstance(value, list | tuple | set | frozenset) or not all(isinstance(item, str) for item in value):
-        raise _refusal(name, 'a tuple of the names of parameters, as in ("body",)', value, tuple)
+        raise _invalid(name, 'a tuple of the names of parameters, as in ("body",)', value, tuple)
     return tuple(value)
 
 
 def check_middleware(value: object, name: str = "middleware") -> tuple[Layer, ...]:
     """
+    Validate a list of middleware, and wrap its generator functions in `Around`.
+
     Raises:
         OptionError: not a list of callables `(context, call_next)`.
     """
     if not isinstance(value, list | tuple):
-        raise _refusal(name, "a list of callables (context, call_next)", value)
+        raise _invalid(name, "a list of callables (context, call_next)", value)
     layers: list[Layer] = []
-    for place, layer in enumerate(value):
+    for index, layer in enumerate(value):
+        option = f"{name}[{index}]"
         if isinstance(layer, type):
-            raise OptionError(f"{name}[{place}] must be an instance: {layer.__name__} is a class, write {layer.__name__}(…)")
+            raise OptionError(f"{option} must be an instance: {layer.__name__} is a class, write {layer.__name__}(…)")
         if inspect.isgeneratorfunction(layer) and _takes(layer, 1):
             layers.append(Around(layer))
         elif callable(layer) and _takes(layer, 2):
             layers.append(layer)
         else:
-            raise _refusal(f"{name}[{place}]", "a callable that takes (context, call_next)", layer)
+            raise _invalid(option, "a callable that takes (context, call_next)", layer)
     return tuple(layers)
 
 
@@ -266,8 +269,7 @@ def _takes(function: Callable[..., Any], arguments: int) -> bool:
 
 def check_key(value: object, name: str) -> str | Key | Callable[[JobContext], str | int]:
     """
-    Raises:
-        OptionError: neither a string, nor `Key(…)`, nor a callable.
+    Return a string, `Key(…)` or callable, or raise `OptionError`.
     """
     if callable(value) and not isinstance(value, type):
         return value
@@ -302,7 +304,7 @@ class PushOptions:
     headers: Mapping[str, str] | None = _option(_check_headers)
     ordered_by: str | None = _option(lambda value, name: check_text(value, name, "a non-empty string"))
     timeout: float | None = _option(_check_timeout)
-    """Only that of a push. A decorator's or a route's is read from the code."""
+    """Only set by a push. A decorator's or route's timeout is in `HandlerOptions`."""
     fair_by: str | None = _option(lambda value, name: check_text(value, name, "a non-empty string"))
     shard: str | None = _option(check_shard_name)
     """Where the row is written. It is not stored."""
@@ -340,21 +342,23 @@ class PushOptions:
 
     def check_together(self) -> None:
         """
-        Check the options that a push has in the end, wherever they were given.
+        Check the final, merged options of a push against each other.
 
         Raises:
             OptionError: an option has no effect beside the others, or would lose a job.
         """
-        if self.max_delay is not None and (self.on_conflict != "replace" or self.available_at or (self.delay or 0) > self.max_delay):
-            raise OptionError('max_delay needs on_conflict="replace", and a delay that is not longer')
+        if self.max_delay is not None:
+            is_delay_too_long = (self.delay or 0) > self.max_delay
+            if self.on_conflict != "replace" or self.available_at or is_delay_too_long:
+                raise OptionError('max_delay needs on_conflict="replace", and a delay of at most max_delay')
         if self.unique is None:
             for name in ("unique_until", "unique_for", "on_conflict"):
                 if getattr(self, name) is not None:
                     raise OptionError(f"{name} needs a unique key: give unique=… as well")
         elif self.unique and self.unique_for and self.on_conflict == "replace":
             raise OptionError(
-                "unique_for, on_conflict: give one of the two. A key that is still taken when its job is done leaves nothing to replace, "
-                "and the new job would be lost"
+                "unique_for, on_conflict: give one of the two. A key that is still taken when its job is done "
+                "leaves nothing to replace, and the new job would be lost"
             )
 
 
@@ -454,7 +458,7 @@ def read_options(options: Mapping[str, Any]) -> tuple[PushOptions, HandlerOption
 def _refuse_unknown(options: Mapping[str, Any], checks: _Checks) -> None:
     if unknown := options.keys() - checks.keys():
         name = min(unknown)
-        hint = f"use {INSTEAD[name]}" if name in INSTEAD else f"the options here are {', '.join(checks)}"
+        hint = f"use {REPLACEMENTS[name]}" if name in REPLACEMENTS else f"the options here are {', '.join(checks)}"
         raise OptionError(f"{name}: there is no such option; {hint}")
 
 

@@ -1,5 +1,5 @@
 """
-The headers in which sqlqueue keeps what has no column, with their codecs.
+The headers in which sqlqueue stores job data that has no column, with their codecs.
 """
 
 from __future__ import annotations
@@ -11,7 +11,18 @@ from typing import Generic, NamedTuple, TypeVar
 from .delivery import Delivery, Lineage
 from .findings import Findings
 
-__all__ = ["CALLBACK_OF", "CHECKPOINT", "CHILD", "CLOCK_OFFSET", "FAILURE_OF", "FINDINGS", "STEPS", "TIMEOUT", "take_own_headers", "without_own_headers"]
+__all__ = [
+    "CALLBACK_OF",
+    "CHECKPOINT",
+    "CHILD",
+    "CLOCK_OFFSET",
+    "FAILURE_OF",
+    "FINDINGS",
+    "STEPS",
+    "TIMEOUT",
+    "take_own_headers",
+    "without_own_headers",
+]
 
 T = TypeVar("T")
 
@@ -64,10 +75,14 @@ def take_own_headers(delivery: Delivery) -> None:
     """
     Move the hidden headers of a job that is being claimed into its fields.
     """
-    if not HIDDEN.isdisjoint(headers := delivery.headers):
-        delivery.headers, delivery.timeout = without_own_headers(headers), TIMEOUT.read(headers) or None
-        delivery.callback_of, delivery.failure_of = CALLBACK_OF.read(headers), FAILURE_OF.read(headers)
+    headers = delivery.headers
+    if not HIDDEN.isdisjoint(headers):
+        delivery.headers = without_own_headers(headers)
+        delivery.timeout = TIMEOUT.read(headers) or None
+        delivery.callback_of = CALLBACK_OF.read(headers)
+        delivery.failure_of = FAILURE_OF.read(headers)
         delivery.findings = delivery.stored_findings = FINDINGS.read(headers)
-        delivery.has_steps, delivery.lineage = STEPS.read(headers), CHILD.read(headers)
+        delivery.has_steps = STEPS.read(headers)
+        delivery.lineage = CHILD.read(headers)
         if CLOCK_OFFSET.name in headers:
             delivery.clock_offset = CLOCK_OFFSET.read(headers)

@@ -34,7 +34,20 @@ SECONDS_PER_UNIT = {
     }.items()
     for spelling in spellings.split()
 }
-MONTHS = ("january", "february", "march", "april", "may", "june", "july", "august", "september", "october", "november", "december")
+MONTHS = (
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+)
 
 DURATION_PART = re.compile(rf"({NUMBER}) ?([a-z]+)(?:,? and |, | )?")
 ISO_DURATION = re.compile(rf"p((?:{NUMBER}[wd])*)(?:t((?:{NUMBER}[hms])+))?")
@@ -48,7 +61,8 @@ def tidy(text: str) -> str:
     """
     Undo what copying from a document adds: other kinds of spaces, dashes and digits, and surrounding quotes.
     """
-    return " ".join(unicodedata.normalize("NFKC", text).translate(LOOKALIKES).split()).strip("\"'\u2018\u2019\u201c\u201d ")
+    words = unicodedata.normalize("NFKC", text).translate(LOOKALIKES).split()
+    return " ".join(words).strip("\"'\u2018\u2019\u201c\u201d ")
 
 
 def parse_duration(text: str, name: str) -> float:
@@ -66,7 +80,9 @@ def _duration(text: str, name: str) -> float | None:
     if re.fullmatch(rf"{NUMBER} ?M", text):
         raise OptionError(f"{name}: M could mean minutes or months; write m for minutes, or use days, as in 30d")
     if re.fullmatch(r"\d+:\d\d", text):
-        raise OptionError(f"{name}: this could be hours and minutes, or minutes and seconds; use units, as in 1h30m or 1m30s")
+        raise OptionError(
+            f"{name}: this could be hours and minutes, or minutes and seconds; use units, as in 1h30m or 1m30s"
+        )
     if clock := re.fullmatch(r"(\d+):([0-5]\d):([0-5]\d(?:\.\d+)?)", text):
         return int(clock[1]) * 3600 + int(clock[2]) * 60 + float(clock[3])
     if re.fullmatch(NUMBER, text):
@@ -89,11 +105,14 @@ def parse_size(text: str, name: str, *, unit: int = 1) -> int:
     The bytes of `512M`, `1.5 GB` or `2Gi`. All prefixes are powers of 1024.
 
     Args:
-        unit: the bytes that a bare number counts.
+        unit: the unit of a bare number, in bytes.
     """
     if (found := SIZE.fullmatch(_short(text, name).lower())) is None:
         raise OptionError(f"{name} must be a size such as 512M or 2G")
-    factor: int = 1024 ** " kmgt".index(found["prefix"]) if found["prefix"] else 1 if found["bytes"] else unit
+    if found["prefix"]:
+        factor: int = 1024 ** " kmgt".index(found["prefix"])
+    else:
+        factor = 1 if found["bytes"] else unit
     return round(_number(found["number"], name) * factor)
 
 
@@ -111,7 +130,9 @@ def _short(text: str, name: str) -> str:
 
 def parse_timestamp(text: str, name: str, *, now: datetime | None = None) -> datetime:
     """
-    Read a date, a date with a time, `now`, `today`, `yesterday`, or a duration, which means that long ago. The default zone is UTC.
+    Read a date, a date with a time, `now`, `today`, `yesterday`, or a duration, which means that long ago.
+
+    The default zone is UTC.
 
     Args:
         now: what relative times count from. The default is this host's clock.
@@ -119,7 +140,9 @@ def parse_timestamp(text: str, name: str, *, now: datetime | None = None) -> dat
     with suppress(OverflowError):
         if (moment := _timestamp(_short(text, name), name, now or datetime.now(UTC))) is not None:
             return moment.replace(tzinfo=UTC) if moment.utcoffset() is None else moment.astimezone(UTC)
-    raise OptionError(f"{name} must be a day as in 2026-01-31, a time as in 2026-01-31T12:00:00+01:00, or how long ago, as in 1h")
+    raise OptionError(
+        f"{name} must be a day as in 2026-01-31, a time as in 2026-01-31T12:00:00+01:00, or how long ago, as in 1h"
+    )
 
 
 def _timestamp(text: str, name: str, now: datetime) -> datetime | None:
@@ -132,7 +155,9 @@ def _timestamp(text: str, name: str, now: datetime) -> datetime | None:
         return now - timedelta(seconds=seconds)
     text = text.lower()
     clock = TIME_OF_DAY.search(text)
-    if (day := _date(text[: clock.start()] if clock else text, name, now.astimezone(UTC).date())) is None:
+    date_text = text[: clock.start()] if clock else text
+    day = _date(date_text, name, now.astimezone(UTC).date())
+    if day is None:
         return None
     hour, minute, second, fraction, half, zone = clock.groups("") if clock else ("0", "0", "", "", "", "")
     hours = int(hour) % 12 + 12 * (half == "p") if half else int(hour)
@@ -148,7 +173,8 @@ def _date(text: str, name: str, today: date) -> date | None:
     text = re.sub(r"^(mon|tue|wed|thu|fri|sat|sun)[a-z]*,? |(?<=\d)(st|nd|rd|th)\b", "", text)
     words = re.split(r"[-/., ]+", text)
     numbers = [int(word) for word in words if word.isdecimal()]
-    named = [number for number, month in enumerate(MONTHS, 1) for word in words if len(word) >= 3 and month.startswith(word)]
+    long_words = [word for word in words if len(word) >= 3]
+    named = [number for number, month in enumerate(MONTHS, 1) for word in long_words if month.startswith(word)]
     if len(words) != 3 or len(numbers) + len(named) != 3 or len(named) > 1:
         return None
     if named:
@@ -172,7 +198,9 @@ def _date(text: str, name: str, today: date) -> date | None:
 
 def parse_timezone(value: object, name: str = "timezone") -> tzinfo:
     """
-    Read a zone's name in any letter case, an offset such as `+02:00`, or a `tzinfo` that has either. `str()` of the result reads back.
+    Read a zone's name in any letter case, an offset such as `+02:00`, or a `tzinfo` that has either.
+
+    `str()` of the result can be parsed again.
     """
     if isinstance(value, timezone):
         value = str(timezone(value.utcoffset(None)))
@@ -191,7 +219,8 @@ def parse_timezone(value: object, name: str = "timezone") -> tzinfo:
     key = text.lower().replace(" ", "_")
     if key in names:
         return ZoneInfo(names[key])
-    similar = [zone for zone in names if zone.endswith(f"/{key}")] or difflib.get_close_matches(key, names, 1, cutoff=0.8)
+    same_city = [zone for zone in names if zone.endswith(f"/{key}")]
+    similar = same_city or difflib.get_close_matches(key, names, 1, cutoff=0.8)
     if not names:
         hint = "; this system has no time zone database, 'pip install tzdata' adds one"
     elif re.fullmatch(r"[a-z]{2,3}t", key):

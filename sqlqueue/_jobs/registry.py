@@ -22,7 +22,15 @@ from .chunked import ChunkedJob
 from .context import Layer
 from .job import Job
 from .middleware import is_async_layer
-from .options import DEFAULT_BACKOFF, JOB_NAME, NO_HANDLER_OPTIONS, NO_PUSH_OPTIONS, HandlerOptions, PushOptions, check_job_name
+from .options import (
+    DEFAULT_BACKOFF,
+    JOB_NAME,
+    NO_HANDLER_OPTIONS,
+    NO_PUSH_OPTIONS,
+    HandlerOptions,
+    PushOptions,
+    check_job_name,
+)
 from .signature import UnresolvedAnnotations
 from .stored_keys import Spellings, stored_key
 from .tasks import Library, Task
@@ -45,7 +53,7 @@ class Outlet(Protocol):
 
     def shorten_pause(self, seconds: float, /) -> None:
         """
-        A test has let this much time pass.
+        Shorten the current pause, because a test has advanced its clock.
         """
 
     def close(self) -> None: ...
@@ -56,7 +64,7 @@ class Registry:
     Finds jobs by name, and the options that they have now.
 
     Args:
-        defaults: the options of pushes for which nothing else says more.
+        defaults: the queue's default push options.
         handler_defaults: the backoff, `retry_on`, timeout and `keep` of jobs that have none.
     """
 
@@ -69,20 +77,22 @@ class Registry:
         handler_defaults: HandlerOptions,
     ) -> None:
         self.middleware = middleware
-        """Around every handler of the queue."""
+        """Runs around every handler."""
         self.queue_middleware = queue_middleware
-        """Around the handlers of jobs that come from a queue, by its name."""
+        """Runs around the handlers of one queue's jobs, by queue name."""
         self.routing: object = object()
-        """Another object after every route. Options may be remembered as long as it is the same."""
+        """A version marker that every new route replaces. Options may be cached while it is the same object."""
         self._handler_options: dict[str, HandlerOptions] = {}
-        """Remembered until a job or route is added. Then there is another dict."""
+        """A cache, which is replaced by a new dict when a job or route is added."""
         self._never_rerun: tuple[object, frozenset[str]] = (None, frozenset())
-        """What `not_repeated` has returned, and for which of these dicts."""
+        """The cached result of `not_repeated`, with the `_handler_options` dict for which it is valid."""
         self._imports = tuple(imports)
         self._imported = False
         self._defaults = defaults
         self._backoff = handler_defaults.backoff or DEFAULT_BACKOFF
-        self.handler_defaults: HandlerOptions = HandlerOptions(timeout=handler_defaults.timeout, retry_on=handler_defaults.retry_on)
+        self.handler_defaults: HandlerOptions = HandlerOptions(
+            timeout=handler_defaults.timeout, retry_on=handler_defaults.retry_on
+        )
         self._keep = handler_defaults.keep or 0.0
         self.keeps_jobs: bool = self._keep > 0
         """False if no job has a `retention`."""
@@ -90,32 +100,32 @@ class Registry:
         self._jobs: dict[str, Job[..., Any]] = {}
         self._routes: dict[str, Options] = {}
         self._renamed: dict[str, str] = {}
-        """The present names of jobs, by the names that they have had."""
+        """Maps former job names to current ones."""
         self._event_names: dict[type, str] = {}
         self._subscribers: dict[str, dict[str, Job[..., Any]]] = {}
         """Jobs by their names, by the name of the event that they subscribe to."""
         self._late_checks: list[Callable[[], None]] = []
         self.lifespan: Callable[[], AbstractAsyncContextManager[object]] | None = None
-        """What is open while async handlers run."""
+        """The context manager that stays open while async handlers run."""
         self.async_names: set[str] = set()
         """The present and former names of the jobs that run on an event loop."""
         self.marked_at_start: set[str] = set()
-        """The names of the tasks that fail when their worker dies after their start, unless a route has its own rule."""
+        """The names of the tasks that fail if their worker dies after they start, unless a route overrides that."""
         self.chunk_sizes: Mapping[str, int] = {}
-        """Of the chunked handlers, by their present and former names."""
+        """The chunk size of each chunked handler, by its current and former names."""
         self.outlets: Mapping[str, Outlet] = {}
-        """By job name."""
+        """The outlet of each relay, by job name."""
         self.keyring: Keyring = Keyring()
         self.header_readers: list[Layer] = []
         """The outermost middleware, from the deprecated `queue.headers.read`."""
         self.libraries: list[Library] = []
-        """Those that define tasks for this queue."""
+        """The libraries that define tasks for this queue."""
 
-    # --- jobs and routes --------------------------------------------------------------------------------------------------
+    # --- jobs and routes ----------------------------------------------------------------------------------------------
 
     def add(self, *added: Job[..., Any]) -> None:
         """
-        A native job takes over the name of a task, whichever comes first.
+        Register jobs. A native job replaces a task of the same name, whichever is registered first.
 
         Raises:
             RegistrationError: another function has the name, or an alias is another job's.
@@ -124,21 +134,24 @@ class Registry:
         with self._lock:
             jobs = dict(self._jobs)
             for job in added:
-                if (known := jobs.get(job.name)) is not None and not isinstance(known, Task):
+                known = jobs.get(job.name)
+                if known is not None and not isinstance(known, Task):
                     if isinstance(job, Task):
                         continue
-                    if _place_of(known.function) != _place_of(job.function):
-                        raise RegistrationError(f"two jobs are named {job.name}: {_place_of(known.function)} and {_place_of(job.function)}")
+                    first = _full_name(known.function)
+                    second = _full_name(job.function)
+                    if first != second:
+                        raise RegistrationError(f"two jobs are named {job.name}: {first} and {second}")
                 jobs[job.name] = job
             self._change(jobs, self._routes)
 
     def route(self, name: str, row: PushOptions, code: HandlerOptions) -> None:
         """
-        Let these options win over the decorator's. Options of an earlier route stay unless they are given again.
+        Override the decorator's options. Options of an earlier route stay unless they are given again.
 
         Raises:
             RegistrationError: an alias is another job's.
-            OptionError: a key for a limit, and the job has no limit. For a job that is not registered yet it is raised by `add`.
+            OptionError: the job has a `limit_key` but no `limit`. If it is not registered yet, `add` raises this.
         """
         check_job_name(name)
         with self._lock:
@@ -148,10 +161,11 @@ class Registry:
 
     def _change(self, jobs: dict[str, Job[..., Any]], routes: dict[str, Options]) -> None:
         """
-        Replace jobs and routes, if they fit together.
+        Validate new jobs and routes together, and replace the current ones.
         """
         if self.libraries:
-            taken = {alias for name, job in jobs.items() for alias in _merge(routes, job, name).aliases or () if not isinstance(job, Task)}
+            native = {name: job for name, job in jobs.items() if not isinstance(job, Task)}
+            taken = {alias for name, job in native.items() for alias in _merge(routes, job, name).aliases or ()}
             jobs = {name: job for name, job in jobs.items() if not (name in taken and isinstance(job, Task))}
         renamed: dict[str, str] = {}
         chunk_sizes: dict[str, int] = {}
@@ -160,7 +174,8 @@ class Registry:
             for alias in code.aliases or ():
                 owner = alias if alias in jobs else renamed.setdefault(alias, name)
                 if owner != name or alias == name:
-                    raise RegistrationError(f"{name}: the alias {alias} is the name of {'itself' if owner == name else f'the job {owner}'}")
+                    whose = "the job itself" if owner == name else f"the job {owner}"
+                    raise RegistrationError(f"{name}: the alias {alias} is the name of {whose}")
             for known_as in (name, *(code.aliases or ())):
                 merged = _merge(routes, job, known_as, name)
                 if merged.sensitive:
@@ -169,7 +184,7 @@ class Registry:
                     job.check_options(merged)
                     chunk_sizes[known_as] = job.size
                 if merged.limit_key is not None and merged.limit is None:
-                    raise OptionError(f"limit_key: {known_as} has no limit; say with limit how many may run at once")
+                    raise OptionError(f"limit_key: {known_as} has no limit; set limit to how many may run at once")
         self._check_on_failure(jobs, routes, renamed)
         self.async_names = {name for name in (*jobs, *renamed) if jobs[renamed.get(name, name)].signature.is_async}
         once = [name for name, job in jobs.items() if isinstance(job, Task) and job.code.on_worker_lost == "fail"]
@@ -181,37 +196,47 @@ class Registry:
         self._handler_options = {}
         self.keeps_jobs |= any(job.code.keep for job in jobs.values()) or any(code.keep for _, code in routes.values())
 
-    def _check_on_failure(self, jobs: Mapping[str, Job[..., Any]], routes: Mapping[str, Options], renamed: Mapping[str, str]) -> None:
+    def _check_on_failure(
+        self, jobs: Mapping[str, Job[..., Any]], routes: Mapping[str, Options], renamed: Mapping[str, str]
+    ) -> None:
         """
-        A failure cannot be refused later, so whatever could keep its job from being pushed or from running is refused here.
+        Check that every `on_failure` job can be pushed and run. When a job fails, it is too late to raise an error.
         """
-        sources = [name for name in (*jobs, *renamed) if name in routes or jobs[renamed.get(name, name)].code.on_failure]
-        merged = {name: _merge(routes, jobs[renamed.get(name, name)], name, renamed.get(name, name)) for name in sources}
+        current = {name: renamed.get(name, name) for name in (*jobs, *renamed)}
+        sources = [name for name in current if name in routes or jobs[current[name]].code.on_failure]
+        merged = {name: _merge(routes, jobs[current[name]], name, current[name]) for name in sources}
         targets = {name: code.on_failure for name, code in merged.items() if code.on_failure is not None}
         for name, target in targets.items():
-            if target.name not in jobs or _place_of(jobs[target.name].function) != _place_of(target.function):
+            if target.name not in jobs or _full_name(jobs[target.name].function) != _full_name(target.function):
                 raise RegistrationError(f"{name}: on_failure is {target.name}, which is a job of another queue")
-            options = target.given.with_defaults(routes.get(target.name, (NO_PUSH_OPTIONS,))[0]).with_defaults(target.decorated)
+            routed, _ = routes.get(target.name, (NO_PUSH_OPTIONS, NO_HANDLER_OPTIONS))
+            options = target.given.with_defaults(routed).with_defaults(target.decorated)
             options.check_together()
             if options.unique:
                 raise RegistrationError(
-                    f"{name}: on_failure is {target.name}, which is unique, so a failure could be dropped as a duplicate"
+                    f"{name}: on_failure is {target.name}, which is unique, "
+                    "so a failure could be dropped as a duplicate"
                 )
             following = target
             for _ in targets:
                 if following is not None and following.name == name:
-                    raise RegistrationError(f"{name}: on_failure leads back to this job, so its failures would never end")
+                    raise RegistrationError(
+                        f"{name}: on_failure leads back to this job, so its failures would never end"
+                    )
                 following = following and targets.get(following.name)
-            source = jobs[renamed.get(name, name)].signature
+            source = jobs[current[name]].signature
             check = partial(target.signature.check_takes_arguments_of, source)
-            check() if source.is_resolved and target.signature.is_resolved else self._late_checks.append(check)
+            if source.is_resolved and target.signature.is_resolved:
+                check()
+            else:
+                self._late_checks.append(check)
 
     def find(self, name: str) -> Job[..., Any]:
         """
-        The job that has this name, or has had it.
+        The job with this name or alias.
 
         Raises:
-            UnknownJob: no job of this process has.
+            UnknownJob: no such job is registered in this process.
         """
         job = self._jobs.get(name) or self._jobs.get(self._renamed.get(name, name))
         if job is None:
@@ -232,7 +257,7 @@ class Registry:
 
     def unique_keys(self, name: str, payload: str, /) -> Spellings:
         """
-        The stored spellings of the key of `unique=True`. That of a job that may be sensitive is never written plain.
+        The stored spellings of the key of `unique=True`. If the job may be sensitive, a keyed hash is written.
 
         Raises:
             MissingKey: the payload is that of a stored schedule, and this process cannot decrypt it.
@@ -240,16 +265,21 @@ class Registry:
         is_secret = RESERVED in payload and is_encrypted(from_json(payload))
         if is_secret:
             payload = to_json(self.keyring.decrypt(from_json(payload)))
-        if RESERVED in payload and task_entry(stored := from_json(payload)):
-            payload = arguments_only(stored)
-            is_secret = is_secret and (self.is_sensitive(name) or not self.knows(name))
-        plain, literal = (stored_key(key, name) for key in (self.arguments_key(name, payload), literal_arguments_key(payload)))
+        if RESERVED in payload:
+            stored = from_json(payload)
+            if task_entry(stored):
+                payload = arguments_only(stored)
+                is_secret = is_secret and (self.is_sensitive(name) or not self.knows(name))
+        plain = stored_key(self.arguments_key(name, payload), name)
+        literal = stored_key(literal_arguments_key(payload), name)
         former = [literal, *self.keyring.keyed(literal)] if literal != plain else []
-        if not (keyed := self.keyring.keyed(plain)):
+        keyed = self.keyring.keyed(plain)
+        if not keyed:
             return Spellings([plain], former)
         if self.is_sensitive(name):
             return Spellings(keyed, [plain, *former])
-        # A process without the job's code has encrypted it, and one with the code has not. They meet at the keyed spellings.
+        # A process without the job's code encrypts the payload, and one with the code does not. Both lock the keyed
+        # spellings, so each sees the other's push.
         return Spellings(keyed, [plain, *former], rivals=[plain]) if is_secret else Spellings([plain, *keyed], former)
 
     def is_sensitive(self, name: str) -> bool:
@@ -274,13 +304,15 @@ class Registry:
 
     def encrypted(self, name: str, payload: str) -> str:
         """
-        The payload as it is stored.
+        The payload to store, with its sensitive arguments encrypted if the queue has keys.
         """
-        return self.keyring.encrypt(payload, self.may_show(name)) if self.keyring and self.is_sensitive(name) else payload
+        if self.keyring and self.is_sensitive(name):
+            return self.keyring.encrypt(payload, self.may_show(name))
+        return payload
 
     def knows(self, name: str) -> bool:
         """
-        Whether a job has this name, or has had it.
+        Whether a job has this name or alias.
         """
         return name in self._jobs or name in self._renamed
 
@@ -289,22 +321,24 @@ class Registry:
 
     def may_hold_secrets(self) -> bool:
         """
-        Whether the application has any use for `Sensitive`.
+        Whether the application has encryption keys or any sensitive argument.
         """
+        if self.keyring or any(code.sensitive for _, code in self._routes.values()):
+            return True
         own = (name for name in list(self._jobs) if not name.startswith("sqlqueue."))
-        return bool(self.keyring) or any(code.sensitive for _, code in self._routes.values()) or any(map(self.is_sensitive, own))
+        return any(map(self.is_sensitive, own))
 
     def stray_routes(self) -> list[str]:
         """
-        The names that have a route and that no job has or has had.
+        The names of the routes that match no job's name or alias.
         """
         return sorted(self._routes.keys() - self._jobs.keys() - self._renamed.keys())
 
-    # --- options ----------------------------------------------------------------------------------------------------------
+    # --- options ------------------------------------------------------------------------------------------------------
 
     def push_options(self, name: str, given: PushOptions) -> PushOptions:
         """
-        All options of a push. Options of the push win over those of the route, then of the decorator, then of the queue.
+        All options of a push. The order of precedence is push, route, decorator, queue.
 
         Raises:
             OptionError: they contradict each other.
@@ -330,7 +364,7 @@ class Registry:
 
     def handler_options(self, name: str) -> HandlerOptions:
         """
-        The handler's options for jobs of this name, whether the job is registered or not. The route wins over the decorator.
+        The handler options for jobs of this name, registered or not. The route overrides the decorator.
         """
         remembered = self._handler_options
         found = remembered.get(name)
@@ -363,7 +397,8 @@ class Registry:
         Whether any code is given the context in a call of this chunked handler.
         """
         job = self.find(name)
-        has_readers = bool(job.signature.takes_context or self.middleware or self.header_readers or queue in self.queue_middleware)
+        has_middleware = bool(self.middleware or self.header_readers or queue in self.queue_middleware)
+        has_readers = job.signature.takes_context or has_middleware
         return isinstance(job, ChunkedJob) and job.uses_middleware and has_readers
 
     def not_repeated(self) -> frozenset[str]:
@@ -372,7 +407,7 @@ class Registry:
         """
         version, found = self._never_rerun
         if version is not self._handler_options:
-            version = self._handler_options  # before the names: a job that is added meanwhile is found next time
+            version = self._handler_options  # read first, so that a job added in between is noticed next time
             names = {*self._jobs, *self._routes, *self._renamed} - self.marked_at_start
             found = frozenset(name for name in names if self.handler_options(name).on_worker_lost == "fail")
             self._never_rerun = version, found
@@ -402,7 +437,8 @@ class Registry:
         """
         The registered jobs that are pushed to these queues, or to any.
         """
-        return [self._jobs[name] for queue, names in self.queues().items() if not queues or queue in queues for name in names]
+        groups = [names for queue, names in self.queues().items() if not queues or queue in queues]
+        return [self._jobs[name] for names in groups for name in names]
 
     def async_jobs(self, queues: Sequence[str] = ()) -> list[Job[..., Any]]:
         return [job for job in self.jobs(queues) if job.signature.is_async]
@@ -411,16 +447,18 @@ class Registry:
         """
         Whether any handler or middleware is async.
         """
-        groups = (self.middleware, *self.queue_middleware.values(), *(self.handler_options(name).middleware or () for name in self._jobs))
+        per_job = [self.handler_options(name).middleware or () for name in self._jobs]
+        groups = (self.middleware, *self.queue_middleware.values(), *per_job)
         return bool(self.async_jobs()) or any(is_async_layer(layer) for layers in groups for layer in layers)
 
-    # --- imports ----------------------------------------------------------------------------------------------------------
+    # --- imports ------------------------------------------------------------------------------------------------------
 
     def modules(self) -> list[str]:
         """
         The modules that define the registered jobs.
         """
-        return list(dict.fromkeys(name for job in list(self._jobs.values()) if (name := getattr(job.function, "__module__", None))))
+        names = [getattr(job.function, "__module__", None) for job in list(self._jobs.values())]
+        return list(dict.fromkeys(name for name in names if name))
 
     def import_all(self) -> None:
         """
@@ -438,7 +476,7 @@ class Registry:
 
     def load(self, modules: Iterable[str] = ()) -> None:
         """
-        Import the queue's modules and these, and check what could not be checked before: annotations with names that were defined later.
+        Import the queue's modules and `modules`, and run the checks that had to wait for forward references.
 
         Raises:
             RegistrationError: an annotation cannot be resolved, or a job does not fit what it was registered for.
@@ -461,7 +499,7 @@ class Registry:
             self._late_checks[-1]()
             self._late_checks.pop()
 
-    # --- events that are published ----------------------------------------------------------------------------------------
+    # --- events that are published ------------------------------------------------------------------------------------
 
     def name_event(self, kind: type, name: str) -> None:
         """
@@ -474,39 +512,41 @@ class Registry:
         check_event(name)
         check_event(kind)
         with self._lock:
-            if self._event_names.get(kind, name) != name or _place_of(kind) in self._subscribers:
-                raise RegistrationError(f"{_place_of(kind)} is known as an event already, as {self.event_name(kind)}")
+            if self._event_names.get(kind, name) != name or _full_name(kind) in self._subscribers:
+                raise RegistrationError(f"{_full_name(kind)} is already known as the event {self.event_name(kind)}")
             for other, taken in self._event_names.items():
-                if taken == name and _place_of(other) != _place_of(kind):
-                    raise RegistrationError(f"two events are named {name}: {_place_of(other)} and {_place_of(kind)}")
+                if taken == name and _full_name(other) != _full_name(kind):
+                    raise RegistrationError(f"two events are named {name}: {_full_name(other)} and {_full_name(kind)}")
             self._event_names[kind] = name
 
     def event_name(self, kind: type) -> str:
         """
         The name of an event class: its module and name, unless it was given one.
         """
-        return self._event_names.get(kind) or _place_of(kind)
+        return self._event_names.get(kind) or _full_name(kind)
 
     def subscribe(self, event: type | str, job: Job[..., Any]) -> None:
         """
         Let a job be pushed for each event of this class or name.
 
         Raises:
-            RegistrationError: its function does not take the event. If its annotation is not known yet, `load` raises it.
+            RegistrationError: its function does not take the event. If its annotation is not known yet, `load` raises
+                it.
         """
         if job.signature.is_resolved:
             _check_takes(job, event)
         else:
             self._late_checks.append(lambda: _check_takes(job, event))
         with self._lock:
-            self._subscribers.setdefault(event if isinstance(event, str) else self.event_name(event), {})[job.name] = job
+            name = event if isinstance(event, str) else self.event_name(event)
+            self._subscribers.setdefault(name, {})[job.name] = job
 
     def payloads(self, event: object) -> Iterator[tuple[Job[..., Any], dict[str, Any], bool]]:
         """
-        The subscribers to an event, in the order of their registration, each with the payload of its job, and whether that is sensitive.
+        Yield `(job, payload, is_sensitive)` for each subscriber to an event, in the order of registration.
 
         Raises:
-            ArgumentError: JSON cannot carry the event, or a subscriber cannot read it.
+            ArgumentError: the event cannot be serialized, or a subscriber cannot read it.
         """
         kind: Any = type(event)
         jobs = list(self._subscribers.get(self.event_name(kind), {}).values())
@@ -542,6 +582,8 @@ def _serializer(kind: type) -> Serializer:
 
 def check_event(event: object) -> None:
     """
+    Validate an event class or an event's name.
+
     Raises:
         RegistrationError: not an event class.
         OptionError: not a valid name of an event.
@@ -551,7 +593,7 @@ def check_event(event: object) -> None:
             raise OptionError("event must have a name of 1 to 190 of the characters A-Z a-z 0-9 _ . : -")
     elif not is_event_class(event):
         given = event.__name__ if isinstance(event, type) else f"a {type(event).__name__}"
-        raise RegistrationError(f"an event is a dataclass or pydantic model, not {given}")
+        raise RegistrationError(f"an event must be a dataclass or pydantic model, not {given}")
 
 
 def _check_takes(job: Job[..., Any], event: type | str) -> None:
@@ -559,8 +601,10 @@ def _check_takes(job: Job[..., Any], event: type | str) -> None:
     wanted = event if isinstance(event, type) else annotation
     if annotation is not wanted or not is_event_class(annotation):
         expected = wanted.__name__ if is_event_class(wanted) else "a dataclass or pydantic model"
-        raise RegistrationError(f"{job.name}: parameter {parameter!r} has to be annotated as {expected}, the event that it subscribes to")
+        raise RegistrationError(
+            f"{job.name}: parameter {parameter!r} must be annotated as {expected}, the event that it subscribes to"
+        )
 
 
-def _place_of(thing: Any) -> str:
+def _full_name(thing: Any) -> str:
     return f"{getattr(thing, '__module__', '?')}.{getattr(thing, '__qualname__', '?')}"

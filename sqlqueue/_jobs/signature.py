@@ -30,13 +30,17 @@ VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 BY_POSITION = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 ASYNC_SESSIONS = {"AsyncSession": "sqlalchemy.ext.asyncio", "AsyncConnection": "sqlalchemy.ext.asyncio"}
 SESSIONS = {"Session": "sqlalchemy.orm", "Connection": "sqlalchemy.engine", **ASYNC_SESSIONS}
-IMPORT_AT_RUN_TIME = "sqlqueue reads annotations at run time: move their imports out of `if TYPE_CHECKING:`, to the module's top level."
+IMPORT_AT_RUN_TIME = (
+    "sqlqueue reads annotations at run time: move their imports out of `if TYPE_CHECKING:`, to the module's top level."
+)
 
 
 class UnresolvedAnnotations(RegistrationError):
     """
-    Names in annotations are not defined. They are not guessed, because one may hide `Sensitive` or a session. Each of its `args` is a
-    sentence about one annotation.
+    Names in annotations are not defined.
+
+    They are not guessed, because one may hide `Sensitive` or a session. Each of its `args` is a sentence about one
+    annotation.
     """
 
     def __str__(self) -> str:
@@ -45,7 +49,7 @@ class UnresolvedAnnotations(RegistrationError):
 
 def supplies(*names: str) -> Callable[[F], F]:
     """
-    Declare that a decorator passes these arguments to the function itself. They are then no arguments of a push, and are not stored.
+    Declare that a decorator passes these arguments to the function. A push then neither takes nor stores them.
 
     Put it on the decorator's wrapper, or between `@queue.job` and the decorator.
 
@@ -64,7 +68,7 @@ def supplies(*names: str) -> Callable[[F], F]:
 
     def mark(function: F) -> F:
         if isinstance(getattr(function, "signature", None), Signature):
-            raise RegistrationError("@supplies has to stand below @queue.job")
+            raise RegistrationError("@supplies must be placed below @queue.job")
         setattr(function, SUPPLIED, {*_supplied(function), *names})
         return function
 
@@ -73,13 +77,13 @@ def supplies(*names: str) -> Callable[[F], F]:
 
 class Signature:
     """
-    The parameters of a job's function, which are read once. Annotations whose names are defined later are read at the first use.
+    The parameters of a job's function, which are read once. Forward references are resolved on first use.
     """
 
     knows_types: bool = True
     """False if only the names of the arguments count."""
     is_async: bool
-    """Whether to call the function makes a coroutine."""
+    """Whether calling the function returns a coroutine."""
     takes_context: bool
     session_type: Any
     """The class of the session or Connection that comes before the arguments. None if there is none."""
@@ -94,9 +98,9 @@ class Signature:
         self._name: str = getattr(function, "__qualname__", type_name(function))
         self._lock = RLock()
         self._serializers: dict[str, Serializer] = {}
-        """By their key in a payload."""
+        """The serializer of each argument, by its key in a payload."""
         self._keywords: Serializer | None = None
-        """That of `**kwargs`."""
+        """The serializer of the values in `**kwargs`."""
         self._result: Serializer | None = None
         self._marked: frozenset[str] = frozenset()
         """The names that the option `sensitive` has given."""
@@ -120,7 +124,7 @@ class Signature:
 
     def may_show(self, name: str) -> bool:
         """
-        Whether people may see this entry of a payload. One that the function does not take any more may have been sensitive.
+        Whether this entry of a payload may be displayed. An unknown argument is hidden, as it may have been sensitive.
         """
         self.resolve()
         serializer = self._serializer_of(name)
@@ -128,7 +132,9 @@ class Signature:
 
     def mark_sensitive(self, names: Set[str]) -> None:
         """
-        Treat these parameters, or these entries of `**kwargs`, as if they were annotated with ``Sensitive``. It cannot be undone.
+        Treat these parameters, or these entries of `**kwargs`, as if they were annotated with ``Sensitive``.
+
+        It cannot be undone.
 
         Raises:
             RegistrationError: the function takes no argument of such a name.
@@ -138,7 +144,8 @@ class Signature:
         parameters = self._read_parameters()
         unknown = set(names).difference(parameter.name for parameter in parameters)
         if unknown and not any(parameter.kind is Parameter.VAR_KEYWORD for parameter in parameters):
-            raise RegistrationError(f"{self._name}: sensitive names {shown_name(min(unknown))}, which is none of its parameters")
+            name = shown_name(min(unknown))
+            raise RegistrationError(f"{self._name}: sensitive names {name}, which is not one of its parameters")
         with self._lock:
             self._marked |= names
             self._read(is_final=False)
@@ -148,7 +155,7 @@ class Signature:
         Read the annotations whose names were not defined when the function was registered.
 
         Raises:
-            RegistrationError: a name is still not defined, or JSON cannot carry the values.
+            RegistrationError: a name is still not defined, or a type cannot be serialized.
         """
         if not self.is_resolved:
             with self._lock:
@@ -157,14 +164,14 @@ class Signature:
 
     def sole_parameter(self) -> tuple[str, Any]:
         """
-        The name and the annotation of the one argument that has to be given, which subscribers to events have.
+        The name and annotation of the parameter through which a subscriber takes its event.
 
         Raises:
             RegistrationError: there is none, or there are others that have no default.
         """
         self.resolve()
         if not self.positional or not self.required <= {self.positional[0]}:
-            raise RegistrationError(f"{self._name}: it has to take one argument, the event; others need a default")
+            raise RegistrationError(f"{self._name}: it must take one argument, the event; others need a default")
         parameter = next(parameter for parameter in self._read_parameters() if parameter.name == self.positional[0])
         return parameter.name, unwrap(self._evaluate(parameter))
 
@@ -173,7 +180,7 @@ class Signature:
         Turn the arguments of a call into a payload. Defaults are not stored.
 
         Raises:
-            ArgumentError: they do not fit the function, or JSON cannot carry them.
+            ArgumentError: they do not match the signature, or cannot be serialized.
         """
         if not self.is_resolved:
             self.resolve()
@@ -188,7 +195,9 @@ class Signature:
         given = dict(zip(self.positional, args, strict=False))
         if len(args) > len(self.positional):
             if REST not in self._serializers:
-                raise ArgumentError(f"{self._name}() takes {len(self.positional)} positional arguments, {len(args)} were given")
+                raise ArgumentError(
+                    f"{self._name}() takes {len(self.positional)} positional arguments, {len(args)} were given"
+                )
             given[REST] = list(args[len(self.positional) :])
         for name in kwargs:
             if name in given:
@@ -209,15 +218,19 @@ class Signature:
             self.resolve()
         serializers = self._serializers
         if payload.keys() != serializers.keys():
-            if RESERVED in payload:
-                payload = self._by_name(*native_call(payload)) if task_entry(payload) else with_types(payload, f"{self._name}()")
+            if RESERVED in payload and task_entry(payload):
+                payload = self._by_name(*native_call(payload))
+            elif RESERVED in payload:
+                payload = with_types(payload, f"{self._name}()")
             serializers = self._serializers_for(payload)
         values = {name: serializers[name].decode(value) for name, value in payload.items()}
         return self._gathered(values) if self._variadic else values
 
     def bind(self, function: Callable[..., Any], arguments: dict[str, Any], *first: Any) -> Callable[..., Any]:
         """
-        The function with the result of `decode`. What the returned callable is given, the session, follows `first`, the context.
+        Bind the function to the result of `decode`.
+
+        `first` is the context, if any. The returned callable takes the session, if any, and passes it after `first`.
         """
         if not self._needs_positions:
             return functools.partial(function, *first, **arguments)
@@ -229,7 +242,9 @@ class Signature:
 
     def check_takes_arguments_of(self, source: Signature) -> None:
         """
-        Check that every payload of `source` gives this function the same values, and that sensitive ones stay so. Resolves both.
+        Check that every payload of `source` gives this function the same values, and that sensitive ones stay hidden.
+
+        This resolves both signatures.
 
         Raises:
             RegistrationError: it does not. The message names the parameter.
@@ -237,7 +252,9 @@ class Signature:
         self.resolve()
         source.resolve()
         if missing := self.required - source.required:
-            raise RegistrationError(f"{self._name}: parameter {min(missing)!r} needs a default, as a job of {source._name} may lack it")
+            raise RegistrationError(
+                f"{self._name}: parameter {min(missing)!r} needs a default, as a job of {source._name} may lack it"
+            )
         for name in sorted(source._defaults.keys() & self._defaults.keys()):  # a default is not stored
             if source._defaults[name] is not self._defaults[name] and source._defaults[name] != self._defaults[name]:
                 raise RegistrationError(f"{self._name}: parameter {name!r} needs the same default as in {source._name}")
@@ -247,26 +264,27 @@ class Signature:
             if theirs is None:
                 continue
             if ours is None:
-                raise RegistrationError(f"{self._name}: it has to take {name!r}, as {source._name} does")
+                raise RegistrationError(f"{self._name}: it must take {name!r}, as {source._name} does")
             if (theirs.is_sensitive or name in source._marked) and not (ours.is_sensitive or name in self._marked):
-                raise RegistrationError(f"{self._name}: parameter {name!r} has to be Sensitive, as it is in {source._name}")
+                raise RegistrationError(f"{self._name}: parameter {name!r} must be Sensitive, as in {source._name}")
             if source.knows_types and not fits(theirs.annotation, ours.annotation):
-                raise RegistrationError(f"{self._name}: parameter {name!r} has to be annotated as it is in {source._name}")
+                raise RegistrationError(f"{self._name}: parameter {name!r} must be annotated as in {source._name}")
 
     def result_serializer(self) -> Serializer:
         """
-        Converts the return value. Outcomes such as `Release` in the annotation are no results, and are left out.
+        The serializer of the return value. Outcomes such as `Release` in the annotation are ignored.
 
         Raises:
-            RegistrationError: the annotation cannot be resolved, or JSON cannot carry its values.
+            RegistrationError: the annotation cannot be resolved, or its type cannot be serialized.
         """
         if self._result is None:
             try:
                 declared = signature_of(self._function).return_annotation
                 annotation = self._evaluate(Parameter("result", Parameter.KEYWORD_ONLY, annotation=declared))
                 if get_origin(annotation) in (Union, UnionType):
-                    values = tuple(arg for arg in get_args(annotation) if not (isinstance(arg, type) and issubclass(arg, Exception)))
-                    annotation = Union[values]  # noqa: UP007  # not all have an |
+                    members = get_args(annotation)
+                    values = tuple(arg for arg in members if not (isinstance(arg, type) and issubclass(arg, Exception)))
+                    annotation = Union[values]  # noqa: UP007  # not every annotation supports |
                 self._result = Serializer(f"{self._name}(): the result", annotation)
             except NameError as error:
                 raise UnresolvedAnnotations(f"{self._name}: its return annotation cannot be used ({error}).") from error
@@ -293,6 +311,8 @@ class Signature:
 
     def _serializers_for(self, given: Mapping[str, Any]) -> dict[str, Serializer]:
         """
+        The serializers for these arguments.
+
         Raises:
             ArgumentError: an argument is unknown or missing.
         """
@@ -305,20 +325,25 @@ class Signature:
                 serializers[name] = serializer
         if not self.required <= given.keys():
             missing = next(name for name in self._serializers if name in self.required and name not in given)
-            raise ArgumentError(f"{self._name}() misses the argument {shown_name(missing)}")
+            raise ArgumentError(f"{self._name}() is missing the argument {shown_name(missing)}")
         return serializers
 
     def _gathered(self, values: dict[str, Any]) -> dict[str, Any]:
         rest = tuple(values.pop(REST, ()))
         extra = {name: values.pop(name) for name in list(values) if name not in self._serializers}
-        return values | {name: rest if kind is Parameter.VAR_POSITIONAL else extra for kind, name in self._variadic.items()}
+        variadic = {name: rest if kind is Parameter.VAR_POSITIONAL else extra for kind, name in self._variadic.items()}
+        return values | variadic
 
     def _check_function(self) -> None:
-        if isinstance(made := _innermost(self._function), type):
-            raise RegistrationError(f"{made.__qualname__} is a class, and to call it would only make an object: register a function")
-        # A callable object is what its __call__ is.
+        inner = _innermost(self._function)
+        if isinstance(inner, type):
+            raise RegistrationError(
+                f"{inner.__qualname__} is a class, and calling it would only create an instance: register a function"
+            )
         self.is_async = False
-        for function in (self._function, getattr(self._function, "__call__", None)):  # noqa: B004  # not a test for callability
+        # For a callable object, its __call__ method decides.
+        call_method = getattr(self._function, "__call__", None)  # noqa: B004  # not a test for callability
+        for function in (self._function, call_method):
             self.is_async |= inspect.iscoroutinefunction(function)
             if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise RegistrationError(f"{self._name}: a generator function cannot be a job")
@@ -326,10 +351,13 @@ class Signature:
     def _warn_of_self(self) -> None:
         scope = getattr(_innermost(self._function), "__qualname__", "").rpartition(".")[0]
         is_method = scope and not scope.endswith("<locals>")
-        if not (is_method or self.takes_context or self.session_type) and [arg.name for arg in self._read_parameters()[:1]] == ["self"]:
+        if is_method or self.takes_context or self.session_type:
+            return
+        parameters = self._read_parameters()
+        if parameters and parameters[0].name == "self":
             warn(
-                f"{self._name}: its parameter 'self' takes the first argument of a push. If it is left over from Celery's bind=True, "
-                "remove it, or write self: JobContext"
+                f"{self._name}: its parameter 'self' takes the first argument of a push. "
+                "If it is left over from Celery's bind=True, remove it, or write self: JobContext"
             )
 
     def _read(self, *, is_final: bool) -> None:
@@ -354,9 +382,10 @@ class Signature:
                 is_certain = is_known
                 del arguments[0]
         arguments = self._arguments(arguments)
-        self.required = frozenset(arg.name for arg in arguments if arg.kind not in VARIADIC and arg.default is Parameter.empty)
-        serializers = dict[str, Serializer]()
-        unresolved = list[str]()
+        named = [parameter for parameter in arguments if parameter.kind not in VARIADIC]
+        self.required = frozenset(parameter.name for parameter in named if parameter.default is Parameter.empty)
+        serializers: dict[str, Serializer] = {}
+        unresolved: list[str] = []
         for parameter in arguments:
             try:
                 serializers[parameter.name] = self._serializer(parameter)
@@ -367,9 +396,8 @@ class Signature:
         if unresolved or not (is_certain or is_final):
             return
         if self.session_type is not None and self.is_async != _is_session(self.session_type, ASYNC_SESSIONS):
-            kind, wanted = (
-                ("an async def", "an AsyncSession or AsyncConnection") if self.is_async else ("a plain", "a Session or Connection")
-            )
+            kind = "an async def" if self.is_async else "a plain"
+            wanted = "an AsyncSession or AsyncConnection" if self.is_async else "a Session or Connection"
             raise RegistrationError(f"{self._name}: {kind} handler takes {wanted}, not {self.session_type.__name__}")
         self._store(arguments, serializers)
         # What **kwargs cannot take. The context and the session are among them.
@@ -379,13 +407,15 @@ class Signature:
     def _store(self, arguments: list[Parameter], serializers: dict[str, Serializer]) -> None:
         named = [parameter for parameter in arguments if parameter.kind not in VARIADIC]
         self._names = tuple(serializers)
-        self._sensitive = frozenset(name for name, serializer in serializers.items() if serializer.is_sensitive) | self._marked
-        self._variadic: dict[object, str] = {parameter.kind: parameter.name for parameter in arguments if parameter.kind in VARIADIC}
+        annotated = frozenset(name for name, serializer in serializers.items() if serializer.is_sensitive)
+        self._sensitive = annotated | self._marked
+        self._variadic: dict[object, str] = {arg.kind: arg.name for arg in arguments if arg.kind in VARIADIC}
         self._keywords = serializers.pop(self._variadic.get(Parameter.VAR_KEYWORD, ""), None)
-        self._serializers = {REST if name in self._variadic.values() else name: serializer for name, serializer in serializers.items()}
+        variadic = self._variadic.values()
+        self._serializers = {REST if name in variadic else name: serializer for name, serializer in serializers.items()}
         self.positional = tuple(parameter.name for parameter in named if parameter.kind in BY_POSITION)
         self._needs_positions = any(parameter.kind in (Parameter.POSITIONAL_ONLY, *VARIADIC) for parameter in arguments)
-        self._defaults = {parameter.name: parameter.default for parameter in named if parameter.default is not Parameter.empty}
+        self._defaults = {arg.name: arg.default for arg in named if arg.default is not Parameter.empty}
 
     def _arguments(self, parameters: list[Parameter]) -> list[Parameter]:
         """
@@ -406,15 +436,17 @@ class Signature:
             raise RegistrationError(f"{self._name}: its signature cannot be read") from error
         supplied = _supplied(self._function)
         takes_any = any(parameter.kind is Parameter.VAR_KEYWORD for parameter in signature.parameters.values())
-        if (unknown := supplied - signature.parameters.keys()) and not takes_any:
-            raise RegistrationError(f"{self._name}: @supplies names {shown_name(min(unknown))}, which is none of its parameters")
+        unknown = supplied - signature.parameters.keys()
+        if unknown and not takes_any:
+            name = shown_name(min(unknown))
+            raise RegistrationError(f"{self._name}: @supplies names {name}, which is not one of its parameters")
         return [parameter for parameter in signature.parameters.values() if parameter.name not in supplied]
 
     def _class_of(self, parameter: Parameter) -> tuple[Any, bool]:
         """
         The class that annotates the context or session, and whether that is certain.
 
-        A class that is imported for type checkers only never becomes a name. Then the text of the annotation decides.
+        A class that is imported only for type checkers cannot be resolved. Then the text of the annotation decides.
         """
         try:
             return unwrap(self._evaluate(parameter)), True
@@ -430,9 +462,11 @@ class Signature:
             if unwrap(annotation) is self._context_type:
                 raise UnsupportedAnnotation("the context must be the first parameter, taken by position")
             if _is_session(unwrap(annotation)):
-                raise UnsupportedAnnotation("a session or Connection must be the first parameter, or follow the context, taken by position")
+                raise UnsupportedAnnotation(
+                    "a session or Connection must be the first parameter, or follow the context, taken by position"
+                )
             if parameter.default is None:  # `note: str = None`, as people write it
-                annotation = Optional[annotation]  # noqa: UP045  # not all have an |
+                annotation = Optional[annotation]  # noqa: UP045  # not every annotation supports |
             if _describes_all(annotation):
                 annotation = Annotated[Any, annotation]  # it may hold the mark Sensitive
             if parameter.kind is Parameter.VAR_POSITIONAL:
@@ -442,7 +476,7 @@ class Signature:
             return serializer
         except UnsupportedAnnotation as unsupported:
             raise RegistrationError(f"{place}: {unsupported}") from None
-        except (NameError, AttributeError) as error:  # a name that is not defined yet, or a module that is still being imported
+        except (NameError, AttributeError) as error:  # a forward reference, or a module that is still being imported
             raise UnresolvedAnnotations(f"{place}: its annotation cannot be resolved ({error}).") from error
         except Exception as error:
             raise RegistrationError(f"{place}: its annotation cannot be read ({type_name(error)})") from error
@@ -481,9 +515,11 @@ def signature_of(function: Callable[..., Any]) -> inspect.Signature:
 
 def _describes_all(annotation: Any) -> bool:
     """
-    Whether the annotation of `*args` or `**kwargs` is not that of each value: `P.args` or `Unpack[…]`.
+    Whether an annotation describes `*args` or `**kwargs` as a whole, and not each value: `P.args` or `Unpack[…]`.
     """
-    return isinstance(annotation, ParamSpecArgs | ParamSpecKwargs) or getattr(get_origin(annotation), "_name", None) == "Unpack"
+    if isinstance(annotation, ParamSpecArgs | ParamSpecKwargs):
+        return True
+    return getattr(get_origin(annotation), "_name", None) == "Unpack"
 
 
 def _supplied(function: Any) -> set[str]:

@@ -35,7 +35,7 @@ class Spellings(NamedTuple):
     """
 
     locked: Sequence[str]
-    """A push locks these, and writes the first if none is taken. Only a lock finds what an open transaction has written."""
+    """A push locks these, and writes the first if none is taken. Only a lock detects an uncommitted key."""
     read: Sequence[str] = ()
     """If one of these is taken, it is used instead, and no other is locked."""
     rivals: Sequence[str] = ()
@@ -46,8 +46,9 @@ def stored_key(unique: str | Key, name: str) -> str:
     """
     The string under which a unique key is stored: readable when it is short and printable, a digest otherwise.
     """
-    owner, key = ("", unique.text) if isinstance(unique, Key) else (name, unique)
-    return shared_key("unique", owner, key)
+    if isinstance(unique, Key):
+        return shared_key("unique", "", unique.text)
+    return shared_key("unique", name, unique)
 
 
 def stored_once_key(key: str) -> str:
@@ -75,7 +76,10 @@ def fair_prefix(queue: object, priority: object) -> str:
 
 def stored_fair_key(queue: object, priority: object, fair_by: str) -> str:
     """
-    The lane is part of the value, so statements need no condition on the queue, for which a planner might read the whole lane instead.
+    The string under which a fair key is stored.
+
+    The lane is part of the value, so statements need no condition on the queue, for which a planner might read the
+    whole lane instead.
     """
     return f"{fair_prefix(queue, priority)}{stored_order(fair_by)}"
 

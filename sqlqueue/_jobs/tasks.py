@@ -39,7 +39,7 @@ class Process(NamedTuple):
 
 class Library(Protocol):
     """
-    Tells a library what its own worker would.
+    The hooks through which a library gets the lifecycle events that its own worker would send.
     """
 
     name: str
@@ -51,17 +51,17 @@ class Library(Protocol):
 
     def serving(self, process: Process, /) -> AbstractContextManager[object]:
         """
-        Around all runs of a worker, a child process or a drain.
+        A context that is open around all runs of a worker, a child process or a drain.
         """
 
     def claiming(self) -> AbstractContextManager[object]:
         """
-        From when a worker has found its database until it begins to shut down.
+        A context that is open from when a worker has reached its database until it begins to shut down.
         """
 
     def slot(self) -> AbstractContextManager[object]:
         """
-        Around all runs of one thread, in that thread.
+        A context that each slot's thread opens around all its runs.
         """
 
 
@@ -75,7 +75,7 @@ def entering(managers: Iterable[AbstractContextManager[object]]) -> Iterator[Non
 
 class TaskSignature(Signature):
     """
-    Only names the arguments. The library converts them, so of an annotation nothing counts but the mark ``Sensitive``.
+    A task's parameters. The library converts the arguments, so annotations are only searched for ``Sensitive``.
     """
 
     run: Callable[[StoredTask], object]
@@ -90,7 +90,8 @@ class TaskSignature(Signature):
 
     def complete(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         task: StoredTask = arguments["task"]
-        values = {**dict(zip(self.positional, task.args, strict=False)), REST: task.args[len(self.positional) :], **task.kwargs}
+        named = dict(zip(self.positional, task.args, strict=False))
+        values = {**named, REST: task.args[len(self.positional) :], **task.kwargs}
         return super().complete(self._gathered(values))
 
     def may_show(self, name: str) -> bool:
@@ -108,7 +109,8 @@ class TaskSignature(Signature):
 
     def _annotation_of(self, parameter: Parameter) -> Any:
         try:
-            is_sensitive = any(part is Sensitive or type(part) is Sensitive for part in parts_of(self._evaluate(parameter), []))
+            parts = parts_of(self._evaluate(parameter), [])
+            is_sensitive = any(part is Sensitive or type(part) is Sensitive for part in parts)
         except Exception:  # the library does not need it to be defined
             is_sensitive = Sensitive.__name__ in str(parameter.annotation)
         return Annotated[Any, Sensitive] if is_sensitive else Any
@@ -116,15 +118,17 @@ class TaskSignature(Signature):
 
 class Task(Job[..., Any]):
     """
+    A Celery task or a Dramatiq actor, registered as a job.
+
     Args:
-        function: the task's own. It is never called from here.
+        function: the task's function. It is never called from here.
         run: lets the library run a message.
     """
 
     _signature_type = TaskSignature
     signature: TaskSignature
     is_wrapped: bool = False
-    """Code of the application's stands between the message and the function."""
+    """Application code runs between the message and the function."""
     is_repeated_after_crash: bool = True
     """False if it is repeated when its worker dies, but not when only its own child process does."""
 

@@ -1,7 +1,8 @@
 """
 Chains and batches, as they are pushed and as they are stored.
 
-What runs later is stored as JSON: the rest of a chain beside its present link, and the callbacks of a batch in the row of the batch.
+What runs later is stored as JSON: the rest of a chain beside its present link, and the callbacks of a batch in the row
+of the batch.
 """
 
 from __future__ import annotations
@@ -66,7 +67,9 @@ class _Workflow(Pushable):
 
     def push(self, session: AnySession, /) -> Pushed:
         """
-        Write everything that can start now, in the caller's transaction. The id is that of the batch, or of the first job of a chain.
+        Write everything that can start now, in the caller's transaction.
+
+        The id is that of the batch, or of the first job of a chain.
 
         An empty batch without callbacks writes nothing, and has the id 0.
 
@@ -81,7 +84,9 @@ class _Workflow(Pushable):
         `push` for an AsyncSession or AsyncConnection.
         """
         pusher = self._target()
-        return NOTHING if pusher is None else await pusher.run_sync(session, "push", lambda sync: pusher.push_workflow(sync, self))
+        if pusher is None:
+            return NOTHING
+        return await pusher.run_sync(session, "push", lambda sync: pusher.push_workflow(sync, self))
 
     def _target(self) -> PushTarget | None:
         first = next(jobs_in(cast("Workflow", self)), None)
@@ -126,8 +131,9 @@ def chain(*links: Workflow) -> Chain:
     """
     Let jobs run one after another: the next link is written when the one before is done, in the same transaction.
 
-    A link is a bound job, a batch, or another chain. If a job fails permanently, the chain stops there. `queue.failed.retry` takes it up
-    again. `Discard` skips a link. The `delay` and the `deadline` of a link count from the end of the link before.
+    A link is a bound job, a batch, or another chain. If a job fails permanently, the chain stops there.
+    `queue.failed.retry` resumes it. `Discard` skips a link. The `delay` and the `deadline` of a link count from the end
+    of the link before.
 
     Raises:
         OptionError: there are no links or more than 100, or a link after the first has a unique key.
@@ -137,11 +143,15 @@ def chain(*links: Workflow) -> Chain:
     """
     flat: list[BoundJob | Batch] = []
     for link in links:
-        flat += checked_part(link, "a link").links if isinstance(link, Chain) else [checked_part(link, "a link")]
+        checked_part(link, "a link")
+        flat += link.links if isinstance(link, Chain) else [link]
     if not 1 <= len(flat) <= MAX_LINKS:
-        raise OptionError(f"a chain has 1 to {MAX_LINKS} links, not {len(flat)}: use batch(…) for jobs that need not wait for each other")
+        raise OptionError(
+            f"a chain must have 1 to {MAX_LINKS} links, not {len(flat)}: "
+            "use batch(…) for jobs that need not wait for each other"
+        )
     for link in flat[1:]:
-        _check_later(link)
+        _check_not_unique(link)
     return Chain(tuple(flat))
 
 
@@ -158,14 +168,14 @@ def batch(
     """
     Let jobs run at the same time, count them together, and push a callback when all are done.
 
-    A member is a bound job, a chain, which counts as one, or another batch. So is a callback. Each callback is pushed once. A failed member
-    that is retried and done then counts as done, so the batch can still succeed.
+    A member is a bound job, a chain, which counts as one, or another batch. So is a callback. Each callback is pushed
+    once. A failed member that is retried and done then counts as done, so the batch can still succeed.
 
     Args:
-        name: for people who look at batches.
+        name: a label to show in lists of batches.
         on_success: pushed when all members are done.
         on_failure: pushed when the first member has failed permanently.
-        on_finish: pushed when no member is left to run, whatever has become of them.
+        on_finish: pushed when no member is left to run, whether they succeeded or not.
         stop_on_failure: True to skip the members that have not started when one has failed permanently.
 
     Raises:
@@ -173,7 +183,8 @@ def batch(
 
     Example:
         ```python
-        pushed = batch([import_user.bind(row) for row in rows], name="import", on_success=send_summary.bind()).push(session)
+        imports = [import_user.bind(row) for row in rows]
+        pushed = batch(imports, name="import", on_success=send_summary.bind()).push(session)
         queue.batches.get(pushed.id).progress  # in percent
         ```
     """
@@ -184,7 +195,7 @@ def batch(
     members = tuple(checked_part(job, "a member") for job in jobs)
     for callback in (on_success, on_failure, on_finish):
         if callback is not None:
-            _check_later(checked_part(callback, "a callback"))
+            _check_not_unique(checked_part(callback, "a callback"))
     made = Batch(members, name, on_success, on_failure, on_finish, stop_on_failure)
     if made.depth > MAX_DEPTH:
         raise OptionError(f"batches can be nested at most {MAX_DEPTH} deep")
@@ -199,7 +210,7 @@ def depth_of(item: Workflow | None) -> int:
 
 def checked_part(item: Any, what: str) -> Any:
     """
-    Return a part of a workflow.
+    Validate and return a link, member or callback.
 
     Raises:
         TypeError: not a bound job, a chain or a batch.
@@ -209,16 +220,19 @@ def checked_part(item: Any, what: str) -> Any:
         if item.options.on_conflict == "replace":
             raise OptionError(f'on_conflict: {item.name} is part of a chain or batch, where "replace" is not possible')
     elif not isinstance(item, Chain | Batch):
-        given = f"the job {item.name}: bind its arguments with {item.name}.bind(…)" if isinstance(item, Job) else type(item).__name__
-        raise TypeError(f"{what} is a bound job, a chain or a batch, not {given}")
+        given = type(item).__name__
+        if isinstance(item, Job):
+            given = f"the job {item.name}: bind its arguments with {item.name}.bind(…)"
+        raise TypeError(f"{what} must be a bound job, a chain or a batch, not {given}")
     return item
 
 
-def _check_later(item: Workflow) -> None:
+def _check_not_unique(item: Workflow) -> None:
     for job in jobs_in(item):
         if job.options.unique:
             raise OptionError(
-                f"unique: {job.name} is written later, by a worker. If another job had the key by then, this one would be lost. "
+                f"unique: {job.name} is written later, by a worker. "
+                "If another job had the key by then, this one would be lost. "
                 "Only the first link of a chain and the members of a batch can have a unique key"
             )
 
@@ -238,7 +252,7 @@ def jobs_in(item: Workflow) -> Iterator[BoundJob]:
 
 def replace_jobs(item: Workflow, change: Callable[[BoundJob], BoundJob]) -> Workflow:
     """
-    The workflow with other jobs in the place of its own.
+    A copy of the workflow with `change` applied to each job.
     """
     if isinstance(item, BoundJob):
         return change(item)
@@ -262,7 +276,9 @@ def with_headers(item: Workflow, headers: Mapping[str, str]) -> Workflow:
 
 
 def with_shard(item: W, shard: str | None) -> W:
-    return cast(W, replace_jobs(item, lambda job: replace(job, options=replace(job.options, shard=shard)))) if shard else item
+    if not shard:
+        return item
+    return cast(W, replace_jobs(item, lambda job: replace(job, options=replace(job.options, shard=shard))))
 
 
 def shards_in(*items: Workflow) -> set[str]:
@@ -312,7 +328,7 @@ def unpack(text: str) -> Workflow:
     Read what `pack` has written. The jobs have all options of their push, and no pusher.
 
     Raises:
-        ArgumentError: somebody else has written it.
+        ArgumentError: the text was not written by `pack`.
     """
     try:
         return _unpacked(json.loads(text))  # type: ignore[no-any-return]
@@ -322,14 +338,17 @@ def unpack(text: str) -> Workflow:
 
 def replace_payloads(text: str, change: Callable[[str, str], str]) -> str:
     """
-    Change the payloads in what `pack` has written, by job name and payload. All else stays, also what a newer release has added.
+    Replace each payload in a packed workflow with `change(name, payload)`.
+
+    Everything else is kept, including fields that a newer release has added.
     """
     has_changed = False
 
     def visit(packed: dict[str, Any]) -> dict[str, Any]:
         nonlocal has_changed
         if "job" in packed and isinstance(packed.get("options"), dict):  # headers may have any name, but are strings
-            old, packed["payload"] = packed["payload"], change(packed["job"], packed["payload"])
+            old = packed["payload"]
+            packed["payload"] = change(packed["job"], old)
             has_changed |= old != packed["payload"]
         return packed
 
@@ -345,15 +364,20 @@ def _packed(item: Workflow) -> dict[str, Any]:
     if isinstance(item, Chain):
         return {"chain": [_packed(link) for link in item.links]}
     callbacks = {name: _packed(callback) for name in CALLBACKS if (callback := getattr(item, name)) is not None}
-    return {"batch": [_packed(member) for member in item.members], "name": item.name, "stop": item.stop_on_failure, **callbacks}
+    members = [_packed(member) for member in item.members]
+    return {"batch": members, "name": item.name, "stop": item.stop_on_failure, **callbacks}
 
 
 def _unpacked(packed: dict[str, Any]) -> Any:
     if "job" in packed:
-        options = {name: value for name, value in packed["options"].items() if name in STORED}  # a newer release may know others
-        times = {name: datetime.fromisoformat(options[name]) for name in ("available_at", "deadline") if isinstance(options.get(name), str)}
-        return BoundJob(packed["job"], packed["payload"], PushOptions(**{**options, **times}), cast(Any, None))
+        # A newer release may have stored other options.
+        options = {name: value for name, value in packed["options"].items() if name in STORED}
+        for name in ("available_at", "deadline"):
+            if isinstance(options.get(name), str):
+                options[name] = datetime.fromisoformat(options[name])
+        return BoundJob(packed["job"], packed["payload"], PushOptions(**options), cast(Any, None))
     if "chain" in packed:
         return Chain(tuple(_unpacked(link) for link in packed["chain"]))
     callbacks = {name: _unpacked(packed[name]) for name in CALLBACKS if name in packed}
-    return Batch(tuple(_unpacked(member) for member in packed["batch"]), packed["name"], stop_on_failure=packed["stop"], **callbacks)
+    members = tuple(_unpacked(member) for member in packed["batch"])
+    return Batch(members, packed["name"], stop_on_failure=packed["stop"], **callbacks)

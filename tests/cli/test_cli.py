@@ -539,7 +539,7 @@ def test_a_key_keeps_cron_from_pushing_twice(directory: Path, database: Database
     ("arguments", "message"),
     [
         (("helo",), "the application has no job helo; it has: hello"),
-        (("hello",), "hello() misses the argument 'name'"),
+        (("hello",), "hello() is missing the argument 'name'"),
         (("hello", '{"name": 1}'), "hello(): name "),
         (("hello", "you"), """the arguments must be a JSON object, as in '{"order_id": 7}'"""),
         (("hello", "[1]"), "the arguments must be a JSON object"),

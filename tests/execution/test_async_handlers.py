@@ -164,14 +164,14 @@ def test_whatever_makes_a_coroutine_by_declaration_is_async(plain: Queue) -> Non
 
 
 def test_a_plain_function_that_returns_a_coroutine_is_not(plain: Queue) -> None:
-    assert "nobody runs" in error_of(run(plain, lambda number: add([], number), {"number": 1}))
+    assert "that is never run" in error_of(run(plain, lambda number: add([], number), {"number": 1}))
 
 
 def test_a_coroutine_that_returns_another_one_has_not_done_its_work(plain: Queue) -> None:
     async def handler(number: int) -> Any:
         return add([], number)
 
-    assert "nobody runs" in error_of(run(plain, handler, {"number": 1}))
+    assert "that is never run" in error_of(run(plain, handler, {"number": 1}))
 
 
 def test_to_call_the_job_is_to_call_the_function(plain: Queue) -> None:

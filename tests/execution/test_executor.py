@@ -146,7 +146,7 @@ def test_work_that_nobody_would_do_is_not_called_done(queue: Queue) -> None:
 
     for number, start in enumerate((later, steps)):
         queue.job(name=f"starts-{number}")(lambda start=start: start())
-        assert "nobody runs" in error_of(run_named(queue, f"starts-{number}"))
+        assert "that is never run" in error_of(run_named(queue, f"starts-{number}"))
 
 
 def test_an_unknown_job_is_named_and_retried_under_the_default_policy(queue: Queue) -> None:

@@ -144,7 +144,7 @@ def test_two_jobs_do_not_answer_to_one_name(plain: Queue) -> None:
         plain.job(name="other", aliases=["new"])(something)
     with pytest.raises(RegistrationError, match=r"^other: the alias old is the name of the job new"):
         plain.job(name="other", aliases=["old"])(something)
-    with pytest.raises(RegistrationError, match=r"^other: the alias other is the name of itself"):
+    with pytest.raises(RegistrationError, match=r"^other: the alias other is the name of the job itself"):
         plain.job(name="other", aliases=["other"])(something)
     with pytest.raises(UnknownJob):
         registry_of(plain).find("other")

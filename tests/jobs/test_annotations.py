@@ -233,7 +233,7 @@ def test_methods_and_a_self_that_is_no_argument_get_no_warning(queue, recwarn):
     [
         ("send", {"user": 1, "usr": "s3cret"}, "has no parameter 'usr'"),
         ("former", {"user": 1, "usr": "s3cret"}, "has no parameter 'usr'"),
-        ("send", {}, "misses the argument 'user'"),
+        ("send", {}, "is missing the argument 'user'"),
         ("send", {"user": "s3cret"}, "user is of type str, not int"),
         ("send", {"user": 1, "day": date(2031, 1, 1)}, None),
         ("unknown", {"usr": 1}, None),

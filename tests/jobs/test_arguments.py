@@ -294,8 +294,8 @@ def test_arguments_are_stored_by_name_and_defaults_are_not(args: Any, kwargs: An
 @pytest.mark.parametrize(
     ("args", "kwargs", "message"),
     [
-        ((), {}, "send() misses the argument 'invoice'"),
-        ((), {"note": SECRET}, "send() misses the argument 'invoice'"),
+        ((), {}, "send() is missing the argument 'invoice'"),
+        ((), {"note": SECRET}, "send() is missing the argument 'invoice'"),
         ((1,), {"invoice": SECRET}, "send() was given the argument 'invoice' twice"),
         ((1,), {"color": SECRET}, "send() has no parameter 'color'"),
         ((1,), {"x\x1b[31m\n": SECRET}, r"send() has no parameter 'x\x1b[31m\n'"),
@@ -310,7 +310,7 @@ def test_arguments_that_do_not_fit_are_named(args: Any, kwargs: Any, message: st
 @pytest.mark.parametrize(
     ("payload", "message"),
     [
-        ({}, "send() misses the argument 'invoice'"),
+        ({}, "send() is missing the argument 'invoice'"),
         ({"invoice": 1, "color": SECRET}, "send() has no parameter 'color'"),
         ({"invoice": 1, "c" * 5000: SECRET}, f"send() has no parameter '{'c' * 80}'"),
     ],
@@ -524,8 +524,8 @@ def test_a_parameter_or_field_whose_default_is_none_takes_none() -> None:
         (MyDatetime, "values of type MyDatetime cannot be restored"),
         (MyStr, "values of type MyStr cannot be restored"),
         (JobContext | None, "values of type JobContext cannot be restored"),
-        (TupleEnum, "TupleEnum has members whose value"),
-        (NoneEnum, "NoneEnum has members whose value"),
+        (TupleEnum, "TupleEnum must be str, int, float or bool"),
+        (NoneEnum, "NoneEnum must be str, int, float or bool"),
         (Derived, "the constructor of Derived takes other arguments"),
         (WithInitVar, "the constructor of WithInitVar takes other arguments"),
         (Holder, "field 'contexts' of Holder: values of type JobContext cannot be restored"),
@@ -667,7 +667,7 @@ def circular() -> list[Any]:
     return value
 
 
-FOREIGN = "which JSON cannot carry: annotate the parameter with its type, or pass text, numbers, lists and dicts"
+FOREIGN = "which is not JSON serializable: annotate the parameter with its type, or pass text, numbers, lists and dicts"
 
 
 @pytest.mark.parametrize(
@@ -979,7 +979,7 @@ def test_payloads_of_other_programs_are_understood(annotation: Any, payload: Any
         (uuid.UUID | None, 5, "x is of type int, not UUID | None"),
         (Money, SECRET, "x is of type str, not Money"),
         (Money, {"currency": SECRET}, "x has no amount"),
-        (Money, {"amount": "1", SECRET: 1}, "x has an entry that is no field of Money"),
+        (Money, {"amount": "1", SECRET: 1}, "x has an entry that is not a field of Money"),
         (
             Order,
             {"id": str(UNIQUE), "total": {"amount": SECRET}},

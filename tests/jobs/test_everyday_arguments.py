@@ -245,13 +245,13 @@ class Message(pydantic.BaseModel):
 
 @pytest.mark.parametrize("annotation", [Order, User, Parcel, User | None, list[User], dict[str, User], Letter, Message], ids=str)
 def test_a_job_cannot_take_a_row(annotation: Any) -> None:
-    with pytest.raises(RegistrationError, match=r"parameter 'x': .*is a row of a table: pass its id"):
+    with pytest.raises(RegistrationError, match=r"parameter 'x': .*is an ORM model: pass its id"):
         received(annotation, None)
 
 
 @pytest.mark.parametrize("row", [Order(id=1), User(name="Ann", hashed_password=SECRET), Parcel(id=1)], ids=lambda row: type(row).__name__)
 def test_a_row_is_not_pushed_whatever_it_is_in(row: Any) -> None:
     for annotation, value in ((Any, row), (int, row), (UserBase, row), (list, [row]), (dict[str, Any], {"a": [row]})):
-        with pytest.raises(ArgumentError, match=f"x.* is of type {type(row).__name__}, a row of a table: pass its id") as caught:
+        with pytest.raises(ArgumentError, match=f"x.* is of type {type(row).__name__}, an ORM model: pass its id") as caught:
             received(annotation, value)
         assert SECRET not in str(caught.value)

@@ -63,7 +63,7 @@ def test_the_on_failure_job_has_to_keep_a_named_parameter_sensitive(function):
     queue = Queue()
     careless, careful = queue.job(name="careless")(function), queue.job(name="careful", sensitive=("body",))(function)
     queue.job(name="first", sensitive=("body",), on_failure=careful)(function)
-    with pytest.raises(RegistrationError, match="'body' has to be Sensitive"):
+    with pytest.raises(RegistrationError, match="'body' must be Sensitive"):
         queue.job(name="second", sensitive=("body",), on_failure=careless)(function)
 
 

@@ -225,7 +225,7 @@ def test_a_decorator_supplies_an_argument(queue: Queue) -> None:
     assert got == [("request", ID)] * 2
     with pytest.raises(ArgumentError, match="no parameter 'request'"):
         job.bind(ID, request=1)
-    with pytest.raises(RegistrationError, match="'reqest', which is none"):
+    with pytest.raises(RegistrationError, match="'reqest', which is not one"):
         job_of(supplies("reqest")(lambda request: None))
     with pytest.raises(RegistrationError, match="below"):
         supplies("request")(job)

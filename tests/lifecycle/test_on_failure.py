@@ -147,8 +147,8 @@ def is_defined_later(order: "Later", card: Annotated[str, Sensitive]): ...  # no
     [
         (lacks_one, {}, "'card'"),
         (needs_more, {}, "'note' needs a default"),
-        (has_another_type, {}, "'order' has to be annotated"),
-        (drops_sensitive, {}, "'card' has to be Sensitive"),
+        (has_another_type, {}, "'order' must be annotated"),
+        (drops_sensitive, {}, "'card' must be Sensitive"),
         (fits, {"unique": True}, "which is unique"),
     ],
 )
@@ -189,5 +189,5 @@ def test_only_a_job_of_the_same_queue_will_do():
 def test_an_annotation_that_is_defined_later_is_checked_at_the_workers_start(queue, monkeypatch):
     queue.job(name="pay", on_failure=queue.job(name="mark")(is_defined_later))(source)
     monkeypatch.setitem(globals(), "Later", int)
-    with pytest.raises(RegistrationError, match="'order' has to be annotated"):
+    with pytest.raises(RegistrationError, match="'order' must be annotated"):
         work_off(queue)

@@ -149,7 +149,7 @@ def test_the_rest_runs_once(queue: Queue) -> None:
         return call_next()
 
     ended = run(queue, lambda: ran.append(1), middleware=[twice])
-    assert "call_next() may be called once" in error_of(ended)
+    assert "call_next() may be called only once" in error_of(ended)
     assert ran == [1]
 
 
@@ -174,7 +174,7 @@ def test_work_that_nobody_would_do_is_not_called_done(queue: Queue) -> None:
     def generator(context: JobContext, call_next: CallNext) -> Iterator[Any]:
         yield call_next()
 
-    assert "nobody runs" in error_of(run(queue, lambda: None, middleware=[generator]))
+    assert "that is never run" in error_of(run(queue, lambda: None, middleware=[generator]))
 
 
 # --- the context ---------------------------------------------------------------------------------------------------------

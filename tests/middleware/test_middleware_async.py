@@ -175,7 +175,7 @@ def test_whatever_makes_a_coroutine_by_declaration_is_async(plain: Queue, middle
         assert run(plain).status is Status.DONE
     else:
         register(plain, "a", lambda context: None, middleware=[middleware])
-        assert "returned a coroutine that nobody runs" in error_of(run(plain))
+        assert "returned a coroutine that is never run" in error_of(run(plain))
 
 
 @pytest.mark.parametrize("kind", "sa")
@@ -319,9 +319,9 @@ async def in_a_time(context: JobContext, call_next: CallNext) -> Any:
 @pytest.mark.parametrize(
     ("middleware", "complaint", "runs"),
     [
-        (twice, "call_next() may be called once", 1),
-        (not_awaited, "returned before the end of call_next()", 0),
-        (handed_on, "a coroutine that nobody runs", 0),
+        (twice, "call_next() may be called only once", 1),
+        (not_awaited, "returned before call_next() finished", 0),
+        (handed_on, "a coroutine that is never run", 0),
         (skipped, None, 0),
         (in_a_task, None, 1),
         (in_a_time, None, 1),

@@ -242,7 +242,7 @@ def test_an_event_is_known_by_its_place_unless_it_has_a_name() -> None:
     assert queue.event("orders.paid")(OrderPaid) is OrderPaid
     queue.event("orders.paid")(OrderPaid)
     assert registry_of(queue).event_name(OrderPaid) == "orders.paid"
-    with pytest.raises(RegistrationError, match=r"known as an event already, as orders\.paid"):
+    with pytest.raises(RegistrationError, match=r"already known as the event orders\.paid"):
         queue.event("orders.paid.2")(OrderPaid)
     with pytest.raises(RegistrationError, match=r"two events are named orders\.paid"):
         queue.event("orders.paid")(OrderShipped)
@@ -251,7 +251,7 @@ def test_an_event_is_known_by_its_place_unless_it_has_a_name() -> None:
 
 
 def test_an_event_is_named_before_anybody_subscribes_to_it(queue: Queue, handled: list[tuple[str, Any]]) -> None:
-    with pytest.raises(RegistrationError, match="known as an event already"):
+    with pytest.raises(RegistrationError, match="already known as the event"):
         queue.event("orders.paid")(OrderPaid)
 
 
@@ -288,9 +288,9 @@ def test_a_class_that_cannot_read_the_event_is_found_before_any_sql(queue: Queue
 
 @pytest.mark.parametrize("event", [int, 5, None, dict])
 def test_only_events_can_be_subscribed_to(event: Any) -> None:
-    with pytest.raises(RegistrationError, match="an event is a dataclass or pydantic model"):
+    with pytest.raises(RegistrationError, match="an event must be a dataclass or pydantic model"):
         Queue().subscribe(event)
-    with pytest.raises(RegistrationError, match="an event is a dataclass or pydantic model"):
+    with pytest.raises(RegistrationError, match="an event must be a dataclass or pydantic model"):
         Queue().event("a.b")(event)
 
 
@@ -304,7 +304,7 @@ def by_name(*, event: OrderPaid) -> None: ...
 
 @pytest.mark.parametrize("function", [nothing, unannotated, another, optional, two, by_name])
 def test_a_subscriber_takes_the_event_and_nothing_else(function: Any) -> None:
-    with pytest.raises(RegistrationError, match=r"annotated as OrderPaid|it has to take one argument, the event"):
+    with pytest.raises(RegistrationError, match=r"annotated as OrderPaid|it must take one argument, the event"):
         Queue().subscribe(OrderPaid, name="subscriber")(function)
 
 

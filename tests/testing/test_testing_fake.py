@@ -113,7 +113,7 @@ def test_a_predicate_that_asks_for_nothing_that_is_there_is_told_so(send: Job[..
 
 def test_what_a_real_push_refuses_is_refused(send: Job[..., None], shop: Queue) -> None:
     with shop.fake() as pushed:
-        with pytest.raises(ArgumentError, match="misses the argument 'order'"):
+        with pytest.raises(ArgumentError, match="is missing the argument 'order'"):
             send.push(None)  # type: ignore[arg-type]
         with pytest.raises(ArgumentError, match="copies"):
             send.push(None, ORDER, {1})  # type: ignore[arg-type]

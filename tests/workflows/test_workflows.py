@@ -150,7 +150,7 @@ def test_what_a_chain_cannot_be(queue: Queue, step: Job[[str], None]) -> None:
         chain(step.bind("a"), step.options(unique="b").bind("b"))
     with pytest.raises(OptionError, match=r'on_conflict: step is part of a chain or batch, where "replace" is not possible'):
         chain(step.options(unique="a", on_conflict="replace").bind("a"))
-    with pytest.raises(TypeError, match=r"a link is a bound job, a chain or a batch, not the job step: bind its arguments with step\.bind"):
+    with pytest.raises(TypeError, match=r"a link must be a bound job, a chain or a batch, not the job step: bind its arguments with step\.bind"):
         chain(step)  # type: ignore[arg-type]
 
 
@@ -417,7 +417,7 @@ def test_what_a_batch_cannot_be(step: Job[[str], None]) -> None:
         batch([], on_success=step.options(unique="x").bind("a"))
     with pytest.raises(OptionError, match="name must be a string of at most 190 characters in one line"):
         batch([], name="x" * 191)
-    with pytest.raises(TypeError, match="a member is a bound job, a chain or a batch, not str"):
+    with pytest.raises(TypeError, match="a member must be a bound job, a chain or a batch, not str"):
         batch("ab")  # type: ignore[arg-type]
 
 
