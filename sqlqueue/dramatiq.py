@@ -15,11 +15,12 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, NoReturn
 
-import dramatiq
 from dramatiq.broker import Broker, MessageProxy
 from dramatiq.common import current_millis, dq_name, q_name
 from dramatiq.middleware import AgeLimit, Middleware
 from dramatiq.results import Results
+
+import dramatiq
 
 from ._arguments.task_payloads import StoredTask
 from ._jobs.failure import Reason
@@ -37,7 +38,11 @@ __all__ = ["SqlQueueBroker"]
 # Releases before 2.0 have only the private name.
 WorkerThread: Any = getattr(dramatiq.worker, "WorkerThread", None) or vars(dramatiq.worker)["_WorkerThread"]
 RETRY_OPTIONS = ("retries", "traceback", "requeue_timestamp")
-NO_WORKER = "Dramatiq's own worker cannot take messages from sqlqueue: run «sqlqueue work --app MODULE:QUEUE», or queue.drain() in a test"
+NO_WORKER = (
+    "Dramatiq's own worker cannot take messages from sqlqueue: "
+    "run «sqlqueue work --app MODULE:QUEUE», or queue.drain() in a test"
+)
+LINK_OPTIONS = ("pipe_target", "on_success", "on_failure", "group_completion_uuid")
 
 
 class SqlQueueBroker(Broker):
@@ -47,14 +52,16 @@ class SqlQueueBroker(Broker):
     A send commits by itself, unless it is made inside `queue.joining(session)`.
 
     Args:
-        middleware: as for Dramatiq's brokers. Without it, its default middleware.
-        default_shard: for a queue with shards, where a send goes that names none, outside of `joining` and of jobs.
+        middleware: as for Dramatiq's brokers. The default is Dramatiq's default middleware.
+        default_shard: for a queue with shards, the shard for sends that name none, outside of `joining` and of jobs.
 
     Example:
         `dramatiq.set_broker(SqlQueueBroker(queue))`
     """
 
-    def __init__(self, queue: Queue, *, middleware: list[Middleware] | None = None, default_shard: str | None = None) -> None:
+    def __init__(
+        self, queue: Queue, *, middleware: list[Middleware] | None = None, default_shard: str | None = None
+    ) -> None:
         self._worker = _Worker(self)
         self._bridge = Bridge(queue, self._worker, self._worker.tell, default_shard)
         super().__init__(middleware=middleware)
@@ -70,7 +77,8 @@ class SqlQueueBroker(Broker):
     def declare_actor(self, actor: dramatiq.Actor[..., Any]) -> None:
         super().declare_actor(actor)
         options = {"queue": actor.queue_name, "priority": clamped(-actor.priority)}
-        self._bridge.register([self._bridge.task(actor.actor_name, actor.fn, partial(self._worker.run, actor.actor_name), options)])
+        run = partial(self._worker.run, actor.actor_name)
+        self._bridge.register([self._bridge.task(actor.actor_name, actor.fn, run, options)])
 
     def enqueue(self, message: dramatiq.Message[Any], *, delay: int | None = None) -> dramatiq.Message[Any]:
         run = current_task()
@@ -90,20 +98,26 @@ class SqlQueueBroker(Broker):
         fields = parse(_checked_encoder().encode(message.asdict()), type(dramatiq.get_encoder()).__name__)
         options = message.options
         actor = self.actors.get(message.actor_name)
-        fields["queue_name"] = queue = q_name(message.queue_name)
-        given = {name: options.get(name) for name in SEND_OPTIONS if name not in self.actor_options}  # unless a middleware has it
-        if isinstance(eta := fields["options"].pop("eta", None), int | float):
+        queue = q_name(message.queue_name)
+        fields["queue_name"] = queue
+        # An option that a Dramatiq middleware declares belongs to that middleware.
+        given = {name: options.get(name) for name in SEND_OPTIONS if name not in self.actor_options}
+        eta = fields["options"].pop("eta", None)
+        if isinstance(eta, int | float):
             given["delay"] = max(eta - current_millis(), 0) / 1000
         elif eta is not None:
-            log.warning("Invalid eta value for message %r: it is not a number, so the message is due now", message.message_id)
+            log.warning(
+                "Invalid eta value for message %r: it is not a number, so the message is due now", message.message_id
+            )
         if (priority := options.get("broker_priority")) is not None:  # RabbitMQ's, where higher runs first
             given["priority"] = clamped(priority)
         if actor is not None and queue != actor.queue_name:
             given["queue"] = queue
         if max_age := self._max_age(message):
             given["deadline"] = datetime.fromtimestamp((message.message_timestamp + max_age) / 1000, UTC)
-        has_links = any(options.get(name) for name in ("pipe_target", "on_success", "on_failure", "group_completion_uuid"))
-        entry = {"id": message.message_id, "links": has_links, "awaited": any(isinstance(layer, Results) for layer in self.middleware)}
+        has_links = any(options.get(name) for name in LINK_OPTIONS)
+        is_awaited = any(isinstance(layer, Results) for layer in self.middleware)
+        entry = {"id": message.message_id, "links": has_links, "awaited": is_awaited}
         task = StoredTask(fields.pop("args"), fields.pop("kwargs"), {"fields": fields, "max_age": max_age}, entry)
         if retrying is None:
             self._bridge.send(self._bridge.bind(message.actor_name, task, given, {"queue": queue}))
@@ -123,8 +137,10 @@ class SqlQueueBroker(Broker):
     def emit_after(self, signal: str, *args: Any, **kwargs: Any) -> None:
         if signal == "process_boot":
             self._worker.has_booted = True
-        elif signal == "process_message" and (run := current_task()) is not None:
-            run.has_returned = True
+        elif signal == "process_message":
+            run = current_task()
+            if run is not None:
+                run.has_returned = True
         super().emit_after(signal, *args, **kwargs)
 
     def consume(self, queue_name: str, prefetch: int = 1, timeout: int = 30000) -> NoReturn:
@@ -132,7 +148,7 @@ class SqlQueueBroker(Broker):
 
     def flush(self, queue_name: str) -> None:
         """
-        `Queue.clear`. Failed messages stay.
+        Delete a queue's messages with `Queue.clear`. Failed messages stay.
         """
         for shard in self._bridge.each_shard():
             shard.clear(q_name(queue_name))
@@ -146,8 +162,9 @@ class SqlQueueBroker(Broker):
         Wait until workers have emptied a queue, for at most `timeout` milliseconds.
         """
         until = time.monotonic() + (timeout / 1000 if timeout else 10**9)
-        if not all(shard.wait_empty(max(until - time.monotonic(), 0), q_name(queue_name)) for shard in self._bridge.each_shard()):
-            raise dramatiq.QueueJoinTimeout(queue_name)  # type: ignore[no-untyped-call]
+        for shard in self._bridge.each_shard():
+            if not shard.wait_empty(max(until - time.monotonic(), 0), q_name(queue_name)):
+                raise dramatiq.QueueJoinTimeout(queue_name)  # type: ignore[no-untyped-call]
 
     def take_over(self, old: Broker, *, idle: float = 5.0) -> int:
         """
@@ -171,13 +188,14 @@ class SqlQueueBroker(Broker):
                         if (message := next(consumer)) is not None:
                             self._write(message.copy(), None)
                             consumer.ack(message)
-                            moved = moved + 1
+                            moved += 1
                             until = time.monotonic() + idle
         return moved
 
 
 def _checked_encoder() -> dramatiq.Encoder:
-    if isinstance(encoder := dramatiq.get_encoder(), dramatiq.PickleEncoder):
+    encoder = dramatiq.get_encoder()
+    if isinstance(encoder, dramatiq.PickleEncoder):
         raise not_json("PickleEncoder")
     return encoder
 
@@ -203,7 +221,8 @@ class _Worker:
 
     @contextmanager
     def serving(self, process: Process, /) -> Iterator[None]:
-        with self._serving.using(partial(self._booted, process)), nullcontext() if process.kind == "worker" else self.slot():
+        slot = nullcontext() if process.kind == "worker" else self.slot()  # a worker's threads open their own
+        with self._serving.using(partial(self._booted, process)), slot:
             yield
 
     @contextmanager
@@ -211,10 +230,12 @@ class _Worker:
         broker = self._broker
         if not self.has_booted:
             broker.emit_after("process_boot")
-        for layer in broker.middleware if process.kind == "worker" else ():
-            if layer.forks:
-                log.warning("the processes that %s forks are not started: run them yourself, or see --metrics-port", type(layer).__name__)
-        self.stand_in = worker = dramatiq.Worker(broker, queues=set(process.queues) or None, worker_threads=process.concurrency)
+        for layer in broker.middleware:
+            if process.kind == "worker" and layer.forks:
+                warning = "the processes that %s forks are not started: run them yourself, or see --metrics-port"
+                log.warning(warning, type(layer).__name__)
+        worker = dramatiq.Worker(broker, queues=set(process.queues) or None, worker_threads=process.concurrency)
+        self.stand_in = worker
         self._is_shutting_down = False
         broker.emit_before("worker_boot", worker)
         broker.emit_after("worker_boot", worker)
@@ -242,12 +263,14 @@ class _Worker:
             self._broker.emit_before("worker_thread_shutdown", thread)
 
     def _thread(self, consumers: dict[str, Any]) -> Any:
-        return WorkerThread(broker=self._broker, consumers=consumers, work_queue=SimpleNamespace(task_done=lambda: None), worker_timeout=0)
+        work_queue = SimpleNamespace(task_done=lambda: None)
+        return WorkerThread(broker=self._broker, consumers=consumers, work_queue=work_queue, worker_timeout=0)
 
     def run(self, actor: str, task: StoredTask) -> None:
         run = TaskRun(task)
         message = MessageProxy(self._message(run, actor, task))
-        run.id, errors = message.message_id, list[BaseException | None]()
+        run.id = message.message_id
+        errors: list[BaseException | None] = []
 
         def settle(message: MessageProxy) -> None:
             errors.append(message._exception)  # noqa: SLF001  # Dramatiq's own middleware and brokers read it
@@ -258,7 +281,9 @@ class _Worker:
 
         self._thread({message.queue_name: SimpleNamespace(post_process_message=settle)}).process_message(message)
         # Without the middleware Retries, Dramatiq drops a message whose actor has raised.
-        error = run.failed_send or errors[0] or (Fail("a middleware has failed the message") if message.failed else None)
+        error = run.failed_send or errors[0]
+        if not error:
+            error = Fail("a middleware has failed the message") if message.failed else None
         try:
             run.end(error, is_failure=error is not None)
         finally:  # the traceback leads to this frame. In a cycle, the error would wait for the garbage collector
@@ -292,8 +317,10 @@ class _Worker:
             return dramatiq.Message(run.delivery.queue, actor, tuple(task.args), task.kwargs, {}, run.made_up_id())
         fields = task.message["fields"] | {"args": task.args, "kwargs": task.kwargs}
         message: dramatiq.Message[Any] = dramatiq.Message(**_checked_encoder().decode(unparse(fields).encode()))
-        if task.message["max_age"] and (deadline := run.delivery.deadline) is not None:  # a retry from the failed table has moved it
+        deadline = run.delivery.deadline
+        if task.message["max_age"] and deadline is not None:  # a retry from the failed table moves the deadline
             message = replace(message, message_timestamp=round(deadline.timestamp() * 1000 - task.message["max_age"]))
-        for name in RETRY_OPTIONS if run.has_started_over else ():
-            message.options.pop(name, None)
+        if run.has_started_over:
+            for name in RETRY_OPTIONS:
+                message.options.pop(name, None)
         return message

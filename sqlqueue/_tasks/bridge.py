@@ -42,13 +42,19 @@ def clamped(priority: int) -> int:
 @dataclass(frozen=True, slots=True)
 class _UniqueSend(BoundJob):
     """
-    A duplicate never runs, and its sender may wait for its result.
+    The send of a unique task. A duplicate never runs, so a notice tells any sender that waits for its result.
     """
 
     def push(self, session: AnySession, /) -> Pushed:
-        if (pushed := self.pusher.push(session, self)).created or self._repeats(session, pushed.id):
+        pushed = self.pusher.push(session, self)
+        if pushed.created or self._repeats(session, pushed.id):
             return pushed
-        ending = {"name": self.name, "id": pushed.id, "reason": Status.SKIPPED, "error": "another task holds its unique key"}
+        ending = {
+            "name": self.name,
+            "id": pushed.id,
+            "reason": Status.SKIPPED,
+            "error": "another task holds its unique key",
+        }
         for notice in notice_of(str(self.options.queue), from_json(self.payload), ending):
             self.pusher.push(session, replace(notice, options=replace(notice.options, shard=self.options.shard)))
         return pushed
@@ -59,26 +65,31 @@ class _UniqueSend(BoundJob):
         """
         stored = cast(Pusher, self.pusher).payload_of(session, holder, self.options.shard)
         with suppress(ArgumentError):
-            theirs, ours = (task_entry(from_json(payload)) or {} for payload in (stored, self.payload))
+            theirs = task_entry(from_json(stored)) or {}
+            ours = task_entry(from_json(self.payload)) or {}
             return theirs.get("id") == ours.get("id")
         return False
 
 
 def _carries_message(task: StoredTask) -> bool:
     """
-    A callback or a helper task of the library gets a whole message as an argument, which may be that of a sensitive task.
+    Whether an argument is a whole message, as for the library's callbacks. It may belong to a sensitive task.
     """
     return '"kwargs":' in to_json({"": [task.args, task.kwargs]})
 
 
 class Bridge:
     """
+    Connects one library's application to a queue.
+
     Args:
-        tell: runs a notice.
-        default_shard: for sends that name none, outside of `joining` and of jobs.
+        tell: runs a notice, which tells the library that a task has ended outside its control.
+        default_shard: the shard for sends that name none, outside of `joining` and of jobs.
     """
 
-    def __init__(self, queue: Queue, library: Library, tell: Callable[[StoredTask], object], default_shard: str | None) -> None:
+    def __init__(
+        self, queue: Queue, library: Library, tell: Callable[[StoredTask], object], default_shard: str | None
+    ) -> None:
         if not isinstance(queue, Queue) or parts_of(queue).database.shard is not None:
             raise OptionError(f"queue must be a sqlqueue.Queue, and not one of its shards, got {type(queue).__name__}")
         self.queue = queue
@@ -87,15 +98,19 @@ class Bridge:
         self._registry = parts_of(queue).registry
         self._pusher = parts_of(queue).pusher
         if any(other.name == library.name for other in self._registry.libraries):
-            raise RegistrationError(f"this queue runs the tasks of a {library.name} application already, and can have only one")
+            raise RegistrationError(
+                f"this queue runs the tasks of a {library.name} application already, and can have only one"
+            )
         self._registry.libraries.append(library)
-        # It has the arguments of any task.
+        # A notice may carry the arguments of any task, so they all count as sensitive.
         options = {"retry_on": Exception, "isolated": False, "keep": 0, "sensitive": ("args", "kwargs")}
         self.register([self.task(NOTICE_NAMES[library.name], lambda *args, **kwargs: None, tell, options)])
 
-    def task(self, name: str, function: Callable[..., Any], run: Callable[[StoredTask], object], options: Mapping[str, Any]) -> Task:
+    def task(
+        self, name: str, function: Callable[..., Any], run: Callable[[StoredTask], object], options: Mapping[str, Any]
+    ) -> Task:
         """
-        Only its library decides on retries, unless the options say otherwise.
+        Make the job for a task. Only its library decides on retries, unless the options say otherwise.
         """
         row, code = read_options({"retry_on": (), "fail_on_timeout": True, **options})
         return Task(self._pusher, function, job_name(name), row, code, run=run)
@@ -105,9 +120,11 @@ class Bridge:
 
     def bind(self, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any]) -> BoundJob:
         """
+        Turn a message into a bound job.
+
         Args:
             given: the options of this send, which win over a route.
-            usual: those that the library has chosen by default.
+            usual: the library's default options, which a route overrides.
 
         Raises:
             ArgumentError: the message cannot be stored.
@@ -122,20 +139,26 @@ class Bridge:
             payload = write_task(task, self._parameters(name), hides_arguments=True)
         job = self._pusher.checked_task(name, payload, options)
         if job.options.on_conflict == "replace":
-            raise OptionError(f'on_conflict: {name} is a task, where "replace" is not possible: nobody would hear of the replaced message')
+            raise OptionError(
+                f'on_conflict: {name} is a task, where "replace" is not possible: '
+                "its library would never learn that the message was replaced"
+            )
         return _UniqueSend(job.name, job.payload, job.options, job.pusher) if job.options.unique else job
 
     def _parameters(self, name: str) -> Sequence[str]:
         """
-        The names under which positional arguments are stored. Without one, an argument of a sensitive task counts as sensitive.
+        The names under which positional arguments are stored. A sensitive task's unnamed arguments count as sensitive.
         """
         if not self._registry.knows(name):
             return ()
         job = self._registry.find(name)
+        # A wrapper may add or remove arguments.
         may_shift = hasattr(job.function, "__wrapped__") or (isinstance(job, Task) and job.is_wrapped)
-        return () if job.signature.sensitive and may_shift else job.signature.positional  # a wrapper may add or take arguments
+        return () if job.signature.sensitive and may_shift else job.signature.positional
 
-    def resend(self, run: TaskRun, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any]) -> None:
+    def resend(
+        self, run: TaskRun, name: str, task: StoredTask, given: Mapping[str, Any], usual: Mapping[str, Any]
+    ) -> None:
         """
         A task's own retry, which rewrites its row. Only a second one in the same run is a new job.
         """
@@ -155,7 +178,9 @@ class Bridge:
         run = current_run()
         if self.queue.shards and job.options.shard is None and (run is None or run.host.shard not in self.queue.shards):
             if self.default_shard is None:
-                raise OptionError(f"shard: give the send of {job.name} shard=…, or the {self._library} adapter a default_shard")
+                raise OptionError(
+                    f"shard: give the send of {job.name} shard=…, or the {self._library} adapter a default_shard"
+                )
             job = replace(job, options=replace(job.options, shard=self.default_shard))
         # Inside a run this may be the next link of a task that is done. A short outage must not break its chain.
         until = 0.0 if run is None else time.monotonic() + run.delivery.lease_seconds
@@ -163,12 +188,16 @@ class Bridge:
             try:
                 job.enqueue_now()
             except (*DATABASE_ERRORS, LockTimeout) as error:
-                is_transient = error.__cause__ is not None if isinstance(error, LockTimeout) else kind_of(error).is_transient
+                if isinstance(error, LockTimeout):
+                    is_transient = error.__cause__ is not None
+                else:
+                    is_transient = kind_of(error).is_transient
                 if is_transient and time.monotonic() < until:
                     time.sleep(RETRY_DELAY)
                     continue
                 if isinstance(error, LockTimeout):
-                    error.add_note(f"That call was the send of {job.name}. To let it join your transaction, use queue.joining(session).")
+                    hint = "To let it join your transaction, use queue.joining(session)."
+                    error.add_note(f"That call was the send of {job.name}. {hint}")
                 raise
             else:
                 return

@@ -24,7 +24,7 @@ _current: ContextVar[TaskRun | None] = ContextVar("sqlqueue_current_task", defau
 
 class TaskRun:
     """
-    Make it in the handler. It is current for the rest of the run.
+    The state of a running task. The handler creates it, and `current_task` returns it for the rest of the run.
     """
 
     def __init__(self, task: StoredTask) -> None:
@@ -47,7 +47,7 @@ class TaskRun:
 
     def made_up_id(self) -> str:
         """
-        For a job that has no message. It is the same for each attempt.
+        A task id for a job that has no message. It is the same for each attempt.
         """
         return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self.run.host.shard}/{self.delivery.name}/{self.delivery.id}"))
 
@@ -57,10 +57,10 @@ class TaskRun:
         """
         with suppress(*DATABASE_ERRORS):
             store = self.run.host.store
-            ids = [self.delivery.id]
-            return store is not None and bool(
-                self.run.shielded(store.read)(lambda connection, tables: failed_tokens(connection, tables, ids))
-            )
+            if store is None:
+                return False
+            read = self.run.shielded(store.read)
+            return bool(read(lambda connection, tables: failed_tokens(connection, tables, [self.delivery.id])))
         return False
 
     def end(self, error: BaseException | None, *, is_failure: bool) -> None:
@@ -75,12 +75,17 @@ class TaskRun:
 
 
 def current_task() -> TaskRun | None:
-    return task if (task := _current.get()) is not None and task.run is current_run() and task.run.held.outcome is None else None
+    task = _current.get()
+    if task is not None and task.run is current_run() and task.run.held.outcome is None:
+        return task
+    return None
 
 
 class Shared:
     """
-    Enters a context manager for the first of its users, and leaves it after the last. A process may have several workers or shards.
+    Enters a context manager for the first of its users, and leaves it after the last.
+
+    A process may have several workers or shards.
     """
 
     def __init__(self) -> None:

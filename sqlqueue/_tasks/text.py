@@ -1,5 +1,5 @@
 """
-Between a library's texts and ours: its JSON, and its names of tasks.
+Converts a library's JSON and task names to sqlqueue's.
 """
 
 from __future__ import annotations
@@ -22,8 +22,10 @@ CONSTANT = re.compile(r'\{"\$float": "(NaN|-?Infinity)"\}')
 
 def parse(text: str | bytes, serializer: str) -> Any:
     """
+    Parse a library's JSON, replacing NaN and the infinities with placeholders.
+
     Raises:
-        ArgumentError: the serializer has written something else than JSON.
+        ArgumentError: the serializer did not write JSON.
     """
     try:
         return _DECODER.decode(text if isinstance(text, str) else text.decode())
@@ -38,13 +40,15 @@ def unparse(value: Any) -> str:
 
 
 def not_json(serializer: str) -> ArgumentError:
-    return ArgumentError(f"sqlqueue stores only JSON, and never unpickles what is in its tables: use JSON instead of {serializer}")
+    return ArgumentError(
+        f"sqlqueue stores only JSON, and never unpickles what is in its tables: use JSON instead of {serializer}"
+    )
 
 
 @lru_cache(maxsize=4096)
 def job_name(name: str) -> str:
     """
-    The name itself, if a job can have it.
+    The job name for a task: its own name if that is valid, or else a sanitized one with a hash.
     """
     if JOB_NAME.fullmatch(name):
         return name

@@ -10,8 +10,9 @@ from functools import partial
 from typing import Literal
 
 import kombu
-from celery import Celery
 from kombu.serialization import prepare_accept_content
+
+from celery import Celery
 
 from .._queue import Queue
 from ..errors import NotConfigured, OptionError, RegistrationError
@@ -33,17 +34,20 @@ def attach(
     default_shard: str | None = None,
 ) -> None:
     """
-    Store the tasks of a Celery application as jobs of a queue, whose workers run them. The application may be configured later.
+    Store the tasks of a Celery application as jobs of a queue, whose workers run them.
+
+    The application may be configured later.
 
     A send commits by itself, unless it is made inside `queue.joining(session)`.
 
     Args:
         schedules: let the workers fire `beat_schedule`. Then do not run `celery beat`.
-        first_priority: which number runs first: `"lowest"` as on Redis, or `"highest"` as on RabbitMQ. Without it `broker_url` tells.
-        default_shard: for a queue with shards, where a send goes that names none, outside of `joining` and of jobs.
+        first_priority: which number runs first: `"lowest"` as on Redis, or `"highest"` as on RabbitMQ. The default
+            follows from `broker_url`.
+        default_shard: for a queue with shards, the shard for sends that name none, outside of `joining` and of jobs.
 
     Raises:
-        RegistrationError: one of the two is attached already.
+        RegistrationError: the application or the queue is already attached.
 
     Example:
         ```python
@@ -59,7 +63,8 @@ def attach(
     if hasattr(app, ATTACHED):
         raise RegistrationError("this Celery application is attached to a queue already")
     library = CeleryLibrary(app, queue, schedules, default_shard)
-    setattr(app, ATTACHED, producer := Producer(app, library, first_priority))
+    producer = Producer(app, library, first_priority)
+    setattr(app, ATTACHED, producer)
     app.producer_or_acquire = producer.acquire
     app.amqp.Connection = connection
     app.control_cls = partial(Control, library.bridge)
@@ -69,12 +74,14 @@ def attach(
 
 def take_over(app: Celery, broker_url: str, *queues: str) -> int:
     """
-    Move the waiting messages from the old broker to the queue that the application is attached to. Stop Celery's workers first.
+    Move the waiting messages from the old broker to the queue that the application is attached to.
+
+    Stop Celery's workers first.
 
     Each is committed before it is acknowledged, so an interruption can repeat one and loses none.
 
     Args:
-        queues: their names. Without any, those that the application's settings name.
+        queues: the names of the broker's queues. The default is those in the application's settings.
 
     Returns:
         How many were moved.
@@ -84,10 +91,15 @@ def take_over(app: Celery, broker_url: str, *queues: str) -> int:
     conf = app.conf
     moved = 0
     names = queues or [*app.amqp.queues, *producer.routed_queues()]
-    options = {"transport": conf.broker_transport, "transport_options": conf.broker_transport_options, "ssl": conf.broker_use_ssl}
+    options = {
+        "transport": conf.broker_transport,
+        "transport_options": conf.broker_transport_options,
+        "ssl": conf.broker_use_ssl,
+    }
     with kombu.Connection(broker_url, **options) as old:
         for name in dict.fromkeys(names):
-            (source := app.amqp.queues[name](old.default_channel)).declare()
+            source = app.amqp.queues[name](old.default_channel)
+            source.declare()
             while (message := source.get(accept=prepare_accept_content(conf.accept_content))) is not None:
                 try:
                     producer.take_over(message, name)

@@ -1,8 +1,8 @@
 """
 `beat_schedule` as schedules of the queue.
 
-Each pushes a small job that lets Celery's scheduler send the task, in the transaction that completes that job. So the task is sent once
-for each due time, with its signals, its lazy arguments and an id of its own.
+Each pushes a small job that lets Celery's scheduler send the task, in the transaction that completes that job. So the
+task is sent once for each due time, with its signals, its lazy arguments and an id of its own.
 """
 
 from __future__ import annotations
@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Set
 from itertools import groupby
 
-from celery import Celery, beat, schedules
 from sqlalchemy import Connection
+
+from celery import Celery, beat, schedules
 
 from .._jobs.options import NO_PUSH_OPTIONS
 from .._queue import parts_of
@@ -34,7 +35,14 @@ class Beat:
         self._scheduler: beat.Scheduler | None = None
         self._declared: set[str] = set()
 
-        @bridge.queue.job(name="sqlqueue.celery.beat", priority=PRIORITY, isolated=False, on_deadline="discard", keep=0, retry_on=Exception)
+        @bridge.queue.job(
+            name="sqlqueue.celery.beat",
+            priority=PRIORITY,
+            isolated=False,
+            on_deadline="discard",
+            keep=0,
+            retry_on=Exception,
+        )
         def tick(connection: Connection, entry: str) -> None:
             assert self._scheduler is not None
             with bridge.queue.joining(connection):
@@ -44,6 +52,8 @@ class Beat:
 
     def declare(self) -> None:
         """
+        Register the entries of `beat_schedule` as schedules.
+
         Raises:
             NotConfigured: an entry needs Celery's own scheduler.
         """
@@ -52,9 +62,11 @@ class Beat:
         if self._scheduler is not None and self._declared >= conf.beat_schedule.keys():
             return
         if not str(conf.beat_scheduler).startswith("celery.beat"):
-            raise NotConfigured(f"the schedules of another beat_scheduler are unknown here: {USE_BEAT}")
+            raise NotConfigured(f"sqlqueue cannot read the schedules of a custom beat_scheduler: {USE_BEAT}")
         if parts.shards and self._bridge.default_shard is None:
-            raise OptionError("default_shard: with shards, schedules=True needs one, or each task would be sent on all of them")
+            raise OptionError(
+                "default_shard: with shards, schedules=True needs one, or each task would be sent on all of them"
+            )
         scheduler = beat.Scheduler(self._app, lazy=True)
         scheduler.setup_schedule()
         for name, entry in scheduler.schedule.items():
@@ -63,15 +75,18 @@ class Beat:
             queue = self._app.amqp.router.route(dict(options), entry.task, entry.args, entry.kwargs, task).get("queue")
             route = parts.registry.routed(job_name(entry.task), NO_PUSH_OPTIONS)
             usual = conf.task_default_queue
-            chosen = route.queue or usual if queue is None or queue.name == usual else queue.name
+            uses_default = queue is None or queue.name == usual
+            chosen = (route.queue or usual) if uses_default else queue.name
             expires = options.get("expires", getattr(task, "expires", None))
             job = self._tick.options(deadline=expires) if isinstance(expires, int | float) else self._tick
             tick = job.options(queue=chosen).bind(name)
             catch_up = conf.beat_cron_starting_deadline is None or not isinstance(entry.schedule, schedules.crontab)
             shard = options.get("shard") or route.shard or self._bridge.default_shard
-            made = Schedule(job_name(name), self._rule(name, entry.schedule), lambda tick=tick: tick, catch_up, shard=shard)  # type: ignore[misc]
+            rule = self._rule(name, entry.schedule)
+            made = Schedule(job_name(name), rule, lambda tick=tick: tick, catch_up, shard=shard)  # type: ignore[misc]
             parts.schedules.add(made, may_be_late=False)
-        self._scheduler, self._declared = scheduler, set(scheduler.schedule)
+        self._scheduler = scheduler
+        self._declared = set(scheduler.schedule)
 
     def _rule(self, name: str, when: schedules.BaseSchedule) -> Rule:
         conf = self._app.conf
@@ -81,7 +96,12 @@ class Beat:
             raise NotConfigured(f"schedule {name} is neither an interval nor a plain crontab: {USE_BEAT}")
         if not (conf.timezone or conf.enable_utc):
             raise NotConfigured(f"schedule {name}: workers may differ in their local time, so set Celery's timezone")
-        fields = [_field(when.minute, 60), _field(when.hour, 24), _field(when.day_of_month, 31), _field(when.month_of_year, 12)]
+        fields = [
+            _field(when.minute, 60),
+            _field(when.hour, 24),
+            _field(when.day_of_month, 31),
+            _field(when.month_of_year, 12),
+        ]
         weekdays = "*" if len(when.day_of_week) == 7 else ",".join(map(str, sorted(when.day_of_week)))
         both = "&" if "*" not in (fields[2], weekdays) else ""
         return cron_rule(name, f"{' '.join(fields)} {both}{weekdays}", conf.timezone or "UTC")
@@ -90,5 +110,6 @@ class Beat:
 def _field(values: Set[int], count: int) -> str:
     if len(values) == count:
         return "*"
-    runs = [[value for _, value in run] for _, run in groupby(enumerate(sorted(values)), lambda pair: pair[1] - pair[0])]
+    consecutive = groupby(enumerate(sorted(values)), lambda pair: pair[1] - pair[0])
+    runs = [[value for _, value in run] for _, run in consecutive]
     return ",".join(f"{run[0]}-{run[-1]}" if len(run) > 1 else str(run[0]) for run in runs)

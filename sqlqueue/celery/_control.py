@@ -1,5 +1,5 @@
 """
-What Celery would ask of a broker or of its workers: revoking and purging work, and the rest names its replacement.
+Celery's control commands. Revoking and purging are supported. The others raise an error that names their replacement.
 """
 
 from __future__ import annotations
@@ -11,13 +11,14 @@ from functools import partial
 from typing import Any, NoReturn
 
 import kombu
-from celery import Celery, bootsteps, states
 from celery.app import control
 from celery.backends.base import DisabledBackend
 from celery.backends.rpc import RPCBackend
 from celery.platforms import signals
 from celery.utils.functional import maybe_list
 from kombu.transport import base
+
+from celery import Celery, bootsteps, states
 
 from .._lifecycle.revoking import revocation_key, revoke
 from .._queue import parts_of
@@ -27,7 +28,7 @@ from ..errors import LockTimeout, NotConfigured
 __all__ = ["NO_EVENTS", "Control", "NoWorker", "Transport", "check_settings", "connection", "revocation_keys"]
 
 NO_EVENTS = "there are no events for Flower: use the dashboard («sqlqueue web»), the metrics, or queue.on(…)"
-INSTEAD = {
+REPLACEMENTS = {
     "active active_queues ping stats report registered": "queue.workers(), or «sqlqueue status»",
     "scheduled reserved query_task": "queue.find(…), or «sqlqueue jobs list»",
     "add_consumer cancel_consumer": "queue.pause(…) and queue.resume(…)",
@@ -39,7 +40,7 @@ INSTEAD = {
 
 class Transport(base.Transport):  # type: ignore[misc]  # Kombu has no types
     """
-    `celery beat` connects before it sends. Whatever wants a channel has no equivalent.
+    A stub transport, because `celery beat` connects before it sends. Anything that needs a channel is unsupported.
     """
 
     driver_type = driver_name = "sqlqueue"
@@ -60,13 +61,15 @@ def connection(*broker: object, **settings: object) -> kombu.Connection:
 
 class NoWorker(bootsteps.Step):  # type: ignore[misc]  # Celery has no types
     def __init__(self, worker: object, **options: object) -> None:
-        raise NotConfigured("Celery's own worker cannot take tasks from sqlqueue: run «sqlqueue work --app MODULE:QUEUE», or queue.drain()")
+        raise NotConfigured(
+            "Celery's own worker cannot take tasks from sqlqueue: "
+            "run «sqlqueue work --app MODULE:QUEUE», or queue.drain()"
+        )
 
 
 def check_settings(app: Celery) -> None:
     """
-    Raises:
-        NotConfigured: a setting needs a broker.
+    Raise `NotConfigured` if a setting needs a broker.
     """
     if app.conf.task_send_sent_event:
         raise NotConfigured(f"task_send_sent_event: {NO_EVENTS}")
@@ -76,7 +79,8 @@ def check_settings(app: Celery) -> None:
 
 def revocation_keys(ids: Iterable[object], stamps: Mapping[str, Any]) -> list[str]:
     stamped = (ascii((name, value)).encode() for name, values in stamps.items() for value in maybe_list(values) or ())
-    texts = [*(ascii(str(id))[1:-1] for id in ids), *(f"stamp {hashlib.sha256(stamp).hexdigest()}" for stamp in stamped)]
+    texts = [ascii(str(id))[1:-1] for id in ids]
+    texts += [f"stamp {hashlib.sha256(stamp).hexdigest()}" for stamp in stamped]
     return [revocation_key(text) for text in texts]
 
 
@@ -94,29 +98,44 @@ class Control(control.Control):  # type: ignore[misc]  # Celery has no types
         self, headers: Mapping[str, Any], destination: object = None, terminate: bool = False, **more: Any
     ) -> Any:
         # Celery's own method reads task ids out of the workers' replies.
-        return self.broadcast("revoke_by_stamped_headers", {"headers": headers, "terminate": terminate}, destination, **more)
+        arguments = {"headers": headers, "terminate": terminate}
+        return self.broadcast("revoke_by_stamped_headers", arguments, destination, **more)
 
-    def broadcast(self, command: str, arguments: Mapping[str, Any] | None = None, destination: object = None, **more: Any) -> Any:
+    def broadcast(
+        self, command: str, arguments: Mapping[str, Any] | None = None, destination: object = None, **more: Any
+    ) -> Any:
         if command not in ("revoke", "revoke_by_stamped_headers"):
-            instead = next((what for commands, what in INSTEAD.items() if command in commands.split()), "the commands of sqlqueue")
-            raise NotConfigured(NO_EVENTS if "events" in command else f"sqlqueue's workers do not answer {command}: use {instead}")
+            if "events" in command:
+                raise NotConfigured(NO_EVENTS)
+            matches = (what for commands, what in REPLACEMENTS.items() if command in commands.split())
+            instead = next(matches, "the commands of sqlqueue")
+            raise NotConfigured(f"sqlqueue's workers do not answer {command}: use {instead}")
         if destination:
             raise NotConfigured("a task is revoked for all workers: leave out the destination")
         arguments = {**(arguments or {}), **more}
-        if arguments.get("terminate") and signals.signum(arguments.get("signal") or "TERM") not in (signal.SIGTERM, signal.SIGKILL):
-            raise NotConfigured("terminate=True kills a task, and sends no other signal: give it a soft_time_limit to let it clean up")
+        terminate = bool(arguments.get("terminate"))
+        if terminate and signals.signum(arguments.get("signal") or "TERM") not in (signal.SIGTERM, signal.SIGKILL):
+            raise NotConfigured(
+                "terminate=True kills a task, and sends no other signal: give it a soft_time_limit to let it clean up"
+            )
         ids = maybe_list(arguments.get("task_id")) or []
         stamps = arguments.get("headers") or {}
-        keys = revocation_keys(ids, stamps if isinstance(stamps, Mapping) else dict(pair.split("=", 1) for pair in stamps))
+        stamps_by_name = stamps if isinstance(stamps, Mapping) else dict(pair.split("=", 1) for pair in stamps)
+        keys = revocation_keys(ids, stamps_by_name)
         for database in (parts_of(shard).database for shard in self._bridge.each_shard()):
             if parts_of(self._bridge.queue).pusher.enqueuer.would_wait_for_itself(database):
-                raise LockTimeout("revoke() commits by itself, and SQLite has one writer at a time: commit your open transaction first")
-            database.write(partial(revoke, tables=database.tables, keys=keys, terminate=bool(arguments.get("terminate"))))
-        # As Celery's workers do, so that nobody waits until the task is due.
-        for id in () if isinstance(backend := self.app.backend, DisabledBackend) else ids:
-            if backend.get_state(id) in (states.PENDING, states.RETRY):
-                backend.mark_as_revoked(id, "revoked")
+                raise LockTimeout(
+                    "revoke() commits by itself, and SQLite has one writer at a time: "
+                    "commit your open transaction first"
+                )
+            database.write(partial(revoke, tables=database.tables, keys=keys, terminate=terminate))
+        # Store the state now, as Celery's workers do, so that nobody waits for the result until the task is due.
+        backend = self.app.backend
+        if not isinstance(backend, DisabledBackend):
+            for id in ids:
+                if backend.get_state(id) in (states.PENDING, states.RETRY):
+                    backend.mark_as_revoked(id, "revoked")
         # One answer for all workers, in Celery's words.
         text = f"headers {stamps} flagged as revoked" if stamps else f"tasks {set(ids)} flagged as revoked"
-        suffix = ", but not terminated" if stamps and not arguments.get("terminate") else ""
+        suffix = ", but not terminated" if stamps and not terminate else ""
         return [{"sqlqueue": {"ok": text + suffix}}] if more.get("reply") else None

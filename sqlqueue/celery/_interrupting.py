@@ -32,7 +32,8 @@ class Interruptions:
         """
         End the thread that watches the clock. The next task starts another.
         """
-        self._timeouts, ending = Timeouts(), self._timeouts
+        ending = self._timeouts
+        self._timeouts = Timeouts()
         ending.close()
 
     def call(self, call: Callable[[], T], run: TaskRun, soft_limit: float | None) -> T:
@@ -46,23 +47,28 @@ class Interruptions:
         if run.run.host.is_child:  # a cancellation kills its process
             return call()
         watch = kind(self._timeouts, math.inf, run.delivery, Interrupted)
-        has_ended = list[bool]()
+        has_ended = False
 
         def interrupt() -> None:
             while not has_ended and (watch.is_pending or not watch.fired):
                 watch.interrupt()
                 time.sleep(BUSY_PAUSE)
 
-        run.run.held.interrupt = lambda: threading.Thread(target=interrupt, name="sqlqueue-terminate", daemon=True).start()
+        def start_interrupting() -> None:
+            threading.Thread(target=interrupt, name="sqlqueue-terminate", daemon=True).start()
+
+        run.run.held.interrupt = start_interrupting
         try:
             return watch.run(call)
         finally:
-            has_ended.append(True)
+            has_ended = True
 
 
 def _until_signal(call: Callable[[], T], seconds: float) -> T:
     """
-    As in Celery's prefork pool. Unlike an exception that another thread sets, a signal also ends a sleep or a read.
+    Enforce a soft limit with a signal, as Celery's prefork pool does.
+
+    Unlike an exception that another thread sets, a signal also ends a sleep or a read.
     """
     is_running = True
 

@@ -10,10 +10,11 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
 from functools import partial
 
-from celery import Celery, Task, signals
 from celery.app import trace
 from celery.result import denied_join_result
 from celery.utils.nodenames import default_nodename
+
+from celery import Celery, Task, signals
 
 from .._jobs import tasks
 from .._queue import Queue
@@ -64,26 +65,31 @@ class CeleryLibrary:
 
     def registered(self, name: str) -> Task | None:
         """
-        The task, if this process has its code. Then it is a job too.
+        The task, if this process has its code. It is registered as a job if that has not happened yet.
         """
         if not (self._app.finalized or self._app.autofinalize):
             return None
-        if (task := self._app.tasks.get(name)) is not self._registered.get(name):
+        task = self._app.tasks.get(name)
+        if task is not self._registered.get(name):
             self._register()
         return task
 
     def _register(self) -> None:
-        if new := {name: task for name, task in list(self._app.tasks.items()) if self._registered.get(name) is not task}:
+        new = {name: task for name, task in list(self._app.tasks.items()) if self._registered.get(name) is not task}
+        if new:
             self.bridge.register([self._job(name, task) for name, task in new.items()])
             self._registered |= new
 
     def _job(self, name: str, task: Task) -> tasks.Task:
-        conf, polls = self._app.conf, name == CHORD_UNLOCK  # it runs once a second, so any death may hit it
+        conf = self._app.conf
+        polls = name == CHORD_UNLOCK  # it runs once a second, so any worker's death may hit it
+        queue = getattr(task, "queue", None)
+        acks_on_timeout = not task.acks_late or getattr(task, "acks_on_timeout", task.acks_on_failure_or_timeout)
         options = {
-            "queue": getattr(getattr(task, "queue", None), "name", getattr(task, "queue", None)) or conf.task_default_queue,
+            "queue": getattr(queue, "name", queue) or conf.task_default_queue,
             "on_worker_lost": None if task.acks_late or polls else "fail",
             "timeout": task.time_limit or conf.task_time_limit or None,
-            "fail_on_timeout": not task.acks_late or getattr(task, "acks_on_timeout", task.acks_on_failure_or_timeout) is not False,
+            "fail_on_timeout": acks_on_timeout is not False,
             "isolated": None if self._uses("thread", "gevent", "eventlet") else True,
         }
         function = getattr(task, "__wrapped__", task.run)  # without the wrapper of `autoretry_for`
@@ -106,7 +112,7 @@ class CeleryLibrary:
             if process.kind != "test":
                 worker.concurrency = process.concurrency
                 worker.pool_cls = app.conf.worker_pool
-                # Celery forbids result.get() for a whole process. A worker inside another program must not do that to it.
+                # This forbids result.get() in the whole process, which an embedded worker must not do to its host.
                 if threading.current_thread() is threading.main_thread() and not self._uses("gevent", "eventlet"):
                     stack.enter_context(denied_join_result())
                 stack.enter_context(self._as_child() if process.kind == "child" else self._as_worker())
@@ -117,7 +123,8 @@ class CeleryLibrary:
         app = self._app
         worker = self._worker
         self._check_worker_settings()
-        signals.celeryd_init.send(sender=worker.hostname, instance=worker, conf=app.conf, options={"concurrency": worker.concurrency})
+        options = {"concurrency": worker.concurrency}
+        signals.celeryd_init.send(sender=worker.hostname, instance=worker, conf=app.conf, options=options)
         app.loader.init_worker()
         with logging_set_up(app, is_child=False):
             signals.worker_init.send(sender=worker)
@@ -158,13 +165,19 @@ class CeleryLibrary:
         if app.conf.worker_send_task_events:
             raise NotConfigured(f"worker_send_task_events: {NO_EVENTS}")
         if app.steps["worker"] - {NoWorker} or app.steps["consumer"]:
-            raise NotConfigured("sqlqueue's workers run no bootsteps: connect to the signals worker_ready and worker_shutdown instead")
+            raise NotConfigured(
+                "sqlqueue's workers run no bootsteps: connect to the signals worker_ready and worker_shutdown instead"
+            )
         for setting, option in WITHOUT_EFFECT.items():
             if app.conf.get(setting):
                 log.warning("Celery's setting %s has no effect here: see %s of «sqlqueue work»", setting, option)
         if self._beat is not None and app.conf.beat_cron_starting_deadline is not None:
-            log.warning("with beat_cron_starting_deadline, a crontab that is more than five minutes late is skipped, whatever its value")
-        if not self._uses("thread", "gevent", "eventlet") and (signals.worker_init.receivers or signals.celeryd_init.receivers):
+            log.warning(
+                "with beat_cron_starting_deadline, a crontab that is more than five minutes late is skipped, "
+                "whatever the setting's value"
+            )
+        has_init_receivers = signals.worker_init.receivers or signals.celeryd_init.receivers
+        if has_init_receivers and not self._uses("thread", "gevent", "eventlet"):
             log.warning(
                 "tasks run in new processes, which inherit nothing from worker_init and celeryd_init: "
                 "set up what they need in worker_process_init"

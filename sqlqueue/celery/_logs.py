@@ -10,9 +10,10 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any
 
-from celery import Celery, signals
 from celery.app import trace
 from celery.worker import strategy
+
+from celery import Celery, signals
 
 from .._tasks.runs import Shared
 
@@ -28,7 +29,8 @@ def logging_set_up(app: Celery, *, is_child: bool) -> Iterator[None]:
     about: dict[str, Any] = {"sender": None, "loglevel": root.level, "logfile": None, "colorize": False}
     if not signals.setup_logging.send(**about, format=conf.worker_log_format):
         signals.after_setup_logger.send(**about, logger=root, format=conf.worker_log_format)
-        signals.after_setup_task_logger.send(**about, logger=logging.getLogger("celery.task"), format=conf.worker_task_log_format)
+        task_logger = logging.getLogger("celery.task")
+        signals.after_setup_task_logger.send(**about, logger=task_logger, format=conf.worker_task_log_format)
     with _users.using(partial(_printing, is_child=is_child)):
         yield
 
@@ -37,10 +39,12 @@ def logging_set_up(app: Celery, *, is_child: bool) -> Iterator[None]:
 def _printing(*, is_child: bool) -> Iterator[None]:
     celery = logging.getLogger("celery")
     with ExitStack() as undo:
-        celery.addHandler(handler := _LastResort())
+        handler = _LastResort()
+        celery.addHandler(handler)
         undo.callback(celery.removeHandler, handler)
-        # Two lines for each task, which Celery hides by default too. A child has got the levels of its worker.
-        for logger in () if is_child else (strategy.logger, trace.logger):
+        # These log two lines per task, which Celery hides by default too. A child inherits its worker's levels.
+        noisy = () if is_child else (strategy.logger, trace.logger)
+        for logger in noisy:
             if not (logger.level or celery.level or _has_handler(logger)):
                 logger.setLevel(logging.WARNING)
                 undo.callback(logger.setLevel, logging.NOTSET)
@@ -49,11 +53,14 @@ def _printing(*, is_child: bool) -> Iterator[None]:
 
 class _LastResort(logging.Handler):
     """
-    Celery gives each of its loggers a `NullHandler`, also those of `get_task_logger`. That keeps their records from `logging.lastResort`.
+    Passes records that no real handler takes to `logging.lastResort`.
+
+    Celery prevents that by giving each of its loggers a `NullHandler`, including those of `get_task_logger`.
     """
 
     def handle(self, record: logging.LogRecord) -> bool:
-        if (fallback := logging.lastResort) and record.levelno >= fallback.level and not _has_handler(logging.getLogger(record.name)):
+        fallback = logging.lastResort
+        if fallback and record.levelno >= fallback.level and not _has_handler(logging.getLogger(record.name)):
             fallback.handle(record)
         return True
 

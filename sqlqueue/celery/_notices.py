@@ -11,10 +11,11 @@ from functools import partial
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
-from celery import exceptions, states
 from celery.app.task import Context
 from celery.canvas import maybe_signature
 from celery.worker import state
+
+from celery import exceptions, states
 
 from .._arguments.task_payloads import StoredTask
 from .._jobs.failure import Reason
@@ -85,9 +86,12 @@ def _info(error: Exception) -> ExceptionInfo:
 
 def _is_new(record: logging.LogRecord) -> bool:
     """
-    The failure that a notice is about has been logged and reported already.
+    A log filter that drops errors during a notice, whose failure has been logged and reported already.
     """
-    return record.levelno < logging.ERROR or (run := current_task()) is None or not run.is_notice
+    if record.levelno < logging.ERROR:
+        return True
+    run = current_task()
+    return run is None or not run.is_notice
 
 
 logging.getLogger("celery.worker.request").addFilter(_is_new)

@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
 
-from celery import Celery, Task
 from celery.backends.base import DisabledBackend
 from celery.utils.imports import symbol_by_name
 from kombu import serialization
 from kombu.utils import json as kombu_json
+
+from celery import Celery, Task
 
 from .._arguments.task_payloads import StoredTask
 from .._jobs.faults import RETRY_DELAY
@@ -39,20 +40,23 @@ class WorkerInfo:
 
 def make_request(worker: WorkerInfo, run: TaskRun, task: Task, stored: StoredTask) -> tuple[Any, list[bool]]:
     """
+    Build Celery's `Request` for a stored task.
+
     Also returns the list in which the request notes each rejection: True if the message is to be requeued.
     """
     row = run.delivery
     message = stored.message or {}
-    rejections = list[bool]()
+    rejections: list[bool] = []
     worker.app.set_current()
-    if row.queue not in (queues := worker.app.amqp.queues):  # a route has chosen it, and a retry names it
+    queues = worker.app.amqp.queues
+    if row.queue not in queues:  # a route has chosen it, and a retry will name it
         queues.add(queues.new_missing(row.queue))
     if message:
         headers, properties = kombu_json.loads(unparse([message["headers"], message["properties"]]))
     else:
         headers = {"task": task.name, "id": run.made_up_id(), "root_id": run.made_up_id()}
         properties = {}
-    # The row knows better: a retry from the failed table starts over.
+    # The row overrides the message, because a retry from the failed table starts over.
     headers["expires"] = row.deadline and row.deadline.isoformat()
     if run.has_started_over:
         headers["retries"] = 0
@@ -102,12 +106,16 @@ def counts_in_sorted_set(request: Any) -> bool:
 
 def wait_for_chord(request: Any) -> None:
     """
-    From Celery 5.7 on, the last member of a chord locks it in Redis while it sends the body. If its process has died there, counting it
-    again sends the body only once that lock has expired.
+    Release the job while its chord is locked.
+
+    From Celery 5.7 on, the last member of a chord locks it in Redis while it sends the body. If its process has died
+    there, counting it again sends the body only once that lock has expired.
 
     Raises:
         Release: the lock is held.
     """
     backend = request.task.backend
-    if counts_in_sorted_set(request) and backend.client.get(backend.get_key_for_group(request.group, ".c")) not in (None, b"done", "done"):
-        raise Release(RETRY_DELAY)
+    if counts_in_sorted_set(request):
+        lock = backend.client.get(backend.get_key_for_group(request.group, ".c"))
+        if lock not in (None, b"done", "done"):
+            raise Release(RETRY_DELAY)

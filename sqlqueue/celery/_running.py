@@ -11,12 +11,13 @@ import time
 from functools import lru_cache, partial
 from typing import Any
 
-from celery import Task, exceptions, signals, states
 from celery.app import trace
 from celery.app.task import Context
 from celery.backends.base import DisabledBackend
 from celery.utils.time import rate
 from celery.worker import state, strategy
+
+from celery import Task, exceptions, signals, states
 
 from .._arguments.task_payloads import StoredTask
 from .._jobs.context import context_of
@@ -38,8 +39,11 @@ class Runner:
 
     def run(self, task: Task, stored: StoredTask) -> None:
         run = TaskRun(stored)
-        if task.rate_limit and not self._app.conf.worker_disable_rate_limits and (per_second := rate(task.rate_limit)):
-            _limiter(task.name, run.run.host.worker, per_second)(context_of(run.run), partial(self._run, run, task, stored))
+        is_limited = task.rate_limit and not self._app.conf.worker_disable_rate_limits
+        per_second = rate(task.rate_limit) if is_limited else 0
+        if per_second:
+            limiter = _limiter(task.name, run.run.host.worker, per_second)
+            limiter(context_of(run.run), partial(self._run, run, task, stored))
         else:
             self._run(run, task, stored)
 
@@ -47,19 +51,24 @@ class Runner:
         request, rejections = make_request(self._worker, run, task, stored)
         if request.delivery_info["redelivered"]:
             wait_for_chord(request)
-        run.id, run.retries = request.id, request.request_dict.get("retries") or 0
+        run.id = request.id
+        run.retries = request.request_dict.get("retries") or 0
         problem = self._trace(run, task, request)
         error = problem.retval if problem else None
         row = run.delivery
         if any(rejections):
             again = stored._replace(message=stored.message and stored.message | {"redelivered": True})
-            self._bridge.resend(run, task.name, again, {"queue": row.queue, "priority": row.priority, "timeout": row.timeout}, {})
+            options = {"queue": row.queue, "priority": row.priority, "timeout": row.timeout}
+            self._bridge.resend(run, task.name, again, options, {})
         elif isinstance(error, exceptions.Reject) and state_of(task, request.id) not in (None, states.FAILURE):
-            # Celery's worker may drop it without a word.
-            task.backend.mark_as_failure(request.id, error, request=Context(request.request_dict), store_result=request.store_errors)
-        if run.resent is not None and request.store_errors and not isinstance(task.backend, DisabledBackend) and run.has_failed_meanwhile():
+            # Celery's worker may drop a rejected task without storing a result.
+            context = Context(request.request_dict)
+            task.backend.mark_as_failure(request.id, error, request=context, store_result=request.store_errors)
+        stores_retry = run.resent is not None and request.store_errors and not isinstance(task.backend, DisabledBackend)
+        if stores_retry and run.has_failed_meanwhile():
             # The notice may have come before the tracer stored RETRY, which nothing would ever replace.
-            task.backend.store_result(request.id, exceptions.WorkerLostError("its job has ended during the run"), states.FAILURE)
+            lost = exceptions.WorkerLostError("its job has ended during the run")
+            task.backend.store_result(request.id, lost, states.FAILURE)
         if isinstance(error, exceptions.Retry):
             error = error.exc or error
         run.end(error, is_failure=problem is not None and problem.state in (states.FAILURE, states.REJECTED))
@@ -69,7 +78,13 @@ class Runner:
         Returns what the task has raised, if anything.
         """
         if strategy.logger.isEnabledFor(logging.INFO):
-            about = {"id": request.id, "name": request.name, "args": request.argsrepr, "kwargs": request.kwargsrepr, "eta": request.eta}
+            about = {
+                "id": request.id,
+                "name": request.name,
+                "args": request.argsrepr,
+                "kwargs": request.kwargsrepr,
+                "eta": request.eta,
+            }
             strategy.logger.info(trace.LOG_RECEIVED, about, extra={"data": about})
         signals.task_received.send(sender=self._worker, request=request)
         request.on_accepted(os.getpid(), time.monotonic())

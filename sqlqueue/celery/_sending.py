@@ -1,5 +1,5 @@
 """
-The producer that Celery's sends end in.
+The Kombu producer that writes Celery's messages as jobs.
 """
 
 from __future__ import annotations
@@ -11,13 +11,14 @@ from datetime import UTC, datetime
 from typing import Any
 
 import kombu
-from celery import Celery
 from celery.backends.base import DisabledBackend
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu import serialization
 from kombu.common import Broadcast
 from kombu.transport.virtual.exchange import TopicExchange
 from kombu.utils import json as kombu_json
+
+from celery import Celery
 
 from .._arguments.task_payloads import StoredTask
 from .._tasks.bridge import SEND_OPTIONS, clamped
@@ -30,7 +31,16 @@ from ._library import CeleryLibrary
 
 __all__ = ["Producer"]
 
-FOR_THE_BROKER = ("compression", "confirm_timeout", "declare", "immediate", "mandatory", "retry", "retry_policy", "timeout")
+FOR_THE_BROKER = (
+    "compression",
+    "confirm_timeout",
+    "declare",
+    "immediate",
+    "mandatory",
+    "retry",
+    "retry_policy",
+    "timeout",
+)
 """Arguments of `publish` that say how a message travels. An INSERT needs none of them."""
 
 
@@ -48,20 +58,29 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         check_settings(self._app)
         return nullcontext(self)
 
-    def publish(self, body: Any, routing_key: str = "", *, exchange: Any = "", serializer: str | None = None, **properties: Any) -> None:
+    def publish(
+        self, body: Any, routing_key: str = "", *, exchange: Any = "", serializer: str | None = None, **properties: Any
+    ) -> None:
         headers = properties.pop("headers", None) or {}
         if "task" not in headers:
-            raise NotConfigured("sqlqueue carries only tasks, in version 2 of Celery's protocol: publish other messages with queue.relay")
+            raise NotConfigured(
+                "sqlqueue carries only tasks, in version 2 of Celery's protocol: "
+                "publish other messages with queue.relay"
+            )
         properties = {name: value for name, value in properties.items() if name not in FOR_THE_BROKER}
         if serializer == "pickle":
             raise not_json(serializer)
         content_type, encoding, text = serialization.dumps(body, serializer=serializer)
+        form = {"content_type": content_type, "encoding": encoding}
         for queue in self._queues(getattr(exchange, "name", exchange), routing_key):
-            self._write(parse(text, str(serializer)), {"content_type": content_type, "encoding": encoding}, headers, properties, queue)
+            self._write(parse(text, str(serializer)), form, headers, properties, queue)
 
     def take_over(self, message: kombu.Message, queue: str) -> None:
         if "task" not in message.headers:
-            raise ArgumentError(f"the next message in {queue} is no task in version 2 of Celery's protocol: let Celery's worker run it")
+            raise ArgumentError(
+                f"the next message in {queue} is not a task in version 2 of Celery's protocol: "
+                "let Celery's worker run it"
+            )
         properties = {name: message.properties.get(name) for name in ("correlation_id", "reply_to", "priority")}
         form = {"content_type": message.content_type, "encoding": message.content_encoding}
         self._write(parse(message.body, message.content_type), form, message.headers, properties, queue)
@@ -72,18 +91,26 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         """
         self._library.load()
         for name, task in self._app.tasks.items():
-            if queue := self._app.amqp.router.route({"queue": getattr(task, "queue", None)}, name, (), {}, task).get("queue"):
+            route = self._app.amqp.router.route({"queue": getattr(task, "queue", None)}, name, (), {}, task)
+            if queue := route.get("queue"):
                 yield queue.name
 
-    def _write(self, body: Any, form: dict[str, str], headers: Mapping[str, Any], properties: Mapping[str, Any], queue: str) -> None:
-        (args, kwargs, embed), name, bridge = body, headers["task"], self._library.bridge
+    def _write(
+        self, body: Any, form: dict[str, str], headers: Mapping[str, Any], properties: Mapping[str, Any], queue: str
+    ) -> None:
+        args, kwargs, embed = body
+        name = headers["task"]
+        bridge = self._library.bridge
         task = self._library.registered(name)
-        ignores_result = task.ignore_result if headers.get("ignore_result") is None and task else headers.get("ignore_result")
+        ignores_result = headers.get("ignore_result")
+        if ignores_result is None and task:
+            ignores_result = task.ignore_result
         has_links = any((embed or {}).values())
         is_awaited = has_links or not (ignores_result or isinstance((task or self._app).backend, DisabledBackend))
         keys = revocation_keys([headers["id"]], headers.get("stamps") or {})
         entry = {"id": str(headers["id"]), "links": has_links, "awaited": is_awaited, "revoked_by": keys}
-        message = form | {"embed": embed} | parse(kombu_json.dumps({"headers": headers, "properties": properties}), "json")
+        metadata = parse(kombu_json.dumps({"headers": headers, "properties": properties}), "json")
+        message = form | {"embed": embed} | metadata
         stored = StoredTask(args, kwargs, message, entry)
         run = current_task()
 
@@ -93,7 +120,8 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
         expires = self._instant(headers.get("expires"))
         if eta is not None:  # relative, because Celery has used this host's clock
             given["delay"] = max((eta - now).total_seconds(), 0.0)
-        if (limit := (headers.get("timelimit") or [None])[0]) and limit != getattr(task, "time_limit", None):
+        limit = (headers.get("timelimit") or [None])[0]
+        if limit and limit != getattr(task, "time_limit", None):
             given["timeout"] = limit
         usual: dict[str, Any] = {"queue": queue}
         if (priority := properties.get("priority")) is not None:
@@ -113,21 +141,32 @@ class Producer(kombu.Producer):  # type: ignore[misc]  # Kombu has no types
     def _direction(self) -> int:
         if self._first_priority is not None:
             return -1 if self._first_priority == "lowest" else 1
-        if not (broker := self._app.conf.broker_transport or self._app.conf.broker_write_url):
-            warn('higher priorities run first, as on RabbitMQ. After Redis, call attach(…, first_priority="lowest")')
+        broker = self._app.conf.broker_transport or self._app.conf.broker_write_url
+        if not broker:
+            warn(
+                "higher priorities run first, as on RabbitMQ. "
+                'If you used Redis, call attach(…, first_priority="lowest")'
+            )
         return -1 if re.search("^[^:]*(redis|sentinel|valkey)", str(broker), re.IGNORECASE) else 1
 
     def _queues(self, exchange: str, key: str) -> list[str]:
         """
-        Those that a broker would put the message in.
+        The queues that a broker would route the message to.
         """
         if not exchange:
             return [key]
-        found = [queue for queue in self._app.amqp.queues.values() if any(_binds(way, exchange, key) for way in queue.bindings or [queue])]
+        found = []
+        for queue in self._app.amqp.queues.values():
+            if any(_binds(binding, exchange, key) for binding in queue.bindings or [queue]):
+                found.append(queue)
         if any(isinstance(queue, Broadcast) for queue in found):
-            raise NotConfigured("a job runs on one worker, so there is no broadcast: give each worker a queue, and send to each")
+            raise NotConfigured(
+                "a job runs on one worker, so there is no broadcast: give each worker a queue, and send to each"
+            )
         if not found:
-            raise OptionError(f"no queue in task_queues is bound to the exchange {exchange!r} with the routing key {key!r}")
+            raise OptionError(
+                f"no queue in task_queues is bound to the exchange {exchange!r} with the routing key {key!r}"
+            )
         return [queue.name for queue in found]
 
 

@@ -1,11 +1,14 @@
 """
-Middleware: functions that run around handlers. `@queue.job(middleware=[…])` is for one job, outside of that
-`Queue(queue_middleware={"mail": […]})` for those that come from one queue, and outermost `Queue(middleware=[…])` for all.
+Middleware: functions that run around handlers.
 
-A middleware is a callable `(context, call_next)`. `call_next()` runs the rest, once. It returns what the handler returned, and
-raises what the handler raised. An outcome that the handler returned (`Release`, `Fail`, `Discard`) is raised, too. The middleware may
-raise or return an outcome in the same way. Around a transactional handler it stands outside of the transaction: when
-`call_next()` has returned, the job's completion is committed, and nothing changes it any more.
+From the outside in, `Queue(middleware=[…])` applies to all jobs, `Queue(queue_middleware={"mail": […]})` to the jobs of
+one queue, and `@queue.job(middleware=[…])` to one job.
+
+A middleware is a callable `(context, call_next)`. `call_next()` runs the rest, once. It returns what the handler
+returned, and raises what the handler raised. An outcome that the handler returned (`Release`, `Fail`, `Discard`) is
+raised, too. The middleware may raise or return an outcome in the same way. Around a transactional handler it runs
+outside the transaction: when `call_next()` has returned, the job's completion is committed, and nothing changes it any
+more.
 
 ```python
 def timed(context, call_next):
@@ -16,12 +19,13 @@ def timed(context, call_next):
         print(context.name, time.monotonic() - began)
 ```
 
-It may be an `async def` that awaits `call_next()`. Middleware of the other kind than its handler costs a switch of threads. A generator
-function of the context that yields once, where the handler runs, serves both kinds without that.
+It may be an `async def` that awaits `call_next()`. Mixing sync and async middleware and handlers costs a thread switch.
+A generator function of the context that yields once, where the handler runs, serves both kinds without that.
 
-The built-in middleware keeps its state in the table of keys, in transactions of its own and by the database's clock. A key is a string, or
-a function of the context that returns one: `lambda context: f"account:{context.arguments['account']}"`. All jobs that name a key share
-it, as with `Key(…)`. Without a key every job has its own. A job that has to wait loses no attempt.
+The built-in middleware keeps its state in the table of keys, in transactions of its own and by the database's clock. A
+key is a string, or a function of the context that returns one: `lambda context:
+f"account:{context.arguments['account']}"`. All jobs that name a key share it, as with `Key(…)`. Without a key every job
+has its own. A job that has to wait loses no attempt.
 """
 
 from __future__ import annotations

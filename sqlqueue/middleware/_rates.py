@@ -1,10 +1,11 @@
 """
-How often something may happen, as rows of the table of keys: permits for starts, and exceptions in a window of time.
+The state of rate limits and circuit breakers, as rows of the keys table.
 
 A row whose `expires_at` has passed means the same as no row, so it may be deleted at any time.
 
-Under an old snapshot a busy rate is kept in the journal. Its row then has a time that is never earlier than the true one, and is rewritten
-once a minute. Release 0.3 goes by that time, and takes the mark away when it writes.
+Under an old snapshot a busy rate is kept in the journal. Its row then has a time that is never earlier than the true
+one, and is rewritten once a minute. Release 0.3 uses that time, and clears the journal's marker in `owner` when it
+writes.
 """
 
 from __future__ import annotations
@@ -22,11 +23,11 @@ from .._waiting.snapshots import SnapshotWatch
 
 __all__ = ["Permit", "Rate", "closed_for", "forget_exceptions", "lock_key", "note_exception", "take_permits"]
 
-LONGEST_LINE = 2_000_000_000  # what the column holds
-LONGEST_WAIT = timedelta(days=1)
+MAX_WAITING = 2_000_000_000  # fits the column `count`
+MAX_WAIT = timedelta(days=1)
 TRIES = 5
 CLOSED = "closed"
-MARGIN = timedelta(minutes=1)  # by which the row of a rate in the journal may be late
+MARGIN = timedelta(minutes=1)  # how much later than the journal's time the row's time may be
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,50 +61,53 @@ def take_permits(
     """
     Ask for `count` permits at once.
 
-    This is the generic cell rate algorithm. `expires_at` is the moment of the next permit if all had come one by one, and a permit may
-    be taken `burst - 1` intervals before that.
+    This is the generic cell rate algorithm. `expires_at` is the moment of the next permit if all had come one by one,
+    and a permit may be taken `burst - 1` intervals before that.
 
-    The row's `count` says how many jobs were refused and are waiting. Each further one should ask again an interval later than the one
-    before, so they come one after another. That reserves nothing, as a released job may be claimed again at any later time.
+    The row's `count` says how many jobs were refused and are waiting. Each further one should ask again an interval
+    later than the one before, so they come one after another. That reserves nothing, as a released job may be claimed
+    again at any later time.
     """
     row = lock_key(connection, tables, key)
     journal = Journal(connection, tables, "rate")
     entry = None
     stored = row.expires_at
-    line = row.number or 0
+    waiting = row.number or 0
     if row.owner == OWNER:
         journal.read([key])
         entry = journal[key]
         stored = entry.expires_at or row.expires_at - MARGIN
-        line = int(entry.owner or 0)
+        waiting = int(entry.owner or 0)
     planned = max(stored, row.moment)
-    line = max(line - (planned - stored) // rate.interval, 0)
+    waiting = max(waiting - (planned - stored) // rate.interval, 0)
     permits: list[Permit] = []
     for _ in range(count):
         at = max(row.moment, planned - (rate.burst - 1) * rate.interval)
         if at - row.moment <= rate.ahead:
             permits.append(Permit(True, (at - row.moment).total_seconds(), at))
-            planned = planned + rate.interval
-            line = max(line - 1, 0)
+            planned += rate.interval
+            waiting = max(waiting - 1, 0)
         else:
-            behind = min(line, LONGEST_WAIT // rate.interval) * rate.interval
+            behind = min(waiting, MAX_WAIT // rate.interval) * rate.interval
             permits.append(Permit(False, (at + behind - rate.ahead / 2 - row.moment).total_seconds()))
-            line = min(line + 1, LONGEST_LINE)
+            waiting = min(waiting + 1, MAX_WAITING)
     if watch is not None and watch.forwards(key, entry):
-        journal.put(key, None, str(line), planned)
+        journal.put(key, None, str(waiting), planned)
         if entry is None or planned > row.expires_at:
-            _set(connection, tables, key, expires_at=planned + MARGIN, count=line, owner=OWNER)
+            _set(connection, tables, key, expires_at=planned + MARGIN, count=waiting, owner=OWNER)
     else:
         if entry is not None:
             journal.drop(key)
-        _set(connection, tables, key, expires_at=planned, count=line)
+        _set(connection, tables, key, expires_at=planned, count=waiting)
     journal.flush()
     return permits
 
 
-def note_exception(connection: sa.Connection, tables: Tables, key: str, *, limit: int, per: float, pause: float) -> bool:
+def note_exception(
+    connection: sa.Connection, tables: Tables, key: str, *, limit: int, per: float, pause: float
+) -> bool:
     """
-    Count an exception in the window that began with the first one. Returns True if that reached the limit, and a pause begins.
+    Count an exception in the window that began with the first one. Returns True if that starts a pause.
     """
     row = lock_key(connection, tables, key)
     is_over = row.expires_at <= row.moment
@@ -113,17 +117,18 @@ def note_exception(connection: sa.Connection, tables: Tables, key: str, *, limit
     if number >= limit:
         _set(connection, tables, key, expires_at=row.moment + timedelta(seconds=pause), count=0, owner=CLOSED)
         return True
-    _set(connection, tables, key, expires_at=row.moment + timedelta(seconds=per) if is_over else row.expires_at, count=number)
+    window_end = row.moment + timedelta(seconds=per) if is_over else row.expires_at
+    _set(connection, tables, key, expires_at=window_end, count=number)
     return False
 
 
 def forget_exceptions(connection: sa.Connection, tables: Tables, key: str) -> None:
     """
-    Begin the count anew. A pause goes on.
+    Reset the count. A pause that has begun continues.
     """
     keys = tables.keys.c
     counted = (keys.key == key, keys.owner.is_(None), keys.expires_at > now())
-    if connection.execute(sa.select(keys.key).where(*counted)).first():  # mostly not, and then nothing is locked
+    if connection.execute(sa.select(keys.key).where(*counted)).first():  # usually there is none, so nothing is locked
         connection.execute(sa.update(tables.keys).where(*counted).values(expires_at=now()))
 
 
@@ -132,21 +137,23 @@ def closed_for(connection: sa.Connection, tables: Tables, key: str) -> float:
     Seconds until the pause of a key ends. 0 if there is none.
     """
     keys = tables.keys.c
-    row = connection.execute(sa.select(keys.expires_at, now().label("moment")).where(keys.key == key, keys.owner == CLOSED)).one_or_none()
+    query = sa.select(keys.expires_at, now().label("moment")).where(keys.key == key, keys.owner == CLOSED)
+    row = connection.execute(query).one_or_none()
     return 0.0 if row is None else float(max((row.expires_at - row.moment).total_seconds(), 0.0))
 
 
 def lock_key(connection: sa.Connection, tables: Tables, key: str) -> sa.Row[Any]:
     """
-    Lock a key's row and return `expires_at`, the count as `number`, `owner`, and the clock as `moment`. A row that was missing has just
-    expired.
+    Lock a key's row and return `expires_at`, the count as `number`, `owner`, and the clock as `moment`.
+
+    A missing row is inserted as just expired.
     """
     for _ in range(TRIES):
         row = connection.execute(_lock(tables), {"named": key}).one_or_none()
         if row is not None:
             return row
         database_of(connection.dialect).insert_if_absent(connection, tables.keys, {"key": key, "expires_at": now()})
-    raise RuntimeError("a row of the table of keys is deleted again and again")
+    raise RuntimeError("cannot lock a row of the keys table, because it keeps being deleted")
 
 
 @built_once
@@ -157,6 +164,8 @@ def _lock(tables: Tables) -> Query:
     return query.with_for_update()
 
 
-def _set(connection: sa.Connection, tables: Tables, key: str, *, expires_at: datetime, count: int, owner: str | None = None) -> None:
+def _set(
+    connection: sa.Connection, tables: Tables, key: str, *, expires_at: datetime, count: int, owner: str | None = None
+) -> None:
     values = {"expires_at": expires_at, "count": count, "owner": owner}
     connection.execute(sa.update(tables.keys).where(tables.keys.c.key == key).values(values))

@@ -28,7 +28,7 @@ class ConcurrencyLimit(SharedState):
 
     kind: str = "limit"
     of_job: bool = True
-    """A string as a key belongs to this job only."""
+    """Whether a string key is scoped to the job's name."""
     expire_after: float = MAX_DELAY
     release_after: float | None = None
     is_known_at_claim: bool = True
@@ -45,14 +45,17 @@ class ConcurrencyLimit(SharedState):
     @contextmanager
     def guard(self, context: JobContext, job: HandlerRun, store: Store) -> Iterator[None]:
         """
-        Mostly the claim has taken the slot already. The settlement frees it.
+        Take a slot, unless the claim has taken it already, which is the usual case. The settlement frees it.
         """
         delivery = job.delivery
         held = {limit.key for limit in delivery.limits if limit.key.startswith(f"{self.kind}:")}
-        if not (held and self.of_job) and (limit := self.limit_of(context)).key not in held:
+        limit = None if held and self.of_job else self.limit_of(context)
+        if limit is not None and limit.key not in held:
             self.is_known_at_claim &= not held  # the claim has computed another key
-            with released_in_trouble("its slot cannot be asked for", context):
-                has_slot = store.write(lambda connection, tables: Limits(connection, tables, job.host.watch).acquire(delivery, limit))
+            with released_in_trouble("its slot could not be acquired", context):
+                has_slot = store.write(
+                    lambda connection, tables: Limits(connection, tables, job.host.watch).acquire(delivery, limit)
+                )
             if not has_slot:
                 job.held.note(blocked_by=limit)
                 raise Release(jittered(self.release_after or 0))
@@ -63,17 +66,19 @@ class ConcurrencyLimit(SharedState):
 
 class WithoutOverlapping(ConcurrencyLimit):
     """
-    Lets one job of a key run at a time, anywhere.
+    Runs at most one job of a key at a time, across all workers.
 
-    The lock is held as long as the handler runs and its worker keeps the lease. So a handler may take as long as it likes, and the lock
-    of a worker that has died is free when the lease ends. A worker that was stopped for longer than its lease has lost its
-    lock with the job, as `context.lost` tells the handler.
+    The lock is held as long as the handler runs and its worker keeps the lease. So a handler may take as long as it
+    likes, and the lock of a worker that has died is free when the lease ends. A worker that was stopped for longer than
+    its lease has lost its lock with the job, as `context.lost` tells the handler.
 
     Args:
-        key: a string, or a function of the context. Jobs that name the same key run one at a time. Each job has its own if not given.
-        expire_after: the lock is free after so long (seconds or a timedelta) even while its holder runs. 30 days if not given.
-        release_after: a job that finds the lock taken is due again after so long, more or less a quarter. If not given, the jobs wait in
-            the database, and the job that ends brings back the next.
+        key: a string, or a function of the context. Jobs with the same key run one at a time. By default each job name
+            has its own.
+        expire_after: seconds or a timedelta after which the lock expires, even while its holder runs. The default is 30
+            days.
+        release_after: a job that finds the lock taken is due again after this time, ± 25 %. By default such jobs are
+            parked in the database, and each job that ends wakes the next.
 
     Example:
         `@queue.job(middleware=[WithoutOverlapping(lambda context: f"account:{context.arguments['account_id']}")])`

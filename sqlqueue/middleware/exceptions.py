@@ -31,20 +31,21 @@ OUTCOMES = (Release, Fail, Discard, NotStarted)
 
 class ThrottlesExceptions(SharedState):
     """
-    Stops running the jobs of a key for a while after `limit` exceptions in a row within `per` seconds: they are released until then.
+    A circuit breaker: pauses the jobs of a key after `limit` exceptions in a row within `per` seconds.
 
-    The time begins with the first exception, and a job of the key that succeeds begins the count anew. Exceptions count as attempts of
-    their jobs, a release does not.
+    The window begins with the first exception, and a success resets the count. During the pause, jobs are released
+    until its end. An exception uses an attempt of its job, and a release does not.
 
     Args:
-        limit: how many exceptions.
-        per: in what time, seconds or a timedelta, at most 30 days.
-        key: a string, or a function of the context. Jobs that name the same key are counted together. Each job has its own if not given.
-        pause: for how long no job of the key runs, seconds or a timedelta, at most 30 days. As long as `per` if not given.
+        limit: the number of exceptions that starts a pause.
+        per: the length of the window, in seconds or as a timedelta, at most 30 days.
+        key: a string, or a function of the context. Jobs with the same key are counted together. By default each job
+            name has its own.
+        pause: the length of the pause, in seconds or as a timedelta, at most 30 days. The default is `per`.
         on: the exceptions that count.
 
     Example:
-        `@queue.job(middleware=[ThrottlesExceptions(5, per=60, key="payment-service", pause=300, on=(ConnectionError,))])`
+        `@queue.job(middleware=[ThrottlesExceptions(5, per=60, key="payments", pause=300, on=(ConnectionError,))])`
     """
 
     def __init__(
@@ -76,7 +77,8 @@ class ThrottlesExceptions(SharedState):
             raise
         except Exception as error:
             if job.fault not in EXCUSED and (isinstance(error, self._on) or isinstance(cause_of(error), self._on)):
-                self._write(context, store, partial(note_exception, key=key, limit=self._limit, per=self._per, pause=self._pause))
+                count = partial(note_exception, key=key, limit=self._limit, per=self._per, pause=self._pause)
+                self._write(context, store, count)
             raise
         self._write(context, store, partial(forget_exceptions, key=key))
 
@@ -86,9 +88,16 @@ class ThrottlesExceptions(SharedState):
         """
         try:
             if store.write(operation):
-                log.warning("%s: %d exceptions; no job of this key runs for %g s", context.name, self._limit, self._pause)
+                log.warning(
+                    "%s: %d exceptions; no job of this key runs for %g s", context.name, self._limit, self._pause
+                )
         except Exception as error:
-            log.warning("job %d (%s): its end was not counted: %s", context.id, context.name, type(error).__name__)
+            log.warning(
+                "job %d (%s): its circuit breaker could not be updated: %s",
+                context.id,
+                context.name,
+                type(error).__name__,
+            )
 
 
 class SkipIf(Around):
@@ -102,7 +111,7 @@ class SkipIf(Around):
         `@queue.job(middleware=[SkipIf(lambda context: not feature_is_on(context.arguments["tenant"]))])`
     """
 
-    blocks = True  # the condition may
+    blocks = True  # the condition may block
 
     def __init__(self, condition: Callable[[JobContext], object] | bool) -> None:
         if not callable(condition) and not isinstance(condition, bool):
@@ -143,7 +152,8 @@ class FailOn(Around):
         except (*OUTCOMES, Retry):
             raise
         except self._exceptions as error:
-            if (run := run_of(context)) is not None and run.fault in EXCUSED:
+            run = run_of(context)
+            if run is not None and run.fault in EXCUSED:
                 raise
             raise Fail(words_of(error)) from error
 

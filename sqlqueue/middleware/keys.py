@@ -36,7 +36,8 @@ class SharedState(Around):
     blocks = True
 
     def around(self, context: JobContext) -> AbstractContextManager[float | None]:
-        if (run := run_of(context)) is None or run.host.store is None or run.host.ignores_limits:
+        run = run_of(context)
+        if run is None or run.host.store is None or run.host.ignores_limits:
             return nullcontext()
         return self.guard(context, run, run.host.store)
 
@@ -49,10 +50,10 @@ class SharedState(Around):
 
 def key_of(kind: str, key: AnyKey | None, context: JobContext, *, of_job: bool = False, spare: int = 0) -> str:
     """
-    The row that a key stands for.
+    The stored form of a key, which names its row in the keys table.
 
     Args:
-        of_job: a string is a key of this job's only.
+        of_job: scope a string key to the job's name.
 
     Raises:
         TypeError: the function for the key has returned neither a string nor a number.
@@ -63,14 +64,14 @@ def key_of(kind: str, key: AnyKey | None, context: JobContext, *, of_job: bool =
     if isinstance(found, Key):
         return shared_key(kind, "", found.text, spare=spare)
     if isinstance(found, bool) or not isinstance(found, str | int):
-        raise TypeError(f"the function for the key of {kind} returned a {type(found).__name__}; it has to return a string or a number")
+        raise TypeError(f"the {kind} key function must return a string or an integer, got {type(found).__name__}")
     text = str(found).encode("utf-8", "replace").decode()
     return shared_key(kind, context.name if of_job else "", text, spare=spare)
 
 
 def jittered(delay: float, part: float = 0.25) -> float:
     """
-    The delay, more or less. So jobs that were released together do not come back together.
+    Vary a delay randomly by ± `part`, so that jobs that were released together do not come back together.
     """
     return delay * (1 + part * (2 * random.random() - 1))
 
@@ -78,7 +79,7 @@ def jittered(delay: float, part: float = 0.25) -> float:
 @contextmanager
 def released_in_trouble(what: str, context: JobContext) -> Iterator[None]:
     """
-    Release the job if the database does not answer. Its handler has not started, and the trouble may pass.
+    Release the job after a transient database error. Its handler has not started yet.
     """
     try:
         yield
@@ -91,13 +92,19 @@ def released_in_trouble(what: str, context: JobContext) -> Iterator[None]:
 
 def _free_key(context: JobContext) -> Iterator[None]:
     """
-    Free the unique key, as the innermost middleware: no other can delay the job any more, and the handler has read nothing yet. So a
-    later push of a change that the handler may not see makes another job.
+    Free the unique key, as the innermost middleware.
+
+    At this point nothing can delay the job any more, and the handler has read nothing yet. So a push for any change
+    that the handler may miss creates another job.
     """
-    if (run := run_of(context)) is not None and (store := run.host.store) is not None:
+    run = run_of(context)
+    if run is not None and run.host.store is not None:
+        store = run.host.store
         starting = [job for job in run.members or [run.held] if job.delivery.until_started]
         with released_in_trouble("its unique key cannot be freed", context):
-            is_free = store.write(lambda connection, tables: all(start(connection, tables, *job.lease) for job in starting))
+            is_free = store.write(
+                lambda connection, tables: all(start(connection, tables, *job.lease) for job in starting)
+            )
         if not is_free:  # a duplicate is being pushed right now
             raise Release(LOCKED_KEY_PAUSE)
         for job in starting:

@@ -1,5 +1,5 @@
 """
-How many may start in a time: `RateLimited`.
+How often jobs may start: `RateLimited`.
 """
 
 from __future__ import annotations
@@ -31,17 +31,20 @@ PERMIT_SECONDS = 0.25  # seconds after which a permit that was not used is given
 
 class RateLimited(SharedState):
     """
-    Starts at most `limit` jobs of a key `per` second or timedelta, anywhere, evenly: one every `per / limit`. After a pause up to `burst`
-    may start at once. So in any length of time at most `burst` jobs and `limit / per` for each second of it get their permit, by the
-    database's clock. No handler starts before its permit. A job whose permit arrives more than 0.25 s late is released.
+    Starts at most `limit` jobs of a key in each period `per`, across all workers.
 
-    A job whose turn is less than 0.1 s away waits for it. Others are released until about their turn, one after another. The
-    threads of a worker that ask at the same time get their permits together, in one transaction.
+    Starts are spaced evenly, one every `per / limit`. After a pause up to `burst` jobs may start at once. So in any `t`
+    seconds, by the database's clock, at most `burst + t * limit / per` jobs get a permit. No handler starts before its
+    permit. A job whose permit arrives more than 0.25 s late is released.
+
+    A job whose turn is less than 0.1 s away waits for it. Others are released until about their turn, one after
+    another. The threads of a worker that ask at the same time get their permits together, in one transaction.
 
     Args:
-        limit: how many, 1 to 1,000,000.
-        per: in what time, seconds or a timedelta, at most 30 days.
-        key: a string, or a function of the context. All who name a key should name the same rate. Each job has its own key if not given.
+        limit: the number of starts in a period, 1 to 1,000,000.
+        per: the period, in seconds or as a timedelta, at most 30 days.
+        key: a string, or a function of the context. Jobs that share a key should have the same rate. By default each
+            job name has its own.
         burst: how many may start at once, 1 to 1,000,000.
 
     Example:
@@ -59,7 +62,7 @@ class RateLimited(SharedState):
         for name, value in (("limit", limit), ("burst", burst)):
             check_integer(value, name, most=MAX_COUNT)
         length = seconds(per, "per", minimum=MIN_DURATION, maximum=MAX_DELAY)
-        # Rounded up, to start no more often than was said.
+        # Rounded up, so that the limit is never exceeded.
         interval = timedelta(microseconds=math.ceil(length * 1_000_000 / limit))
         if burst * interval.total_seconds() > MAX_DURATION:
             raise OptionError("burst must be smaller: at this rate it would take more than 100 years to reach it")
@@ -79,7 +82,7 @@ class RateLimited(SharedState):
             Release: its turn is not soon.
         """
         key = key_of("rate", self._key, context)
-        with released_in_trouble("its permit cannot be asked for", context):
+        with released_in_trouble("its rate limit could not be checked", context):
             permit, answered = self._ask(store, job.host.watch, key)
         if not permit.granted:
             job.held.note(wait_reason="rate limit")
@@ -91,7 +94,9 @@ class RateLimited(SharedState):
 
     def _ask(self, store: Store, watch: SnapshotWatch | None, key: str) -> tuple[Permit, float]:
         """
-        Return a permit, and when the answer came by the monotonic clock. One thread at a time asks, for all that wait for the same key.
+        Return a permit, and when the answer came by the monotonic clock.
+
+        One thread at a time asks, for all that wait for the same key.
         """
         ticket = _Ticket(store, key)
         self._waiting.append(ticket)
@@ -100,11 +105,16 @@ class RateLimited(SharedState):
                 group = [waiter for waiter in list(self._waiting) if (waiter.store, waiter.key) == (store, key)]
                 for waiter in group:
                     self._waiting.remove(waiter)
-                permits = store.write(lambda connection, tables: take_permits(connection, tables, key, len(group), self._rate, watch=watch))
+                permits = store.write(
+                    lambda connection, tables: take_permits(
+                        connection, tables, key, len(group), self._rate, watch=watch
+                    )
+                )
                 for waiter, permit in zip(group, permits, strict=True):
-                    waiter.permit, waiter.answered = permit, time.monotonic()
-        if ticket.permit is None:
-            raise Release(jittered(MAX_PERMIT_WAIT.total_seconds()))  # the thread that asked for this one has failed, and logged it
+                    waiter.permit = permit
+                    waiter.answered = time.monotonic()
+        if ticket.permit is None:  # the thread that asked for this one has failed, and logged it
+            raise Release(jittered(MAX_PERMIT_WAIT.total_seconds()))
         return ticket.permit, ticket.answered
 
 

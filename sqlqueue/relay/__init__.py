@@ -12,4 +12,15 @@ from ._redis import RedisStreams
 from ._relay import Relay
 from ._sqs import SQS
 
-__all__ = ["SQS", "TOMBSTONE", "Destination", "Kafka", "Message", "Publisher", "RabbitMQ", "Receipts", "RedisStreams", "Relay"]
+__all__ = [
+    "SQS",
+    "TOMBSTONE",
+    "Destination",
+    "Kafka",
+    "Message",
+    "Publisher",
+    "RabbitMQ",
+    "Receipts",
+    "RedisStreams",
+    "Relay",
+]

@@ -45,9 +45,11 @@ def publish_frames(message: Message, *, exchange: str, mandatory: bool, channel:
 def _properties(message: Message) -> bytes:
     flags = CONTENT_TYPE | DELIVERY_MODE | MESSAGE_ID
     values = _short(message.content_type)
-    if headers := message.headers if message.key is None else {**message.headers, "key": message.key}:
+    headers = message.headers if message.key is None else {**message.headers, "key": message.key}
+    if headers:
         flags |= HEADERS
-        values += _long(b"".join([_short(name) + b"S" + _long(value.encode(errors="surrogatepass")) for name, value in headers.items()]))
+        table = [_short(name) + b"S" + _long(value.encode(errors="surrogatepass")) for name, value in headers.items()]
+        values += _long(b"".join(table))
     values += PERSISTENT + _short(message.id)
     if message.pushed_at is not None:
         flags |= TIMESTAMP
@@ -56,7 +58,8 @@ def _properties(message: Message) -> bytes:
 
 
 def _short(text: str) -> bytes:
-    if len(data := text.encode()) > MAX_NAME_BYTES:
+    data = text.encode()
+    if len(data) > MAX_NAME_BYTES:
         raise TooLarge(f"RabbitMQ limits topics, content types and header names to {MAX_NAME_BYTES} bytes")
     return bytes([len(data)]) + data
 

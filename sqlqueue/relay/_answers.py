@@ -23,17 +23,19 @@ def sort_out(messages: Sequence[Message], receipts: Receipts) -> tuple[dict[Mess
     """
     Returns the failures, and the messages to send again.
 
-    Everything behind an unanswered message of a key is sent again, even if it was confirmed, so that the newest also arrives last.
+    Everything behind an unanswered message of a key is sent again, even if it was confirmed, so that the newest also
+    arrives last.
     """
     failures = {}
     waiting = []
-    waiting_keys = set[str | None]()
+    waiting_keys: set[str | None] = set()
     too_late = overtaken(messages, receipts) & receipts.postponed.keys() if receipts.postponed else set()
     for message in messages:
         if message in receipts.refused:
             failures[message] = refuse(redacted(receipts.refused[message]))
         elif message in too_late:
-            failures[message] = refuse(f"{redacted(receipts.postponed[message])}; a later message of its key has arrived")
+            reason = redacted(receipts.postponed[message])
+            failures[message] = refuse(f"{reason}; a later message of its key has arrived")
         elif message not in receipts.confirmed or (message.key is not None and message.key in waiting_keys):
             waiting.append(message)
             waiting_keys.add(message.key)
@@ -42,7 +44,9 @@ def sort_out(messages: Sequence[Message], receipts: Receipts) -> tuple[dict[Mess
 
 def time_limited(waiting: Mapping[Message, HeldJob], receipts: Receipts, *, uptime: float) -> dict[Message, Outcome]:
     """
-    The outcomes of messages whose answer is final if it lasts, and of those behind them in their keys. They do not delay the others.
+    The outcomes of messages that were postponed with `fail_after`, and of later messages with the same keys.
+
+    These do not delay other messages.
 
     Args:
         uptime: seconds since the last outage.
@@ -51,7 +55,8 @@ def time_limited(waiting: Mapping[Message, HeldJob], receipts: Receipts, *, upti
     heads: dict[str | None, Message] = {}
     for message, job in waiting.items():
         head = heads.get(message.key)
-        if message in receipts.fail_after or (head is not None and head.topic == message.topic):  # so a key's messages wait together
+        # Later messages of the same key and topic start their wait now too, and not one after another.
+        if message in receipts.fail_after or (head is not None and head.topic == message.topic):
             job.learn(refused_at=job.findings.refused_at or _age(message, job.delivery))
         if message in receipts.fail_after:
             # An outage starts the wait anew: a broker that has just come back may not know its topics yet.

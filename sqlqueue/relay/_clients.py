@@ -34,22 +34,29 @@ def check_timeout(timeout: object) -> float:
 
 def split_url(url: object, *schemes: str) -> SplitResult:
     """
+    Parse a broker's URL, which must have one of these schemes.
+
     Raises:
-        OptionError: not such a URL. Unlike urllib's errors, it quotes no part of it.
+        OptionError: the URL is invalid. Unlike urllib's errors, the message quotes no part of it.
     """
     if isinstance(url, str):
         with suppress(ValueError):
             parts = urlsplit(url.strip())
-            # After an unescaped / ? or # in a password, its first half would be taken for the address and appear in errors.
+            # After an unescaped / ? or # in a password, its first half would be taken for the address and appear in
+            # errors.
             is_whole = "@" not in parts.path + parts.query and not parts.fragment
             if parts.scheme in schemes and parts.port != 0 and is_whole and "://" in url:
                 return parts
-    raise OptionError(f"url must look like {schemes[0]}://user:password@host:port, with special characters percent-encoded")
+    raise OptionError(
+        f"url must look like {schemes[0]}://user:password@host:port, with special characters percent-encoded"
+    )
 
 
 def one_per_key(messages: Sequence[Message], receipts: Receipts) -> Iterator[list[Message]]:
     """
-    Split messages into rounds with at most one of each key, so that none can overtake another. A key ends at a message that has to wait.
+    Split messages into rounds with at most one of each key, so that none can overtake another.
+
+    Once a message has to wait, the later ones of its key are left out.
     """
     rounds: defaultdict[int, list[Message]] = defaultdict(list)
     seen: Counter[str | None] = Counter()
@@ -60,11 +67,12 @@ def one_per_key(messages: Sequence[Message], receipts: Receipts) -> Iterator[lis
     for candidates in rounds.values():
         if ready := [message for message in candidates if message.key not in waiting]:
             yield ready
-            waiting.update(message.key for message in ready if message not in receipts.confirmed and message not in receipts.refused)
+            unsent = [message for message in ready if message not in receipts.confirmed]
+            waiting.update(message.key for message in unsent if message not in receipts.refused)
 
 
 def unanswered(messages: Sequence[Message], topic: str, receipts: Receipts) -> list[Message]:
     """
-    The messages that share an answer about their whole topic, so they need not be sent.
+    The messages of a topic that have no answer yet. An answer about the whole topic applies to them without a send.
     """
     return [message for message in messages if message.topic == topic and message not in receipts]

@@ -27,7 +27,7 @@ class Message:
     body: bytes = field(repr=False)
     key: str | None = field(default=None, repr=False)
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """Those of the push and of `queue.headers.fill`, such as the trace context."""
+    """The headers from the push and from `queue.headers.fill`, such as the trace context."""
     content_type: str = "application/json"
     pushed_at: datetime | None = None
     """When it was pushed, in UTC by the database's clock. A relay always sets it."""
@@ -69,13 +69,16 @@ class Receipts:
 
     def postpone(self, message: Message, reason: str, *, fail_after: float | timedelta | None = None) -> None:
         """
-        The broker works, but does not take this message now, for example because its queue is full. It is sent again later.
+        The broker works, but does not take this message now, for example because its queue is full.
 
-        If a later message of its key has been confirmed, it could only arrive out of order, and moves to the failed table instead.
+        It is sent again later.
+
+        If a later message of its key has been confirmed, it could only arrive out of order, and moves to the failed
+        table instead.
 
         Args:
-            fail_after: for an answer that may be final, such as an unknown topic. The message moves to the failed table when it gets
-                such an answer after it has waited this long for them.
+            fail_after: for an answer that may be final, such as an unknown topic. The message moves to the failed table
+                when it gets such an answer this long after the first one.
         """
         if fail_after is not None:
             self.fail_after[message] = seconds(fail_after, "fail_after")
@@ -89,9 +92,12 @@ class Publisher(Protocol):
 
     def send(self, messages: Sequence[Message], receipts: Receipts, /) -> None:
         """
-        Publish the messages, those of one key in the given order, and record the broker's answers. Every wait needs a timeout.
+        Publish the messages, those of one key in the given order, and record the broker's answers.
 
-        An exception means that the broker is unavailable. Its text is logged, the answers so far count, and the publisher is closed.
+        Every wait needs a timeout.
+
+        An exception means that the broker is unavailable. Its text is logged, the answers so far count, and the
+        publisher is closed.
         """
 
     def close(self) -> None:
@@ -109,13 +115,15 @@ class Destination(Protocol):
 
     def connect(self) -> Publisher:
         """
-        Open a new connection. Workers call this from several threads. An exception means that the broker is unavailable.
+        Open a new connection.
+
+        Workers call this from several threads. An exception means that the broker is unavailable.
         """
 
 
 def overtaken(messages: Sequence[Message], receipts: Receipts) -> set[Message]:
     """
-    The unconfirmed messages that stand before a confirmed one of their key.
+    The unconfirmed messages that precede a confirmed message with the same key.
     """
     found = set()
     keys = set()

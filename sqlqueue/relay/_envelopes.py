@@ -16,7 +16,18 @@ from typing import Any, Final
 from .._arguments.annotations import UnsupportedAnnotation, is_event_class, is_row
 from .._arguments.class_codecs import BUILTIN_CODECS
 from .._arguments.codec_choice import codec_for
-from .._arguments.json_codecs import ANY_CODEC, MAX_LEVELS, STR_CODEC, Codec, Misfit, WrongType, any_json, dict_codec, list_codec, type_name
+from .._arguments.json_codecs import (
+    ANY_CODEC,
+    MAX_LEVELS,
+    STR_CODEC,
+    Codec,
+    Misfit,
+    WrongType,
+    any_json,
+    dict_codec,
+    list_codec,
+    type_name,
+)
 from .._arguments.serialization import to_json
 from .._database.schema import in_utc
 from .._jobs.chunked import ITEM
@@ -56,7 +67,7 @@ class Envelope:
     """Stored only if true. Release 0.3 sends no item with a field that it does not know."""
 
     def __post_init__(self) -> None:
-        # push_named skips the checks of a push, and a client library's error about them would pass for an endless outage.
+        # push_named skips these checks, and the client library's error would look like an endless outage.
         _check_string(self.id, "id", len(NO_ID))
         _check_string(self.topic, "topic", MAX_TOPIC_BYTES)
         if self.key is not None or self.tombstone:
@@ -65,15 +76,23 @@ class Envelope:
             self.body = base64.b64decode(self.body, validate=True)
 
     def to_message(self, delivery: Delivery) -> Message:
-        body, content_type = (self.body, "application/octet-stream") if self.base64 else (to_json(self.body).encode(), "application/json")
-        content_type = delivery.headers.get("content-type") or content_type
-        return Message(self.id, self.topic, body, self.key, delivery.headers, content_type, in_utc(delivery.created), self.tombstone)
+        if self.base64:
+            body = self.body
+            default_type = "application/octet-stream"
+        else:
+            body = to_json(self.body).encode()
+            default_type = "application/json"
+        content_type = delivery.headers.get("content-type") or default_type
+        pushed_at = in_utc(delivery.created)
+        return Message(self.id, self.topic, body, self.key, delivery.headers, content_type, pushed_at, self.tombstone)
 
 
 def payload_of(topic: object, body: object, key: object) -> str:
     """
+    Serialize a message as the payload of its job.
+
     Raises:
-        ArgumentError: one of the three cannot be sent.
+        ArgumentError: the topic, body or key cannot be sent.
     """
     item: dict[str, Any] = {"id": NO_ID, "topic": _check_string(topic, "topic", MAX_TOPIC_BYTES)}
     if key is not None:
@@ -108,13 +127,14 @@ def _encode(value: Any, levels: int) -> Any:
         return _DICT.encode(value, levels)
     if isinstance(value, list | tuple):
         return _LIST.encode(list(value), levels)
-    if isinstance(value, datetime) and value.utcoffset() is None:  # another program could only guess
+    if isinstance(value, datetime) and value.utcoffset() is None:  # the receiver would have to guess the zone
         raise Misfit("is a datetime without a time zone")
     kind: Any = type(value)
     if is_event_class(kind) and not is_row(kind):
         return _encode(_fields_of(value), levels)
     if (codec := _scalar_codec(kind)) is None:
-        raise WrongType(value, "which JSON cannot carry: pass JSON values, dataclasses, pydantic models or bytes")
+        hint = "pass JSON values, dataclasses, pydantic models or bytes"
+        raise WrongType(value, f"which is not JSON serializable: {hint}")
     return codec.encode(value, levels)
 
 

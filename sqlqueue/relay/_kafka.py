@@ -22,12 +22,24 @@ from ._topics import Topics
 
 __all__ = ["Kafka"]
 
-MISSING_TOPIC = {"UNKNOWN_TOPIC_OR_PART", "UNKNOWN_TOPIC_ID", "_UNKNOWN_TOPIC", "_UNKNOWN_PARTITION", "TOPIC_AUTHORIZATION_FAILED"}
-"""A restarting broker may say so of a sound topic."""
-REFUSALS = {"MSG_SIZE_TOO_LARGE", "RECORD_LIST_TOO_LARGE", "INVALID_RECORD", "_INVALID_DIFFERENT_RECORD", "TOPIC_EXCEPTION"}
+MISSING_TOPIC = {
+    "UNKNOWN_TOPIC_OR_PART",
+    "UNKNOWN_TOPIC_ID",
+    "_UNKNOWN_TOPIC",
+    "_UNKNOWN_PARTITION",
+    "TOPIC_AUTHORIZATION_FAILED",
+}
+"""A restarting broker may also report these for a topic that exists."""
+REFUSALS = {
+    "MSG_SIZE_TOO_LARGE",
+    "RECORD_LIST_TOO_LARGE",
+    "INVALID_RECORD",
+    "_INVALID_DIFFERENT_RECORD",
+    "TOPIC_EXCEPTION",
+}
 """The broker reports these for a whole record batch."""
 PROVEN_SECONDS = 60
-"""For how long a confirm shows that its topic takes messages."""
+"""For how long after a confirm its topic counts as proven to accept messages."""
 REQUEST_OVERHEAD = 1000
 RECORD_OVERHEAD = 200
 """Bytes for a record's framing and our own headers, at most."""
@@ -37,12 +49,14 @@ SECRET_SETTING = re.compile(r"password|passphrase|secret|\.pem|\.config")
 
 class Kafka:
     """
-    Produces a record for each message, with its key, and the headers `id` and `pushed-at`. Workers need the extra `kafka`.
+    Produces a record for each message, with its key, and the headers `id` and `pushed-at`.
+
+    Workers need the extra `kafka`.
 
     Args:
         servers: the bootstrap servers, as in `"kafka-1:9092,kafka-2:9092"`.
-        config: more settings of librdkafka, such as `security.protocol`. Those that would weaken confirms or order are refused, and those
-            for buffering and retries have no effect.
+        config: more settings of librdkafka, such as `security.protocol`. Those that would weaken confirms or order are
+            refused, and those for buffering and retries have no effect.
         timeout: how long to wait for a silent cluster.
         topic_wait: how long messages wait for an unknown or forbidden topic before they fail.
     """
@@ -58,7 +72,7 @@ class Kafka:
         topic_wait: float | timedelta = TOPIC_WAIT,
     ) -> None:
         if "@" in check_text(servers, "servers", "a string such as host:9092,other:9092"):
-            raise OptionError("servers must hold no credentials: put them into config")
+            raise OptionError("servers must not contain credentials: put them into config")
         self._config = producer_settings(servers, config)
         self._timeout = check_timeout(timeout)
         self._topics = Topics(topic_wait)
@@ -73,8 +87,10 @@ class Kafka:
 
 class _Publisher:
     """
-    Kafka refuses a whole record batch, and stores the next one of its partition all the same. So the messages of a key that are in flight
-    together always share one batch: they are all stored or all refused, and none overtakes another.
+    A connection to Kafka.
+
+    Kafka refuses a whole record batch, and stores the next one of its partition all the same. So the messages of a key
+    that are in flight together always share one batch: they are all stored or all refused, and none overtakes another.
     """
 
     def __init__(self, config: Mapping[str, Any], timeout: float, topics: Topics) -> None:
@@ -105,7 +121,8 @@ class _Publisher:
         return text
 
     def close(self) -> None:
-        producer, self._producer = self._producer, None  # the last reference ends its threads
+        producer = self._producer
+        self._producer = None  # dropping the last reference ends its threads
         producer.purge(blocking=False)
         producer.flush(0.25)  # frees the callbacks of the purged messages
 
@@ -123,15 +140,18 @@ class _Publisher:
             for topic in {message.topic for message in messages} - self._proven():
                 if not TOPIC.fullmatch(topic):
                     for message in unanswered(messages, topic, receipts):
-                        receipts.refuse(message, "a Kafka topic has 1 to 249 of the characters A-Z a-z 0-9 . _ -")
-                elif (error := self._look_up(topic)) is not None and error.name() in MISSING_TOPIC:
+                        receipts.refuse(message, "a Kafka topic must have 1 to 249 of the characters A-Z a-z 0-9 . _ -")
+                    continue
+                error = self._look_up(topic)
+                if error is not None and error.name() in MISSING_TOPIC:
                     on_missing(topic, error)
             send_narrowing(messages, receipts, lambda part: self._attempt(part, receipts, on_missing))
         finally:
             self._topics.accepted({message.topic for message in receipts.confirmed})
             _retract_early_confirms(messages, receipts)
         if missing & self._proven_until.keys():
-            # librdkafka has forgotten the topic's sequence numbers, and the broker would take new batches for duplicates.
+            # librdkafka has forgotten the topic's sequence numbers, and the broker would take new batches for
+            # duplicates.
             self.close()
             self._open()
 
@@ -141,18 +161,25 @@ class _Publisher:
 
     def _look_up(self, topic: str) -> Any:
         """
-        Returns the topic's error, if any. Without metadata, librdkafka would move records to their batches while it is sending those.
+        Fetch a topic's metadata, and return its error, if any.
+
+        Without metadata, librdkafka would still be adding records to batches while it sends them.
         """
         self._producer.poll(0)  # runs oauth_cb
         try:
             return self._producer.list_topics(topic, self._timeout).topics[topic].error
         except self._kafka.KafkaException as error:
             self._producer.poll(0)
-            raise ConnectionError(f"Kafka does not answer{self._last_error or f': {self._describe(error.args[0])}'}") from None
+            detail = self._last_error or f": {self._describe(error.args[0])}"
+            raise ConnectionError(f"Kafka does not answer{detail}") from None
 
-    def _attempt(self, messages: Sequence[Message], receipts: Receipts, on_missing: Callable[[str, Any], None]) -> dict[Message, str]:
+    def _attempt(
+        self, messages: Sequence[Message], receipts: Receipts, on_missing: Callable[[str, Any], None]
+    ) -> dict[Message, str]:
         """
-        Send those that can be in flight together. Returns the ones whose record batch was refused, perhaps for another's fault.
+        Send the messages that can be in flight together.
+
+        Returns those whose record batch was refused, perhaps because of another message.
         """
         suspects: dict[Message, str] = {}
         errors: dict[Message, Any] = {}
@@ -167,7 +194,10 @@ class _Publisher:
 
         stopped: set[str] = set()
         for message in _in_flight_together(messages, self._batch_bytes, self._proven()):
-            if message.topic not in stopped and (error := self._enqueue(message, partial(on_delivery, message))) is not None:
+            if message.topic in stopped:
+                continue
+            error = self._enqueue(message, partial(on_delivery, message))
+            if error is not None:
                 if error.name() in REFUSALS:  # before it has joined a batch
                     receipts.refuse(message, f"Kafka refused the message: {self._describe(error)}")
                 else:
@@ -192,7 +222,8 @@ class _Publisher:
         """
         headers = {**message.headers, "id": message.id, "content-type": message.content_type}
         if message.pushed_at is not None:
-            # Not the record's timestamp: retention goes by that, and could delete a delayed message as soon as it is confirmed.
+            # Not the record's timestamp: retention goes by that, and could delete a delayed message as soon as it is
+            # confirmed.
             headers.setdefault("pushed-at", _timestamp(message.pushed_at))
         try:
             value = None if message.is_tombstone else message.body
@@ -216,12 +247,13 @@ class _Publisher:
 
 def _in_flight_together(messages: Sequence[Message], batch_bytes: int, proven: set[str]) -> list[Message]:
     """
-    The first message of each key, and those behind it that are sure to fit into the first record batch of their partition.
+    The first message of each key, and those behind it that are sure to fit into the first record batch of their
+    partition.
 
     A key goes on to another topic only from a proven one. Otherwise the other topic could get a copy at every retry.
     """
     found = []
-    held = set[str | None]()
+    held: set[str | None] = set()
     sizes: defaultdict[str, int] = defaultdict(int)
     last_topics: dict[str | None, str] = {}
     for message in messages:
@@ -244,10 +276,15 @@ def _in_flight_together(messages: Sequence[Message], batch_bytes: int, proven: s
 
 def _retract_early_confirms(messages: Sequence[Message], receipts: Receipts) -> None:
     """
-    A key has no order across topics, so a message that another topic has stored is no reason to fail an earlier one. Both are sent again.
+    Withdraw the confirms of messages that follow a postponed message with the same key.
+
+    A key has no order across topics, so a message that another topic has stored is no reason to fail an earlier one.
+    Both are sent again.
     """
+    if not receipts.postponed:
+        return
     waiting: set[str | None] = set()
-    for message in messages if receipts.postponed else ():
+    for message in messages:
         if message.key in waiting:
             receipts.confirmed.discard(message)
         elif message.key is not None and message in receipts.postponed:

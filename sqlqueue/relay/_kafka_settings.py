@@ -19,7 +19,8 @@ DEFAULTS = {
     "batch.size": 1_000_000,
     "sticky.partitioning.linger.ms": 10,  # or it would follow linger.ms
 }
-# librdkafka would expire messages one by one and still deliver those behind them. So the timeout is ours, and ends the producer.
+# librdkafka would expire messages one by one and still deliver those behind them. So the timeout is ours, and ends the
+# producer.
 REQUIRED = {"enable.idempotence": True, "acks": "all", "message.timeout.ms": 0, "delivery.report.only.error": False}
 RESERVED = {*REQUIRED, "transactional.id", "bootstrap.servers", "error_cb"}
 SPELLINGS = {True: ("true", "t", "1"), False: ("false", "f", "0"), "all": ("all", "-1")}
@@ -29,7 +30,7 @@ REPLACED = {
     "batch.num.messages": 1_000_000,
     "queue.buffering.max.messages": 10_000_000,
     "queue.buffering.max.kbytes": 2**31 - 1,
-    # Other values would give up on sound messages, or stop an idempotent producer.
+    # Other values would give up on valid messages, or stop an idempotent producer.
     "retries": 2**31 - 1,
     "max.in.flight": 5,
     "enable.gapless.guarantee": False,
@@ -45,27 +46,42 @@ ALIASES = {
 }
 ALIASES |= {  # a topic's settings may have a prefix
     f"topic.{name}": ALIASES.get(name, name)
-    for name in ("acks", "request.required.acks", "message.timeout.ms", "delivery.timeout.ms", "partitioner", "queuing.strategy")
+    for name in (
+        "acks",
+        "request.required.acks",
+        "message.timeout.ms",
+        "delivery.timeout.ms",
+        "partitioner",
+        "queuing.strategy",
+    )
 }
 
 
 def producer_settings(servers: str, config: object) -> dict[str, Any]:
     """
+    Merge the user's settings with the defaults and the settings that the relay depends on.
+
     Raises:
         OptionError: `config` asks for weaker confirms or order.
     """
     config = {} if config is None else config
-    if not isinstance(config, Mapping) or not isinstance(of_topics := config.get("default.topic.config") or {}, Mapping):
+    topic_config = (config.get("default.topic.config") or {}) if isinstance(config, Mapping) else None
+    if not isinstance(config, Mapping) or not isinstance(topic_config, Mapping):
         raise OptionError("config must be a dict of librdkafka's settings")
     for name, value in config.items():
         own_name = ALIASES.get(name, name)
         # Release 0.3 accepted any value with the prefix, and None for an alias.
-        if own_name in RESERVED and not name.startswith("topic.") and value is not None and not _means(value, REQUIRED.get(own_name)):
+        if own_name not in RESERVED or name.startswith("topic.") or value is None:
+            continue
+        if not _means(value, REQUIRED.get(own_name)):
             raise OptionError(f"config: {name} cannot be changed, because the relay depends on it")
-    given = {ALIASES.get(name, name): value for name, value in {**of_topics, **config}.items() if name != "default.topic.config"}
+    merged = {**topic_config, **config}
+    given = {ALIASES.get(name, name): value for name, value in merged.items() if name != "default.topic.config"}
     if given.get("partitioner") == "random":
-        warnings.warn("config: with partitioner=random, messages of one key no longer arrive in the order of their pushes", stacklevel=3)
-    kept = {name: value for name, value in given.items() if name not in RESERVED | DROPPED and not (value is None and name in DEFAULTS)}
+        warning = "config: with partitioner=random, messages of one key no longer arrive in the order of their pushes"
+        warnings.warn(warning, stacklevel=3)
+    unset = {name for name in DEFAULTS if given.get(name) is None}
+    kept = {name: value for name, value in given.items() if name not in RESERVED | DROPPED | unset}
     return {"bootstrap.servers": servers, **DEFAULTS, **kept, **REPLACED, **REQUIRED}
 
 

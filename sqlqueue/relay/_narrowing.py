@@ -17,23 +17,26 @@ __all__ = ["Attempt", "send_narrowing"]
 
 Attempt: TypeAlias = Callable[[Sequence[Message]], Mapping[Message, str]]
 """
-Sends messages once, and records the answers that concern a single one. Returns those that were refused together, with the reason. No
-message may overtake one of these. The others that have no answer were not tried.
+Sends messages once, and records the answers that concern a single one. Returns those that were refused together, with
+the reason. No message may overtake one of these. The others that have no answer were not tried.
 """
 
 
-def send_narrowing(messages: Sequence[Message], receipts: Receipts, attempt: Attempt, *, max_size: int = sys.maxsize) -> None:
+def send_narrowing(
+    messages: Sequence[Message], receipts: Receipts, attempt: Attempt, *, max_size: int = sys.maxsize
+) -> None:
     """
     Send the messages, and refuse only those that the broker refuses alone.
 
-    After a refusal it goes on with one message, and doubles the number after each success. That takes few sends for rare bad messages,
-    and about one a message for many.
+    After a refusal it continues with one message, and doubles the number after each success. That takes few sends if
+    bad messages are rare, and about one send per message if they are common.
 
     Args:
-        max_size: the most messages in a send after a refusal. 1 for a broker that may have stored a part of what it refused.
+        max_size: the most messages in a send after a refusal. 1 for a broker that may have stored a part of what it
+            refused.
     """
     pending = deque(messages)
-    waiting = set[str | None]()
+    waiting: set[str | None] = set()
     size = len(messages)
     while part := _take_sendable(pending, size, waiting, receipts):
         suspects = attempt(part)
@@ -47,7 +50,7 @@ def send_narrowing(messages: Sequence[Message], receipts: Receipts, attempt: Att
 
 def _take_sendable(pending: deque[Message], size: int, waiting: set[str | None], receipts: Receipts) -> list[Message]:
     """
-    The next ones that have no answer and do not stand behind a postponed message of their key. `waiting` collects those keys.
+    Take the next unanswered messages, except those after a postponed one of their key. `waiting` collects such keys.
     """
     found: list[Message] = []
     while pending and len(found) < size:

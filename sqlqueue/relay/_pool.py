@@ -16,7 +16,7 @@ __all__ = ["Blocked", "PublisherPool"]
 
 class Blocked(TimeoutError):
     """
-    The broker takes nothing, and would not notice that the connection is closed. So the pool keeps this one.
+    The broker blocks publishers, and would not notice a closed connection. So the pool keeps the connection open.
     """
 
 
@@ -29,7 +29,7 @@ class PublisherPool:
         self._destination = destination
         self._lock = threading.Lock()
         self._idle: dict[int, list[Publisher]] = {}
-        """By process id: a forked child must neither use nor close its parent's sockets."""
+        """Idle publishers by process id: a forked child must neither use nor close its parent's sockets."""
 
     @contextmanager
     def borrow(self) -> Iterator[Publisher]:
@@ -48,7 +48,8 @@ class PublisherPool:
             raise
         finally:
             with self._lock:
-                if is_kept := self._idle.get(os.getpid()) is idle:
+                is_kept = self._idle.get(os.getpid()) is idle
+                if is_kept:
                     idle.append(publisher)
             if not is_kept:
                 _close(publisher)

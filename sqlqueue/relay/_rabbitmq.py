@@ -37,13 +37,16 @@ HEARTBEAT_FRAME = 8
 
 class RabbitMQ:
     """
-    Publishes persistent messages with the topic as routing key. It declares no exchange and no queue. Workers need the extra `rabbitmq`.
+    Publishes persistent messages with the topic as routing key.
+
+    It declares no exchange and no queue. Workers need the extra `rabbitmq`.
 
     Args:
         url: `amqp://user:password@host:port/vhost`, or `amqps://…` for TLS with a verified certificate and host name.
         exchange: an existing exchange. The default exchange routes to the queue that is named like the topic.
         mandatory: False lets RabbitMQ drop a message that no queue is bound for. By default it waits for one.
-        topic_wait: how long messages wait for a missing queue or a forbidden topic before they move to the failed table.
+        topic_wait: how long messages wait for a missing queue or a forbidden topic before they move to the failed
+            table.
         timeout: how long to wait for a silent broker.
         ssl: py-amqp's TLS options, such as `ca_certs`, `certfile` and `keyfile`.
     """
@@ -69,8 +72,10 @@ class RabbitMQ:
             raise OptionError(f"exchange must be a string of at most {MAX_NAME_BYTES} bytes")
         self._route = _Route(exchange, bool(mandatory), Topics(topic_wait))
         self._timeout = check_timeout(timeout)
+        address = f"[{host}]" if ":" in host else host
+        port = parts.port or (5671 if uses_tls else 5672)
         self._options = {
-            "host": f"{f'[{host}]' if ':' in host else host}:{parts.port or (5671 if uses_tls else 5672)}",
+            "host": f"{address}:{port}",
             "userid": unquote(parts.username or "guest"),
             "password": "guest" if parts.password is None else unquote(parts.password),
             "login_method": None if parts.password is None else "PLAIN",  # py-amqp would prefer the client certificate
@@ -88,6 +93,8 @@ class RabbitMQ:
 
 def _tls_options(host: str, ssl: Mapping[str, Any]) -> dict[str, Any]:
     """
+    The user's TLS options, with safe defaults.
+
     By default py-amqp accepts any host's certificate, and with a `context` its handshake has no timeout.
     """
     options = {"server_hostname": host, "do_handshake_on_connect": False, **ssl}
@@ -131,7 +138,9 @@ class _Publisher:
             on_blocked=self._on_blocked,
             on_unblocked=self._on_blocked,
         )
-        self._last_tag, self._active_at, self._is_blocked = 0, time.monotonic(), False
+        self._last_tag = 0
+        self._active_at = time.monotonic()
+        self._is_blocked = False
         try:
             self._connection.connect()
             self._connection.sock.settimeout(self._timeout)
@@ -147,7 +156,8 @@ class _Publisher:
         def on_frame(frame: Any) -> Any:
             if frame[0] != HEARTBEAT_FRAME:
                 self._active_at = time.monotonic()
-            elif time.monotonic() - self._active_at > self._timeout:  # heartbeats keep the socket's timeout from ending a wait
+            elif time.monotonic() - self._active_at > self._timeout:
+                # While heartbeats arrive, the socket's own timeout never fires.
                 raise TimeoutError
             else:
                 connection.send_heartbeat()
@@ -180,7 +190,8 @@ class _Publisher:
                 raise Blocked("RabbitMQ blocks publishers because of a memory or disk alarm") from None
             raise TimeoutError(f"RabbitMQ was silent for {self._timeout:g} s") from None
         for message, reason in crashes.items():
-            if any(later.topic == message.topic and later in receipts.confirmed for later in messages[messages.index(message) :]):
+            following = messages[messages.index(message) :]
+            if any(later.topic == message.topic and later in receipts.confirmed for later in following):
                 del receipts.postponed[message], receipts.fail_after[message]
                 receipts.refuse(message, reason)
 
@@ -199,8 +210,11 @@ class _Publisher:
         self, chunk: Sequence[Message], receipts: Receipts, crashes: dict[Message, str], messages: Sequence[Message]
     ) -> dict[Message, str]:
         """
+        Publish messages once, as the `Attempt` of `send_narrowing`.
+
         Args:
-            crashes: collects the messages that closed the connection alone. That is their own fault if their topic works afterwards.
+            crashes: collects the messages that closed the connection alone. That is their own fault if their topic
+                works afterwards.
         """
         amqp = self._amqp
         topics = self._route.topics
@@ -208,13 +222,16 @@ class _Publisher:
         try:
             part = self._write(part, receipts)
             self._await_confirms(part, receipts)
-        except (amqp.PreconditionFailed, amqp.AccessRefused, amqp.IrrecoverableConnectionError) as error:  # a shutdown is none of these
-            if is_crash := isinstance(error, amqp.ConnectionError):
+        except (amqp.PreconditionFailed, amqp.AccessRefused, amqp.IrrecoverableConnectionError) as error:
+            # A broker's shutdown raises none of these.
+            is_crash = isinstance(error, amqp.ConnectionError)
+            if is_crash:
                 self._reopen()
             else:
                 self._last_tag = 0  # py-amqp has reopened the channel
                 self._channel.confirm_select()
-            reason = f"RabbitMQ {'closed the connection over' if is_crash else 'refused'} the message: {error.reply_text}"
+            verb = "closed the connection over" if is_crash else "refused"
+            reason = f"RabbitMQ {verb} the message: {error.reply_text}"
             if len(messages) > 1 or isinstance(error, amqp.PreconditionFailed):
                 return {message: reason for message in part if message not in receipts}
             if is_crash:
@@ -229,14 +246,14 @@ class _Publisher:
 
     def _in_safe_order(self, messages: Sequence[Message]) -> Sequence[Message]:
         """
-        The messages to write at once. A key ends at one that RabbitMQ may well reject while it accepts the next.
+        The messages to write at once. If RabbitMQ may reject one and accept the next, the rest of its key is held back.
         """
         route = self._route
         doubtful = {message.topic for message in messages}
         if time.monotonic() - route.nacked_at > CAUTIOUS_SECONDS:
             doubtful = set(filter(route.topics.is_doubtful, doubtful)) if route.mandatory else set()
         part = []
-        ended = set[str | None]()
+        ended: set[str | None] = set()
         for message in messages:
             if message.key not in ended:
                 part.append(message)
@@ -246,7 +263,9 @@ class _Publisher:
 
     def _write(self, messages: Sequence[Message], receipts: Receipts) -> list[Message]:
         """
-        Returns those that were written. They go through a buffer, because every system call is followed by a wait for the GIL.
+        Write the messages, and return those that were not too large.
+
+        They go through a buffer, because every system call is followed by a wait for the GIL.
         """
         route = self._route
         channel = self._channel.channel_id
@@ -255,7 +274,9 @@ class _Publisher:
         written = []
         for message in messages:
             try:
-                frames = publish_frames(message, exchange=route.exchange, mandatory=route.mandatory, channel=channel, frame_max=frame_max)
+                frames = publish_frames(
+                    message, exchange=route.exchange, mandatory=route.mandatory, channel=channel, frame_max=frame_max
+                )
                 buffer.write(frames)
                 written.append(message)
             except TooLarge as error:
@@ -290,12 +311,15 @@ class _Publisher:
             receipts.postpone(message, "RabbitMQ answered with a nack: a queue is full or down")
 
         def answer(record: Callable[[Message], None], last: int, multiple: bool) -> None:
-            for tag in list(takewhile(lambda tag: tag <= last, unconfirmed)) if multiple else [last]:
+            tags = list(takewhile(lambda tag: tag <= last, unconfirmed)) if multiple else [last]
+            for tag in tags:
                 if tag in unconfirmed:
                     record(unconfirmed.pop(tag))
 
         events = self._channel.events
-        events.update(basic_return={on_return}, basic_ack={partial(answer, on_ack)}, basic_nack={partial(answer, on_nack)})
+        events.update(
+            basic_return={on_return}, basic_ack={partial(answer, on_ack)}, basic_nack={partial(answer, on_nack)}
+        )
         while unconfirmed:
             self._connection.drain_events()
         events.clear()  # or an idle connection would keep the bodies in memory

@@ -25,25 +25,31 @@ CODES = {
     "AskError": "ASK",
     "ClusterCrossSlotError": "CROSSSLOT",
 }
-"""redis-py turns some error codes into classes, depending on its version. The others stay the first word of the reply."""
+"""Depending on its version, redis-py turns some error codes into classes. Other codes are the reply's first word."""
 
 
 class RedisStreams:
     """
     Appends each message to the stream that is named like its topic. Workers need the extra `redis`.
 
-    An entry has the fields `id`, `body` and `pushed_at`, and if the message has them, `key` and `headers` (a JSON object).
+    An entry has the fields `id`, `body` and `pushed_at`, and if the message has them, `key` and `headers` (a JSON
+    object).
 
     Args:
         url: `redis://user:password@host:port/0`, `rediss://…` or `unix://…`, with redis-py's options in the query.
             For a cluster, any of its nodes.
-        maxlen: trim each stream to about so many entries, whether or not they were read.
+        maxlen: trim each stream to about this many entries, whether or not they were read.
         topic_wait: how long messages wait for a forbidden stream before they move to the failed table.
         timeout: how long to wait for a silent server.
     """
 
     def __init__(
-        self, url: str, *, maxlen: int | None = None, topic_wait: float | timedelta = TOPIC_WAIT, timeout: float | timedelta = 10
+        self,
+        url: str,
+        *,
+        maxlen: int | None = None,
+        topic_wait: float | timedelta = TOPIC_WAIT,
+        timeout: float | timedelta = 10,
     ) -> None:
         parts = split_url(url, "redis", "rediss", "unix")
         self._url = url.strip()
@@ -74,7 +80,7 @@ class _Publisher:
         if parts.scheme == "rediss":  # redis-py 5 accepts any host's certificate by default
             self._options["ssl_check_hostname"] = parse_qs(parts.query).get("ssl_cert_reqs") != ["none"]
         self._connections: dict[str, Any] = {}
-        """By URL."""
+        """The connection to each node, by URL."""
         self._is_cluster = False
         self._moved: dict[str, str] = {}
         """The URLs of the streams that are on other nodes."""
@@ -91,7 +97,7 @@ class _Publisher:
 
     def _attempt(self, receipts: Receipts, messages: Sequence[Message], redirects: int = 3) -> dict[Message, str]:
         """
-        Redis names the entries that it rejects, so there are no suspects.
+        The `Attempt` of `send_narrowing`. Redis names the entries that it rejects, so the result is always empty.
         """
         part = _first_stream(messages) if self._is_cluster else messages
         rejected, answers = self._append(part)
@@ -141,11 +147,13 @@ class _Publisher:
 
     def _connection_to(self, url: str) -> Any:
         if (connection := self._connections.get(url)) is None:
-            connection = self._connections[url] = self._redis.ConnectionPool.from_url(url, **self._options).make_connection()
+            connection = self._redis.ConnectionPool.from_url(url, **self._options).make_connection()
+            self._connections[url] = connection
         connection.connect()
         try:
             connection.can_read()
-        except self._redis.ConnectionError:  # the server has closed the idle connection, and the next command opens a new one
+        except self._redis.ConnectionError:
+            # The server has closed the idle connection. The next command opens a new one.
             connection.disconnect()
         return connection
 
@@ -163,10 +171,12 @@ def _fields(message: Message) -> list[str | bytes]:
 
 def _first_stream(messages: Sequence[Message]) -> list[Message]:
     """
-    A cluster allows one stream in a transaction. Leaves out the messages that stand behind one of their key for another stream.
+    The messages for the first stream, because a cluster allows only one stream in a transaction.
+
+    A message is left out if an earlier one with its key goes to another stream.
     """
     part = []
-    ended = set[str | None]()
+    ended: set[str | None] = set()
     for message in messages:
         if message.topic == messages[0].topic and message.key not in ended:
             part.append(message)
@@ -177,12 +187,14 @@ def _first_stream(messages: Sequence[Message]) -> list[Message]:
 
 def _redirected(url: str, moved: Exception) -> str:
     """
-    The URL of the node that a MOVED reply names. It leaves out the host if that is the same.
+    The URL of the node that a MOVED reply names. The reply omits the host if it is unchanged.
     """
-    parts, (host, _, port) = urlsplit(url), str(moved).split()[-1].rpartition(":")
+    parts = urlsplit(url)
+    host, _, port = str(moved).split()[-1].rpartition(":")
     host = host or parts.hostname or "localhost"
+    address = f"[{host}]" if ":" in host else host
     credentials = "".join(parts.netloc.rpartition("@")[:2])
-    return parts._replace(netloc=f"{credentials}{f'[{host}]' if ':' in host else host}:{port}").geturl()
+    return parts._replace(netloc=f"{credentials}{address}:{port}").geturl()
 
 
 def _code(error: Exception) -> str:

@@ -41,13 +41,16 @@ class Relay(ChunkedJob):
 
     uses_middleware: bool = False
 
-    def __init__(self, pusher: PushTarget, sender: Sender, name: str, row: PushOptions, code: HandlerOptions, *, size: int) -> None:
+    def __init__(
+        self, pusher: PushTarget, sender: Sender, name: str, row: PushOptions, code: HandlerOptions, *, size: int
+    ) -> None:
         def publish(context: JobContext, envelopes: list[Envelope]) -> ItemOutcomes:
             if (run := run_of(context)) is None:
                 raise TypeError("a relay cannot be called: use push(session, topic, body)")
             for job in run.members:
                 job.note(wait_reason="broker outage")  # recorded only if it is released
-            return sender.send({envelope.to_message(job.delivery): job for envelope, job in zip(envelopes, run.members, strict=True)})
+            pairs = zip(envelopes, run.members, strict=True)
+            return sender.send({envelope.to_message(job.delivery): job for envelope, job in pairs})
 
         super().__init__(pusher, publish, name, row, code, size=size)
         self._sender = sender
@@ -55,35 +58,47 @@ class Relay(ChunkedJob):
     def __repr__(self) -> str:
         return f"<Relay {self.name}>"
 
-    def bind(self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None) -> BoundJob:
+    def bind(
+        self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> BoundJob:
         """
-        A message for `Queue.push_many`, a schedule or a workflow. It takes the arguments of `push`, and gets a new id at each push.
+        A message for `Queue.push_many`, a schedule or a workflow.
+
+        It takes the arguments of `push`, and gets a new id at each push.
         """
         payload = payload_of(topic, body, key)
         options = self._push_options()
         if body is TOMBSTONE and not self._sender.supports_tombstones:
-            raise ArgumentError(f"body: the destination of {self.name} has no tombstones")
+            raise ArgumentError(f"body: the destination of {self.name} does not support tombstones")
         if options.ordered_by is not None:
             raise OptionError("ordered_by: messages are ordered by their key, as in push(session, topic, body, key=…)")
         if headers is not None:
             merged = {**(options.headers or {}), **headers} if isinstance(headers, Mapping) else headers
             options = replace(options, headers=PushOptions.of({"headers": merged}).headers)
-        if options.headers and (reserved := RESERVED_HEADERS & options.headers.keys()):
+        reserved = RESERVED_HEADERS & options.headers.keys() if options.headers else None
+        if reserved:
             raise OptionError(f"headers: the name {min(reserved)} is reserved for the message's own {min(reserved)}")
         if key is not None:
             options = replace(options, ordered_by=f"relay:{self.name}/" + key)
         return BoundMessage(self.name, payload, options, self._pusher)
 
     def push(
-        self, session: AnySession, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None
+        self,
+        session: AnySession,
+        /,
+        topic: str,
+        body: object,
+        *,
+        key: str | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> Pushed:
         """
         Write a message in the transaction of `session`. This does not connect to the broker.
 
         Args:
             topic: RabbitMQ's routing key, Kafka's topic, or the name of the Redis stream or SQS queue.
-            body: bytes are sent as they are. JSON values, dataclasses and pydantic models are sent as JSON. `TOMBSTONE` deletes the
-                key from a compacted Kafka topic.
+            body: bytes are sent as they are. JSON values, dataclasses and pydantic models are sent as JSON. `TOMBSTONE`
+                deletes the key from a compacted Kafka topic.
             key: messages of one key first arrive in the order of their pushes.
             headers: strings by name, except `id` and `key`. `content-type` replaces the default content type.
 
@@ -95,14 +110,23 @@ class Relay(ChunkedJob):
         return super().push(session, topic, body, key=key, headers=headers)
 
     async def push_async(
-        self, session: AnyAsyncSession, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None
+        self,
+        session: AnyAsyncSession,
+        /,
+        topic: str,
+        body: object,
+        *,
+        key: str | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> Pushed:
         """
         `push` for an AsyncSession or AsyncConnection.
         """
         return await super().push_async(session, topic, body, key=key, headers=headers)
 
-    def enqueue(self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None) -> Pushed:
+    def enqueue(
+        self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> Pushed:
         """
         `push` in the current session. See `Job.enqueue`.
         """
@@ -116,7 +140,9 @@ class Relay(ChunkedJob):
         """
         return await super().enqueue_async(topic, body, key=key, headers=headers)
 
-    def enqueue_now(self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None) -> Pushed:
+    def enqueue_now(
+        self, /, topic: str, body: object, *, key: str | None = None, headers: Mapping[str, str] | None = None
+    ) -> Pushed:
         """
         `push` in a transaction of its own. See `Job.enqueue_now`.
         """
@@ -165,11 +191,18 @@ def add_relay(
     """
     connect = getattr(destination, "connect", None)
     if isinstance(destination, type) or not callable(connect) or inspect.iscoroutinefunction(connect):
-        raise OptionError("destination must be RabbitMQ(…), Kafka(…), RedisStreams(…), SQS(…) or an object with a plain method connect()")
+        raise OptionError(
+            "destination must be RabbitMQ(…), Kafka(…), RedisStreams(…), SQS(…) "
+            "or an object with a synchronous connect() method"
+        )
     if registry.knows(name):
         raise RegistrationError(f"a job or relay is named {name} already")
     check_integer(connections, "connections", most=MAX_CONNECTIONS)
-    sender = Sender(name, destination, size=size, connections=connections, backoff=lambda count: delay_after(registry.backoff(name), count))
+
+    def backoff(failures: int) -> float:
+        return delay_after(registry.backoff(name), failures)
+
+    sender = Sender(name, destination, size=size, connections=connections, backoff=backoff)
     relay = Relay(pusher, sender, name, *options, size=size)
     registry.add(relay)
     registry.outlets = {**registry.outlets, name: sender}

@@ -26,7 +26,9 @@ class Sender:
     The worker's side of a relay.
     """
 
-    def __init__(self, name: str, destination: Destination, *, size: int, connections: int, backoff: Callable[[int], float]) -> None:
+    def __init__(
+        self, name: str, destination: Destination, *, size: int, connections: int, backoff: Callable[[int], float]
+    ) -> None:
         self.captured: list[Message] | None = None
         """Takes the messages in place of the broker."""
         self.supports_tombstones: bool = getattr(destination, "supports_tombstones", False) is True
@@ -46,6 +48,8 @@ class Sender:
 
     def send(self, jobs: Mapping[Message, HeldJob]) -> ItemOutcomes:
         """
+        Publish a chunk, and return the outcomes of the messages that are not done.
+
         Raises:
             Release: nothing was sent.
         """
@@ -60,19 +64,24 @@ class Sender:
             error = self._publish(messages, receipts)
             outcomes, waiting = sort_out(messages, receipts)
             if receipts.fail_after:
-                outcomes |= time_limited({message: jobs[message] for message in waiting}, receipts, uptime=self._throttle.uptime)
-                if waits := [message for message in waiting if message in receipts.fail_after and outcomes[message].failure is None]:
-                    self._throttle.warn(redacted(receipts.postponed[waits[0]]), is_down=False)
-            if left := {message: jobs[message] for message in waiting if message not in outcomes}:
+                waiting_jobs = {message: jobs[message] for message in waiting}
+                outcomes |= time_limited(waiting_jobs, receipts, uptime=self._throttle.uptime)
+                for message in waiting:
+                    if message in receipts.fail_after and outcomes[message].failure is None:
+                        self._throttle.warn(redacted(receipts.postponed[message]), is_down=False)
+                        break
+            left = {message: jobs[message] for message in waiting if message not in outcomes}
+            if left:
+                made_progress = len(left) < len(messages)
                 reasons = (receipts.postponed[message] for message in left if message in receipts.postponed)
                 delay = self._throttle.failed(
                     redacted(error or next(reasons, "the destination did not confirm them")),
                     began=began,
                     is_down=error is not None,
-                    made_progress=len(left) < len(messages),
+                    made_progress=made_progress,
                     share=len(left) / self._size,
                 )
-                outcomes |= _released(left, delay, has_raised=error is not None, after_probe=was_down and len(left) < len(messages))
+                outcomes |= _released(left, delay, has_raised=error is not None, after_probe=was_down and made_progress)
             else:
                 self._throttle.succeeded()
         return ItemOutcomes((index, outcomes[message]) for index, message in enumerate(messages) if message in outcomes)
@@ -83,12 +92,15 @@ class Sender:
         """
         for message in messages:
             if message.is_tombstone and not self.supports_tombstones:  # its producer has another destination
-                receipts.refuse(message, "the destination has no tombstones")
-        if receipts.refused and not (messages := [message for message in messages if message not in receipts]):
-            return None
+                receipts.refuse(message, "the destination does not support tombstones")
+        if receipts.refused:
+            messages = [message for message in messages if message not in receipts]
+            if not messages:
+                return None
         try:
             with self._pool.borrow() as publisher:
-                # A frozen broker may store every try once it wakes up. Probing with one message keeps those duplicates few.
+                # A frozen broker may store every try once it wakes up. Probing with one message keeps those duplicates
+                # few.
                 if self._throttle.is_down:
                     probe, *messages = messages
                     publisher.send([probe], receipts)
@@ -103,10 +115,14 @@ class Sender:
         return None
 
 
-def _released(left: Mapping[Message, HeldJob], delay: float, *, has_raised: bool, after_probe: bool) -> dict[Message, Outcome]:
+def _released(
+    left: Mapping[Message, HeldJob], delay: float, *, has_raised: bool, after_probe: bool
+) -> dict[Message, Outcome]:
     """
-    An exception counts as an outage, but one message may cause it every time. So the first goes to the back and another one is the next
-    probe. If a probe has got through and the rest has not, the next sends are smaller.
+    The outcomes of the messages that have to be sent again.
+
+    An exception counts as an outage, but one message may cause it every time. So the first goes to the back and another
+    one is the next probe. If a probe has got through and the rest has not, the next sends are smaller.
     """
     first = next(iter(left))
     outcomes = {}

@@ -24,7 +24,15 @@ __all__ = ["SQS"]
 
 MAX_ENTRIES = MAX_ATTRIBUTES = 10
 MAX_BATCH_BYTES = 1024 * 1024
-CLIENT_OPTIONS = ("region_name", "endpoint_url", "aws_access_key_id", "aws_secret_access_key", "aws_session_token", "verify", "config")
+CLIENT_OPTIONS = (
+    "region_name",
+    "endpoint_url",
+    "aws_access_key_id",
+    "aws_secret_access_key",
+    "aws_session_token",
+    "verify",
+    "config",
+)
 QUEUE_NAME = re.compile(r"[A-Za-z0-9_-]{1,80}|[A-Za-z0-9_-]{1,75}\.fifo")
 QUEUE_URL = re.compile(rf"https?://[^\s@?#]+/({QUEUE_NAME.pattern})")
 GROUP_ID = re.compile(r"[!-~]{1,128}")
@@ -43,7 +51,9 @@ Entry = dict[str, Any]
 
 class SQS:
     """
-    Sends each message to the queue that is named like its topic, or whose URL the topic is. Workers need the extra `sqs`.
+    Sends each message to the queue that is named like its topic, or whose URL the topic is.
+
+    Workers need the extra `sqs`.
 
     Only FIFO queues keep an order. There the key is the message group, and the message's id is the deduplication id.
 
@@ -52,7 +62,8 @@ class SQS:
         queue_urls: queue URLs by topic. These topics need no `sqs:GetQueueUrl` permission.
         topic_wait: how long messages wait for a missing queue before they move to the failed table.
         timeout: how long to wait for each request.
-        client_options: for `boto3.client`, such as `region_name` and `endpoint_url`. boto3 finds the rest in its usual places.
+        client_options: for `boto3.client`, such as `region_name` and `endpoint_url`. boto3 finds the rest in its usual
+            places.
     """
 
     def __init__(
@@ -70,8 +81,9 @@ class SQS:
         if account is not None and not (isinstance(account, str) and re.fullmatch(r"\d{12}", account)):
             raise OptionError("account must be a string of 12 digits")
         urls = {} if queue_urls is None else queue_urls
-        if not (isinstance(urls, Mapping) and all(isinstance(topic, str) and QUEUE_URL.fullmatch(str(urls[topic])) for topic in urls)):
-            raise OptionError("queue_urls must be a dict from topics to URLs like https://sqs.eu-west-1.amazonaws.com/123456789012/orders")
+        if not _are_queue_urls(urls):
+            example = "https://sqs.eu-west-1.amazonaws.com/123456789012/orders"
+            raise OptionError(f"queue_urls must be a dict from topics to URLs like {example}")
         self._urls = {topic: str(url) for topic, url in urls.items()}
         self._topics = Topics(topic_wait)
         self._account = account
@@ -85,7 +97,10 @@ class SQS:
         self._topics.restart_waits()
         session = import_client("boto3", "sqs").Session()  # the default session is not thread-safe
         config = import_client("botocore.config", "sqs").Config(
-            connect_timeout=self._timeout, read_timeout=self._timeout, retries={"total_max_attempts": 1}, tcp_keepalive=True
+            connect_timeout=self._timeout,
+            read_timeout=self._timeout,
+            retries={"total_max_attempts": 1},
+            tcp_keepalive=True,
         )
         config = config.merge(self._options.get("config") or config)
         with _without_credentials():
@@ -93,10 +108,18 @@ class SQS:
         return _Publisher(client, self._account, self._urls, self._topics)
 
 
+def _are_queue_urls(urls: object) -> bool:
+    if not isinstance(urls, Mapping):
+        return False
+    return all(isinstance(topic, str) and QUEUE_URL.fullmatch(str(url)) for topic, url in urls.items())
+
+
 @contextmanager
 def _without_credentials() -> Iterator[None]:
     """
-    Reports errors by class. Their messages quote headers, files and the output of programs, and only boto3 knows which parts are secret.
+    Reports errors by class.
+
+    Their messages quote headers, files and the output of programs, and only boto3 knows which parts are secret.
     """
     try:
         yield
@@ -135,9 +158,10 @@ class _Publisher:
             for message in part:
                 queue = self._urls.get(message.topic, message.topic)
                 if not (QUEUE_NAME.fullmatch(queue) or QUEUE_URL.fullmatch(queue)):
-                    receipts.refuse(message, "an SQS queue name has 1 to 80 of the characters A-Z a-z 0-9 _ -, and may end in .fifo")
+                    reason = "an SQS queue name must have 1 to 80 of the characters A-Z a-z 0-9 _ -"
+                    receipts.refuse(message, f"{reason}, and may end in .fifo")
                 elif not message.body:
-                    receipts.refuse(message, "SQS takes no empty body")
+                    receipts.refuse(message, "SQS does not accept an empty body")
                 else:
                     by_topic.setdefault(message.topic, {})[message] = _entry(message, is_fifo=queue.endswith(".fifo"))
             with _without_credentials():
@@ -153,11 +177,14 @@ class _Publisher:
         request = [{"Id": str(index), **entries[message]} for index, message in enumerate(batch)]
         try:
             # The URL is only a parameter. boto3 sends every request to the client's endpoint.
-            answer = self._client.send_message_batch(QueueUrl=queue if "/" in queue else self._url_of(queue), Entries=request)
+            url = queue if "/" in queue else self._url_of(queue)
+            answer = self._client.send_message_batch(QueueUrl=url, Entries=request)
         except self._client.exceptions.ClientError as error:
-            # Only codes are reported: SQS's messages quote parameter values, and after a bad signature the session token.
+            # Only codes are reported: SQS's messages quote parameter values, and after a bad signature the session
+            # token.
             code = _code(error.response.get("Error", {}))
-            if error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") == 413:  # from a front end or a proxy, without a code
+            status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode")
+            if status == 413:  # from a front end or a proxy, without a code
                 return {message: _refusal(message, "HTTP 413, too large") for message in batch}
             if code in BAD_MESSAGE:
                 return {message: _refusal(message, code) for message in batch}
@@ -180,7 +207,8 @@ class _Publisher:
                 receipts.refuse(message, _refusal(message, code))
             else:
                 may_be_final = failed["SenderFault"] and not _is_temporary(code)
-                receipts.postpone(message, f"SQS answered: {code}", fail_after=self._topics.wait if may_be_final else None)
+                fail_after = self._topics.wait if may_be_final else None
+                receipts.postpone(message, f"SQS answered: {code}", fail_after=fail_after)
         return {}
 
 
@@ -200,7 +228,8 @@ def _batches(entries: Mapping[Message, Entry]) -> Iterator[list[Message]]:
     batch: list[Message] = []
     total = 0
     for message, entry in entries.items():
-        size = len(entry["MessageBody"].encode()) + len(json.dumps(entry["MessageAttributes"]))  # a little more than SQS counts
+        # This slightly overestimates the size that SQS counts.
+        size = len(entry["MessageBody"].encode()) + len(json.dumps(entry["MessageAttributes"]))
         if batch and (len(batch) == MAX_ENTRIES or total + size > MAX_BATCH_BYTES):
             yield batch
             batch = []
@@ -220,10 +249,11 @@ def _entry(message: Message, *, is_fifo: bool) -> Entry:
         attributes["content-transfer-encoding"] = "base64"
     headers = dict(message.headers)
     others = {}
-    if message.pushed_at is not None:  # last, so that it takes no header's attribute
+    if message.pushed_at is not None:  # added last, so that it does not displace a header from the attributes
         headers.setdefault("pushed-at", message.pushed_at.isoformat(timespec="microseconds"))
     for name, value in headers.items():
-        is_valid = ATTRIBUTE_NAME.fullmatch(name) and name not in OWN_ATTRIBUTES and value and not FORBIDDEN_CHARACTER.search(value)
+        has_valid_name = ATTRIBUTE_NAME.fullmatch(name) and name not in OWN_ATTRIBUTES
+        is_valid = has_valid_name and value and not FORBIDDEN_CHARACTER.search(value)
         if is_valid and len(attributes) < MAX_ATTRIBUTES - 1:
             attributes[name] = value
         else:

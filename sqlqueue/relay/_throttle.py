@@ -20,7 +20,9 @@ MAX_WAIT = 1.0  # seconds for which a chunk may occupy a slot without sending
 
 class Throttle:
     """
-    Admits `connections` chunks at once. After a failure it admits none for a pause, and then one, until the broker answers again.
+    Admits `connections` chunks at once.
+
+    After a failure it admits none for a pause, and then one, until the broker answers again.
     """
 
     def __init__(self, name: str, connections: int, backoff: Callable[[int], float]) -> None:
@@ -33,7 +35,7 @@ class Throttle:
         self._is_congested = self._has_warned = False
         self._resume_at = self._failed_at = self._down_at = -math.inf
         self._warned_at = {True: -math.inf, False: -math.inf}
-        """By whether the broker was down, so that a missing topic does not hide an outage."""
+        """The last warning about an outage (True) and about anything else, so that a missing topic hides no outage."""
 
     @property
     def is_holding(self) -> bool:
@@ -52,6 +54,8 @@ class Throttle:
     @contextmanager
     def turn(self) -> Iterator[None]:
         """
+        Wait briefly for permission to send a chunk.
+
         Raises:
             Release: the chunk cannot be sent now.
         """
@@ -59,8 +63,10 @@ class Throttle:
             if not self._changed.wait_for(lambda: self._sending < (1 if self.is_down else self._connections), MAX_WAIT):
                 self._is_congested = True
                 raise Release
-            if self.is_down and (pause := self._resume_at - time.monotonic()) > 0:
-                raise Release(pause)
+            if self.is_down:
+                pause = self._resume_at - time.monotonic()
+                if pause > 0:
+                    raise Release(pause)
             self._sending += 1
         try:
             yield
@@ -88,7 +94,8 @@ class Throttle:
         Note that a send has left messages behind. Returns the seconds until they are due again.
 
         Args:
-            share: their part of a full chunk. While the broker is up, a few messages for a full queue hardly delay the others.
+            share: their fraction of a full chunk. While the broker is up it scales the pause, so that a few messages
+                for a full queue hardly delay the others.
         """
         with self._changed:
             now = time.monotonic()
@@ -106,7 +113,8 @@ class Throttle:
 
     def warn(self, reason: str, *, is_down: bool) -> None:
         with self._changed:
-            if (now := time.monotonic()) - self._warned_at[is_down] >= LOG_AGAIN_AFTER:
+            now = time.monotonic()
+            if now - self._warned_at[is_down] >= LOG_AGAIN_AFTER:
                 self._warned_at[is_down] = now
                 self._has_warned = True
                 log.warning("relay %s: messages wait in the database: %s", self._name, reason)

@@ -26,11 +26,11 @@ class Topics:
         self.wait = seconds(wait, "topic_wait")
         self._accepted: set[str] = set()
         self._missing: dict[str, tuple[float, float]] = {}
-        """When the broker said so first and last."""
+        """When the broker first and last reported each topic as missing."""
 
     def restart_waits(self) -> None:
         """
-        For a new connection. It may follow an outage, and a broker that has just come back may not know its topics yet.
+        Restart all waits at a new connection. A broker that has just come back may not know its topics yet.
         """
         self._missing = dict.fromkeys(self._missing, (-math.inf, -math.inf))
 
@@ -48,7 +48,9 @@ class Topics:
 
     def missing(self, message: Message, reason: str, receipts: Receipts) -> None:
         """
-        The time runs for the topic too, or the messages of one key would wait for it one after the other.
+        Postpone a message whose topic is missing, or refuse it once the wait is over.
+
+        The wait is also timed per topic. Otherwise the messages of one key would each wait in full, one after another.
         """
         now = time.monotonic()
         first, last = self._missing.get(message.topic, (now, now))
@@ -64,7 +66,9 @@ class Topics:
 
     def denied(self, message: Message, reason: str, receipts: Receipts) -> None:
         """
-        For a broker that denies one topic with the same code as all of them, which is an outage and must fail nothing.
+        Handle a permission error, which may concern one topic or all of them.
+
+        The latter is an outage and must fail nothing. So only a new topic counts as missing, and only if others worked.
         """
         if self._accepted and self._is_new(message.topic):
             self.missing(message, reason, receipts)

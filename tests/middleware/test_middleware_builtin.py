@@ -242,7 +242,7 @@ def test_a_function_for_a_key_that_returns_no_text_is_the_jobs_failure(queue: Qu
     register(queue, lambda context: None, middleware=[WithoutOverlapping(lambda context: None)], max_attempts=1)  # type: ignore[arg-type,return-value]
     push(queue, "job")
     assert work_off(queue).counts == {"failed": 1}
-    assert "has to return a string or a number" in failures(observer, queue)[0]["error_message"]
+    assert "must return a string or an integer" in failures(observer, queue)[0]["error_message"]
 
 
 def test_keys_of_different_kinds_and_of_any_length_do_not_meet(queue: Queue, observer: Engine) -> None:

@@ -68,7 +68,7 @@ def test_keys_keep_their_order_across_chunks_and_around_a_refused_message(queue,
     assert len(received) == 30
     assert first_arrivals(received) == {key: list(range(10)) for key in "abc"}
     [failed] = failures(observer, queue)
-    reason = {"rabbitmq": "NO_ROUTE", "redis": "WRONGTYPE", "kafka": "a Kafka topic has", "sqs": "NonExistentQueue"}[broker.name]
+    reason = {"rabbitmq": "NO_ROUTE", "redis": "WRONGTYPE", "kafka": "a Kafka topic must have", "sqs": "NonExistentQueue"}[broker.name]
     assert reason in failed["error_message"]
     assert [name for name, value in failed.items() if "private" in str(value)] == ["payload"]
 

@@ -239,7 +239,7 @@ def test_a_tombstone_is_no_null_and_needs_a_key(queue, observer):
 
 
 def test_only_a_destination_that_supports_tombstones_gets_one(queue, engine, observer, events, broker):
-    with pytest.raises(ArgumentError, match="the destination of events has no tombstones"):
+    with pytest.raises(ArgumentError, match="the destination of events does not support tombstones"):
         events.bind("users", TOMBSTONE, key="a")
     compacting, producer = Scripted(), Queue(engine)
     compacting.supports_tombstones = True
@@ -249,7 +249,7 @@ def test_only_a_destination_that_supports_tombstones_gets_one(queue, engine, obs
         elsewhere.push(session, "users", 1, key="a")
     queue.drain()
     [failed] = failures(observer, queue)
-    assert ([message.json() for message in broker.arrived], failed["error_message"]) == ([1], "the destination has no tombstones")
+    assert ([message.json() for message in broker.arrived], failed["error_message"]) == ([1], "the destination does not support tombstones")
     queue.failed.retry(name="events")
     producer.drain()
     assert [message.is_tombstone for message in compacting.arrived] == [True]

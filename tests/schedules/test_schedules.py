@@ -96,7 +96,9 @@ def test_what_a_schedule_cannot_be(queue: Queue) -> None:
         queue.schedule("s", "0 3 * * *", job.bind(), timezone="Mars")
     with pytest.raises(OptionError, match="every must be"):
         queue.schedule("s", job.bind(), every=0.1)
-    with pytest.raises(TypeError, match=r"what a schedule pushes must be a bound job, a chain or a batch, not the job a: bind its arguments"):
+    with pytest.raises(
+        TypeError, match=r"what a schedule pushes must be a bound job, a chain or a batch, not the job a: bind its arguments"
+    ):
         queue.schedule("s", "0 3 * * *", job)
     with pytest.raises(TypeError, match="takes a name, a cron expression and a job"):
         queue.schedule("s", job.bind())  # type: ignore[call-overload]

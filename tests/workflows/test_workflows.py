@@ -150,7 +150,9 @@ def test_what_a_chain_cannot_be(queue: Queue, step: Job[[str], None]) -> None:
         chain(step.bind("a"), step.options(unique="b").bind("b"))
     with pytest.raises(OptionError, match=r'on_conflict: step is part of a chain or batch, where "replace" is not possible'):
         chain(step.options(unique="a", on_conflict="replace").bind("a"))
-    with pytest.raises(TypeError, match=r"a link must be a bound job, a chain or a batch, not the job step: bind its arguments with step\.bind"):
+    with pytest.raises(
+        TypeError, match=r"a link must be a bound job, a chain or a batch, not the job step: bind its arguments with step\.bind"
+    ):
         chain(step)  # type: ignore[arg-type]
 
 
